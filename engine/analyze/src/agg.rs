@@ -1,5 +1,5 @@
-//! Aggregates and GROUPING: where they may stand, which query they belong to, and that nothing
-//! ungrouped is used beside them (PostgreSQL's src/backend/parser/parse_agg.c).
+//! Aggregates and GROUPING: where they are allowed, which query level they belong to, and the check for ungrouped
+//! columns (PostgreSQL's src/backend/parser/parse_agg.c).
 
 use crate::analyzer::{Analyzer, Place};
 use crate::equal;
@@ -14,17 +14,17 @@ use redoubt_sql::tree as ast;
 use redoubt_version::Leniency;
 use std::cell::RefCell;
 
-/// A GROUPING call that waits for its level's GROUP BY. `Expr::Grouping::keys` holds nothing but its
-/// number until then.
+/// A GROUPING call that cannot be resolved until its level's GROUP BY is analyzed. Until then, `Expr::Grouping::keys`
+/// holds only the call's index.
 #[derive(Debug)]
 pub(crate) struct GroupingCall {
-    /// The arguments, as the level they belong to sees them, with where they stand.
+    /// The arguments, relative to the query level that the call belongs to, with their source positions.
     args: Vec<(Expr, usize)>,
-    /// Where the call stands.
+    /// Source position of the call.
     position: usize,
 }
 
-/// What is being placed, for messages.
+/// The kind of call whose placement is being checked, for error messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Placed {
     Aggregate,
@@ -42,7 +42,7 @@ impl Placed {
     }
 }
 
-/// How a place is called where something is not allowed in it; `None` where it is allowed.
+/// The clause name for the error message if this kind of call is not allowed in `place`; `None` if it is allowed.
 fn refused_place(place: Place, placed: Placed) -> Option<&'static str> {
     let window = placed == Placed::Window;
     Some(match place {
@@ -50,7 +50,7 @@ fn refused_place(place: Place, placed: Placed) -> Option<&'static str> {
         Place::Having if window => "HAVING",
         Place::WindowPartition | Place::WindowOrder | Place::WindowFrame if window => "window definitions",
         Place::Having | Place::WindowPartition | Place::WindowOrder => return None,
-        // Named by the frame's mode.
+        // The caller substitutes a name based on the frame's mode.
         Place::WindowFrame => "",
         Place::JoinOn | Place::JoinUsing => "JOIN conditions",
         Place::FromSubselect => "FROM clause of their own query level",
@@ -82,7 +82,7 @@ fn refused_place(place: Place, placed: Placed) -> Option<&'static str> {
 }
 
 impl Analyzer<'_> {
-    /// Refuses what may not stand in a place.
+    /// Fails if this kind of call is not allowed in the clause being analyzed `up` levels up.
     pub(crate) fn check_place(&self, placed: Placed, up: usize, position: usize) -> PgResult<()> {
         let level = self.level_up(up);
         let place = level.place.unwrap_or(Place::Other);
@@ -93,8 +93,8 @@ impl Analyzer<'_> {
         Err(PgError::new(code, message).at(Some(position)))
     }
 
-    /// Finds the level of an aggregate call and checks that it may stand there
-    /// (`transformAggregateCall`, `check_agglevels_and_constraints`).
+    /// Finds the query level of an aggregate call and checks that it is allowed there (`transformAggregateCall`,
+    /// `check_agglevels_and_constraints`).
     pub(crate) fn register_aggregate(&mut self, aggregate: &mut Aggregate, position: usize) -> PgResult<()> {
         let (direct, aggregated) = aggregate.args.split_at(aggregate.direct_args);
         let mut parts: Vec<&Expr> = aggregated.iter().collect();
@@ -145,7 +145,8 @@ impl Analyzer<'_> {
         Ok(keys)
     }
 
-    /// The argument that a key of an aggregate's ORDER BY means: it is the key, or was the key before the call cast it.
+    /// Finds the argument that an aggregate's ORDER BY key refers to: one that equals the key, or did before the call
+    /// coerced it.
     fn argument_for_key<'e>(
         &mut self,
         call: &ast::FuncCall,
@@ -157,7 +158,7 @@ impl Analyzer<'_> {
             let is_key = match call.args.get(index).map(|raw| &raw.value) {
                 _ if arg == key => true,
                 _ if strip_implicit(arg) != strip_implicit(key) => false,
-                // The implicit cast of a merged column is a part of what was written.
+                // The implicit cast of a merged column counts as part of the written expression.
                 Some(column @ ast::Expr::Column(_)) => self.expr(column, self.place())? == *key,
                 _ => strip_implicit(arg) == key,
             };
@@ -170,7 +171,8 @@ impl Analyzer<'_> {
         Ok(self.by_merge_rules(found, side).map(|index| &args[index]))
     }
 
-    /// PostgreSQL has to hash a grouping set that it cannot sort, and then cannot order an aggregate's input.
+    /// Rejects unsortable grouping sets where PostgreSQL does: it has to hash them, and then cannot order an
+    /// aggregate's input.
     fn check_unsortable_sets(&self, query: &Query) -> PgResult<()> {
         let sets =
             query.grouping_sets.as_ref().filter(|_| self.env.refuses(Leniency::UnsortableGroupingSets));
@@ -191,7 +193,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// The innermost level that any of these refers to, 0 if none (`check_agg_arguments`).
+    /// The innermost query level that any of `parts` refers to, or 0 if none (`check_agg_arguments`).
     fn level_of_arguments(&self, parts: &[&Expr]) -> PgResult<usize> {
         let mut min_var: Option<usize> = None;
         let mut min_agg: Option<usize> = None;
@@ -243,7 +245,7 @@ impl Analyzer<'_> {
         Ok(up)
     }
 
-    /// Where a GROUPING call of a level stands in an expression.
+    /// Source position of a GROUPING call in `expr` that belongs to the level `up` levels up.
     fn grouping_position(&self, expr: &Expr, up: usize) -> Option<usize> {
         let mut found = None;
         visit::visit(expr, 0, &mut |node, depth| {
@@ -257,7 +259,7 @@ impl Analyzer<'_> {
         found
     }
 
-    /// GROUPING(...): its arguments are matched with GROUP BY when that is known
+    /// Analyzes GROUPING(...). Its arguments are matched against GROUP BY later, once that is analyzed
     /// (`transformGroupingFunc`).
     pub(crate) fn grouping_func(&mut self, args: &[ast::Expr], position: usize) -> PgResult<Expr> {
         const MAX_ARGS: usize = 31;
@@ -290,8 +292,8 @@ impl Analyzer<'_> {
         Ok(Expr::Grouping { keys: vec![level.scope.grouping_calls.len() - 1], levels_up: up })
     }
 
-    /// With aggregation, output columns and HAVING may use grouped columns only; GROUPING calls get
-    /// their keys (`parseCheckAggregates`).
+    /// Checks that the output columns and HAVING of an aggregate query use only grouped columns, and resolves GROUPING
+    /// calls (`parseCheckAggregates`).
     pub(crate) fn check_grouping(&mut self, query: &mut Query) -> PgResult<()> {
         let groups = !query.group_by.is_empty() || query.grouping_sets.is_some() || query.having.is_some();
         if !query.has_aggs && !groups {
@@ -301,7 +303,7 @@ impl Analyzer<'_> {
         self.settle_grouping_calls(query)?;
         self.check_unsortable_sets(query)?;
         let keys: Vec<&Expr> = query.group_by.iter().map(|key| &query.target_list[key.target].expr).collect();
-        // With grouping sets, only columns that are in all of them determine others.
+        // With grouping sets, only columns that appear in every set can functionally determine others.
         let common: Vec<Var> = keys
             .iter()
             .enumerate()
@@ -331,7 +333,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// GROUPING's arguments must be GROUP BY items (`finalize_grouping_exprs`).
+    /// Resolves the arguments of GROUPING calls, which must be GROUP BY items (`finalize_grouping_exprs`).
     fn settle_grouping_calls(&mut self, query: &mut Query) -> PgResult<()> {
         let calls = std::mem::take(&mut self.level().scope.grouping_calls);
         if calls.is_empty() {
@@ -370,7 +372,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// The name of a WITH query that an argument reads, and that is defined around it but fewer than `up` levels up.
+/// The name of a CTE that `arg` references and that is defined outside `arg` but fewer than `up` levels up.
 fn cte_below(arg: &Expr, up: usize) -> Option<String> {
     let mut found = None;
     visit::rewrite(&mut arg.clone(), 0, &mut |node, depth| {
@@ -390,7 +392,7 @@ fn cte_below(arg: &Expr, up: usize) -> Option<String> {
     found
 }
 
-/// A direct argument is computed once a group, at the level of its aggregate.
+/// Validates a direct argument, which is evaluated once per group at its aggregate's query level.
 fn check_direct_argument(arg: &Expr, up: usize) -> PgResult<()> {
     let refuse = |message: &str, at| Err(PgError::new(code::GROUPING_ERROR, message).at(Some(at)));
     let is_lower =
@@ -411,7 +413,7 @@ fn check_direct_argument(arg: &Expr, up: usize) -> PgResult<()> {
         .map_or(Ok(()), |at| refuse("aggregate function calls cannot be nested", at))
 }
 
-/// The level that an aggregate or GROUPING belongs to, as seen from where it stands.
+/// The `levels_up` of an aggregate or GROUPING node; `None` for other nodes.
 fn aggregation_level(node: &Expr) -> Option<usize> {
     match node {
         Expr::Aggregate(aggregate) => Some(aggregate.levels_up),
@@ -420,7 +422,7 @@ fn aggregation_level(node: &Expr) -> Option<usize> {
     }
 }
 
-/// The search for ungrouped columns.
+/// Checks expressions for ungrouped columns.
 struct Ungrouped<'q, 'a> {
     analyzer: &'q Analyzer<'a>,
     query: &'q Query,
@@ -428,7 +430,7 @@ struct Ungrouped<'q, 'a> {
     keys: &'q [&'q Expr],
     /// Plain columns that every grouping set has.
     common: &'q [Var],
-    /// The primary keys that columns were found to be determined by.
+    /// The primary key constraints that functional dependencies were derived from.
     determining: &'q RefCell<Vec<Oid>>,
 }
 
@@ -449,7 +451,7 @@ impl Ungrouped<'_, '_> {
                         .map_err(|error| error.detail(detail));
                     false
                 }
-                // What is aggregated here, or further out, has no columns of concern.
+                // Columns inside an aggregate of this level or an outer level need no check.
                 Expr::Aggregate(aggregate) => aggregate.levels_up < depth,
                 Expr::Var(var) if var.levels_up == depth => {
                     result = self.check_var(var, depth);
@@ -487,8 +489,7 @@ impl Ungrouped<'_, '_> {
         Err(PgError::new(code::GROUPING_ERROR, message).at(var.position.offset()))
     }
 
-    /// Whether the columns grouped by contain the primary key of the column's table
-    /// (`check_functional_grouping`).
+    /// Whether the grouped columns include the primary key of the column's table (`check_functional_grouping`).
     fn is_determined(&self, var: &Var) -> PgResult<bool> {
         let RteKind::Relation { relid, .. } = self.query.rtable[var.rt].kind else { return Ok(false) };
         if self.common.is_empty() {

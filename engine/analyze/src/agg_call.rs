@@ -23,7 +23,7 @@ impl Analyzer<'_> {
         let arg_types: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         self.check_within_group(call, proc, &facts, &arg_types)?;
         if call.distinct {
-            // Values that are told apart need a type.
+            // DISTINCT needs arguments of a known type.
             for (arg, raw) in args.iter_mut().zip(&call.args) {
                 *arg = self.resolve_unknown(arg.clone(), Some(raw.value.location()))?;
             }
@@ -66,7 +66,8 @@ impl Analyzer<'_> {
         Ok(Expr::Aggregate(Box::new(aggregate)))
     }
 
-    /// The look-up saw one list of arguments: WITHIN GROUP has to divide it as the aggregate does.
+    /// Checks that WITHIN GROUP splits direct and aggregated arguments as the aggregate declares. Function lookup saw
+    /// them as one list.
     fn check_within_group(
         &self,
         call: &ast::FuncCall,
@@ -106,8 +107,8 @@ impl Analyzer<'_> {
         Err(PgError::new(code::UNDEFINED_FUNCTION, message).hint(hint).at(Some(call.pos)))
     }
 
-    /// The keys of WITHIN GROUP, which are the last arguments. A hypothetical value and its key get one type and
-    /// one collation.
+    /// Analyzes the WITHIN GROUP sort keys, which are the trailing arguments. Each hypothetical argument and its key
+    /// are coerced to a common type and collation.
     fn within_group(
         &mut self,
         call: &ast::FuncCall,

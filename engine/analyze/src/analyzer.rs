@@ -1,4 +1,4 @@
-//! The analyzer's state: what it may ask, and the query levels it is inside of.
+//! The analyzer's state: its catalog and session access, and the stack of query levels.
 
 use crate::join::earlier_rules::MergeRules;
 use crate::params::Params;
@@ -8,8 +8,8 @@ use redoubt_catalog::CatalogView;
 use redoubt_error::PgResult;
 use redoubt_functions::{Env, Oid};
 
-/// Where an expression stands: some constructs are not allowed everywhere, and messages name the
-/// place (PostgreSQL's ParseExprKind).
+/// The clause or context in which an expression appears. It decides which constructs are allowed, and is named in error
+/// messages (as in PostgreSQL).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     /// Output columns of SELECT.
@@ -52,7 +52,7 @@ pub enum Place {
     Offset,
     /// VALUES lists.
     Values,
-    /// The one list of INSERT ... VALUES, which is as good as a target list.
+    /// The only row of an INSERT ... VALUES, which is treated like a target list.
     SingleValues,
     /// CHECK constraints.
     CheckConstraint,
@@ -86,16 +86,16 @@ pub enum Place {
     Other,
 }
 
-/// One query level while it is analyzed.
+/// The state of one query level during analysis.
 #[derive(Debug, Default)]
 pub(crate) struct Level {
     /// Range table so far.
     pub rtable: Vec<RangeTblEntry>,
-    /// What names can see at the moment.
+    /// The names currently visible.
     pub scope: Scope,
     /// WITH queries of this level.
     pub ctes: Vec<Cte>,
-    /// How many levels each of them has.
+    /// Query nesting depth of each entry of `ctes`.
     pub cte_levels: Vec<usize>,
     /// Named windows first, then the anonymous ones that OVER (...) adds.
     pub windows: Vec<WindowClause>,
@@ -105,7 +105,7 @@ pub(crate) struct Level {
     pub has_window_funcs: bool,
     /// A set-returning function was seen in the target list.
     pub has_target_srfs: bool,
-    /// Where the expression being analyzed stands.
+    /// The clause that contains the expression being analyzed.
     pub place: Option<Place>,
 }
 
@@ -114,34 +114,36 @@ pub(crate) struct Level {
 pub struct Analyzer<'a> {
     pub(crate) catalog: CatalogView<'a>,
     pub(crate) env: &'a dyn Env,
-    /// Schemas searched, `pg_catalog` included at its place.
+    /// The schema search path, with `pg_catalog` at its effective position.
     pub(crate) path: &'a [Oid],
     pub(crate) params: Params,
     pub(crate) levels: Vec<Level>,
-    /// The views whose text is being analyzed, outermost first: one that reads itself must not be read for ever.
+    /// The views being expanded, outermost first. Used to stop infinite recursion when a view references itself.
     pub(crate) views: Vec<Oid>,
-    /// Whether the query will not be run, so that a view inside itself can do without its query.
+    /// Whether the query will not be executed, so that a view that references itself may be left unexpanded.
     pub(crate) allows_circles: bool,
     pub(crate) depth: Depth,
-    /// The old and the new type of a field that a stored row constructor has been cast for.
+    /// The old and new type of a field whose type has changed, if a stored row constructor had to be cast because of
+    /// it.
     pub(crate) retyped_field: Option<[Oid; 2]>,
     /// Which rules apply to the columns that USING merges.
     pub(crate) merge_rules: MergeRules,
 }
 
-/// Query levels within each other, through views and WITH queries too. All that follows analysis recurses over them.
+/// Tracks the nesting depth of query levels, including those from views and CTEs. All later stages recurse over these
+/// levels.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Depth {
-    /// Of the level that is being analyzed.
+    /// Depth of the level being analyzed.
     pub now: usize,
     pub deepest: usize,
 }
 
 impl Depth {
-    /// What a session's stack holds of the planner.
+    /// Maximum depth at which the planner fits in a session's stack.
     const MAX: usize = 1200;
 
-    /// Notes that there are so many levels below the current one.
+    /// Records that `levels` more levels lie below the current one. Fails if that exceeds the maximum depth.
     pub(crate) fn reach(&mut self, levels: usize) -> PgResult<()> {
         self.deepest = self.deepest.max(self.now + levels);
         if self.now + levels > Self::MAX { Err(redoubt_sql::too_deep()) } else { Ok(()) }

@@ -1,5 +1,5 @@
-//! What INSERT, UPDATE and DELETE share: the target table, values for its columns, and defaults
-//! (PostgreSQL's setTargetTable, transformAssignedExpr and build_column_default).
+//! Code shared by INSERT, UPDATE and DELETE: the target table, assigned values and defaults (PostgreSQL's
+//! setTargetTable, transformAssignedExpr and build_column_default).
 
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::{Coercion, constant};
@@ -23,9 +23,9 @@ const NEXTVAL: Oid = 1574;
 pub(crate) struct Column {
     pub attno: i16,
     pub name: Arc<str>,
-    /// Where it was named; 0 when it was not.
+    /// Source position of the column name, or 0 if the column is implicit.
     pub position: usize,
-    /// The part of it that is assigned to.
+    /// The field selections and subscripts that select the assigned part of the column.
     pub path: Path,
 }
 
@@ -54,7 +54,7 @@ impl Analyzer<'_> {
         Ok((relation, item))
     }
 
-    /// The error for a target that cannot be opened: it may be a trigger's transition table.
+    /// Refines the error for a target that cannot be opened, in case it is a trigger's transition table.
     fn missing_target(&self, name: &ast::ObjectName, error: PgError) -> PgError {
         let ([name], Some(variables)) = (&name.parts[..], self.params.names()) else { return error };
         if error.code() != code::UNDEFINED_TABLE || variables.tables.iter().all(|table| table.0 != name.name)
@@ -65,7 +65,7 @@ impl Analyzer<'_> {
         PgError::new(code::FEATURE_NOT_SUPPORTED, message)
     }
 
-    /// The column of this name, which must be one that can be assigned to.
+    /// Looks up a target column by name. Fails if it does not exist or is a system column.
     pub(crate) fn target_column(&self, relation: &Relation, column: &ast::Ident) -> PgResult<Column> {
         if let Some(index) = relation.desc.position(&column.name) {
             let (attno, name) = ((index + 1) as i16, column.name.clone());
@@ -121,7 +121,7 @@ impl Analyzer<'_> {
             .routine("transformAssignedExpr"))
     }
 
-    /// The value of a column that was given none, if it is not NULL (`build_column_default`).
+    /// The default value of a column, or `None` if it is NULL (`build_column_default`).
     pub(crate) fn column_default(&mut self, relation: &Relation, attno: i16) -> PgResult<Option<Expr>> {
         let attribute = relation.desc.attrs[attno as usize - 1].clone();
         if attribute.identity != 0 {
@@ -139,8 +139,8 @@ impl Analyzer<'_> {
         analyzer.default_expression(&raw, &attribute).map(Some).map_err(crate::view::without_position)
     }
 
-    /// What a column without a default of its own gets by its type: a domain's or a base type's default, or a NULL
-    /// that the domain may refuse.
+    /// The default that a column without its own inherits from its type: the default of the domain or base type, or a
+    /// NULL that is checked against the domain's constraints.
     pub(crate) fn type_default(&mut self, attribute: &Attribute) -> PgResult<Option<Expr>> {
         let info = self.type_info(attribute.type_oid)?;
         if info.alike != 0 {
@@ -185,15 +185,16 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The next value of an identity column's sequence: `nextval` with a second argument, which no statement can say.
-    /// It makes the sequence a part of the column, so that who may insert needs no privilege on it.
+    /// Builds the call for the next value of an identity column's sequence: `nextval` with a second argument that
+    /// cannot be written in SQL. That argument marks the sequence as part of the column, so that inserting needs no
+    /// privilege on the sequence.
     fn next_identity(&mut self, relation: &Relation, attno: i16, attribute: &Attribute) -> PgResult<Expr> {
         let key = [Datum::Oid(PG_CLASS), Datum::Oid(relation.oid), Datum::Int4(i32::from(attno))];
         let dependents: Vec<PgDepend> =
             self.catalog.probe_part_of(relation.oid, index_oids::DEPEND_REFERENCE, &key)?;
         let sequence = dependents.iter().find(|row| row.classid == PG_CLASS && row.deptype == 'i');
         let Some(sequence) = sequence else {
-            // A partition draws from its table's.
+            // A partition uses its parent table's sequence.
             if let Some(parent) = relation.parents.first()
                 && let Some(parent) = self.catalog.relation_by_oid(*parent)?
                 && let Some(at) = parent.desc.position(&attribute.name)
@@ -222,7 +223,7 @@ impl Analyzer<'_> {
         Expr::Const { value: Datum::Null, ty: column_type(attribute) }
     }
 
-    /// An analyzer for text from the catalogs: it sees none of the statement's names.
+    /// Creates an analyzer for text from the catalogs. None of the current statement's names are visible to it.
     pub(crate) fn detached<'b>(&'b self, path: &'b [Oid]) -> Analyzer<'b> {
         Analyzer {
             catalog: self.catalog,
@@ -239,7 +240,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// A column's type in full.
+/// A column's type, type modifier and collation.
 pub(crate) fn column_type(attribute: &Attribute) -> crate::query::ColumnType {
     crate::query::ColumnType {
         type_oid: attribute.type_oid,

@@ -1,18 +1,18 @@
-//! What the attribute number of a [`Var`] stands for.
+//! Classification of the attribute number of a [`Var`].
 
 use crate::query::{Position, Var};
 
-/// What an attribute number stands for.
+/// The kind of value that an attribute number refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AttributeKind {
-    /// The column at this place, from 0.
+    /// The column with this 0-based index.
     Column(usize),
     /// All columns, as one value.
     WholeRow,
-    /// A system column, which a scan of a table delivers.
+    /// A system column, produced by a table scan.
     System,
-    /// True in every row of its relation, and NULL where an outer join lacks the row. No scan delivers it, and only an
-    /// `Expr::Placeholder` reads it.
+    /// A pseudo-column that is true in every row of its relation, and NULL where an outer join has no matching row. No
+    /// scan produces it, and only an `Expr::Placeholder` reads it.
     Presence,
 }
 
@@ -38,7 +38,7 @@ impl Var {
         Var { rt, attno: PRESENCE_ATTNO, type_oid, typmod: -1, collation: 0, levels_up: 0, position }
     }
 
-    /// What it stands for.
+    /// The kind of attribute that this variable refers to.
     #[inline]
     pub fn kind(&self) -> AttributeKind {
         AttributeKind::of(self.attno)

@@ -1,4 +1,4 @@
-//! Bodies of routines in the standard's form: RETURN, or BEGIN ATOMIC. Their names are settled when they are made.
+//! SQL-standard routine bodies: RETURN or BEGIN ATOMIC. Their names are resolved when the routine is created.
 
 use crate::query::Query;
 use crate::stored::{self, Kind};
@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{DmlStatement, SqlBody, StatementKind, UtilityStatement};
 use std::sync::Arc;
 
-/// A body as it was written: defaults, rules and views of its targets apply when it runs.
+/// An analyzed routine body before rewriting. Defaults, rules and target views are applied at execution.
 pub struct RoutineBody {
     pub(crate) is_atomic: bool,
     /// The statements, and whether each is a RETURN.
@@ -17,10 +17,11 @@ pub struct RoutineBody {
 }
 
 impl RoutineBody {
-    /// `pg_proc.prosqlbody`: whether the body is atomic and which statements are RETURN, then the statements.
+    /// Serializes the body for `pg_proc.prosqlbody`: whether it is atomic and which statements are RETURN, followed by
+    /// the statements.
     ///
     /// # Errors
-    /// A constant cannot be stored.
+    /// Fails if a constant cannot be serialized.
     pub fn store(&self, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
         let returns: Vec<bool> = self.statements.iter().map(|(_, is_return)| *is_return).collect();
         let mut parts = vec![stored::write(Kind::Body, &(self.is_atomic, returns), catalog)?];
@@ -30,10 +31,10 @@ impl RoutineBody {
         Ok(join_expressions(&parts).into())
     }
 
-    /// The statements of `pg_proc.prosqlbody`, each to be analyzed when its turn comes.
+    /// Splits `pg_proc.prosqlbody` into its statements, so that each can be analyzed just before it runs.
     ///
     /// # Errors
-    /// The text is damaged.
+    /// Fails if the stored text is corrupt.
     pub fn statements_of(stored: &str) -> PgResult<Vec<DmlStatement>> {
         if redoubt_sql::is_stored_tree(stored) {
             return Ok(split_expressions(stored).into_iter().skip(1).map(DmlStatement::Stored).collect());
@@ -41,9 +42,9 @@ impl RoutineBody {
         Ok(Self::parse(stored)?.statements.iter().filter_map(|statement| statement.kind.as_dml()).collect())
     }
 
-    /// A body that an older format has as SQL.
+    /// Parses a body that an older format stored as SQL text.
     fn parse(stored: &str) -> PgResult<SqlBody> {
-        // Earlier releases stored a column's name behind the value, which only SELECT takes.
+        // Earlier releases stored a column alias after the value, which only SELECT accepts.
         if let Some(value) = stored.strip_prefix("RETURN ") {
             let statements = redoubt_sql::parse(&format!("SELECT {value}"))?;
             return Ok(SqlBody { range: 0..stored.len(), is_atomic: false, statements, returns: vec![true] });
@@ -60,10 +61,10 @@ impl RoutineBody {
         Err(PgError::internal("a routine's body cannot be read back"))
     }
 
-    /// The stored body of a routine, if it has one of this form.
+    /// Loads a routine's SQL-standard body, if it has one.
     ///
     /// # Errors
-    /// Those of analysis.
+    /// Returns any error from parse analysis.
     pub fn read(routine: &PgProc, context: AnalyzeContext<'_>) -> PgResult<Option<Self>> {
         let Some(text) = &routine.prosqlbody else { return Ok(None) };
         let context = AnalyzeContext { params: Params::fixed(routine.proargtypes.clone()), ..context };
@@ -84,7 +85,7 @@ impl RoutineBody {
     /// Resolves the names in a body.
     ///
     /// # Errors
-    /// Those of analysis, and 0A000 for a utility statement.
+    /// Returns any error from parse analysis, and 0A000 for a utility statement.
     pub fn analyze(body: &SqlBody, context: AnalyzeContext<'_>) -> PgResult<Self> {
         let (mut analyzer, mut statements) = (context.analyzer(), Vec::new());
         for (statement, is_return) in body.statements.iter().zip(&body.returns) {

@@ -1,22 +1,22 @@
-//! Choosing among functions or operators of one name by the types of the arguments
-//! (documentation, "Functions" under "Type Conversion"; PostgreSQL's func_select_candidate).
+//! Overload resolution for functions and operators by argument types (documentation, "Functions" under "Type
+//! Conversion"; PostgreSQL's func_select_candidate).
 
 use crate::analyzer::Analyzer;
 use crate::coerce::Coercion;
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, types};
 
-/// Something callable with so many argument types.
+/// A candidate function or operator in overload resolution.
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate<T> {
     /// Declared types, one per actual argument.
     pub args: Vec<Oid>,
-    /// What it is.
+    /// The function or operator.
     pub target: T,
 }
 
 impl Analyzer<'_> {
-    /// Keeps the candidates whose arguments the actual types can be cast to implicitly.
+    /// Keeps the candidates whose parameter types the actual types can be cast to implicitly.
     pub(crate) fn matching<T>(
         &self,
         actual: &[Oid],
@@ -85,7 +85,8 @@ impl Analyzer<'_> {
         Ok(chosen.map(|at| candidates.swap_remove(at)))
     }
 
-    /// Unknown literals: each position settles on one category, strings winning over all others.
+    /// Narrows the candidates by choosing one type category for each argument of unknown type. The string category wins
+    /// over all others.
     fn prefer_categories<T>(
         &self,
         inputs: &[Oid],
@@ -131,7 +132,7 @@ impl Analyzer<'_> {
         Ok(candidates.into_iter().zip(fits).filter(|(_, fit)| *fit).map(|(candidate, _)| candidate).collect())
     }
 
-    /// If all known arguments are of one type, the unknown ones are taken to be too.
+    /// If all known arguments have the same type, assumes that the unknown ones have it too.
     fn assume_same_type<T>(
         &self,
         inputs: &[Oid],
@@ -153,9 +154,9 @@ impl Analyzer<'_> {
         Ok(if fitting.len() == 1 { fitting.pop() } else { None })
     }
 
-    /// The candidate from which all others differ only by taking `halfvec` or `sparsevec` for its `vector`. PostgreSQL has no
-    /// such step; releases without those overloads accepted the call. Were `vector` a preferred type instead, it would have no
-    /// common type with the other two.
+    /// Picks the candidate from which all others differ only by taking `halfvec` or `sparsevec` instead of `vector`.
+    /// PostgreSQL has no such step; it keeps calls working that releases without those overloads accepted. Making
+    /// `vector` a preferred type instead would leave it without a common type with the other two.
     fn assume_vector<T>(&self, candidates: &[Candidate<T>]) -> PgResult<Option<usize>> {
         let name = |oid: Oid| self.type_info(oid).map(|info| info.extension.map(|code| code.name));
         let mut fitting = Vec::new();

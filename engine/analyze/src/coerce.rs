@@ -7,29 +7,29 @@ use crate::query::{BOOL_TYPE, Call, CallForm, ColumnType, Expr};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TypeRef, io, types};
 
-/// How much license a place gives to cast (`CoercionContext`).
+/// The context of a coercion, which determines the casts allowed (`CoercionContext`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Coercion {
     /// Only casts marked implicit.
     Implicit,
     /// Also casts marked for assignment.
     Assignment,
-    /// Any cast: it was written out.
+    /// Any cast, because the query requests it explicitly.
     Explicit,
 }
 
-/// How a value of one type becomes one of another.
+/// How a value is converted from one type to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pathway {
-    /// Not at all.
+    /// No conversion is possible.
     None,
-    /// Nothing changes but the label.
+    /// The types are binary-compatible, so the value is only relabeled.
     Relabel,
     /// A cast function.
     Function(Oid),
-    /// Element by element.
+    /// An array conversion, applied element by element.
     Array,
-    /// Through text output and input.
+    /// Conversion through text output and input.
     ViaIo,
 }
 
@@ -48,7 +48,7 @@ impl Analyzer<'_> {
         Ok(ColumnType { type_oid: oid, typmod: -1, collation: self.type_info(oid)?.collation })
     }
 
-    /// Whether values of `inputs` can become `targets`, position by position (`can_coerce_type`).
+    /// Whether each of `inputs` can be coerced to the corresponding type in `targets` (`can_coerce_type`).
     pub(crate) fn can_coerce_types(
         &self,
         inputs: &[Oid],
@@ -75,7 +75,8 @@ impl Analyzer<'_> {
         Ok(!generic || self.generics_are_consistent(inputs, targets)?)
     }
 
-    /// RECORD against named composites, and arrays of them.
+    /// Whether the types are compatible as row types: RECORD and a named composite, a child and its parent's row type,
+    /// or a composite array and RECORD[].
     fn is_record_compatible(&self, input: Oid, target: Oid) -> PgResult<bool> {
         let (from, to) = (self.type_info(input)?, self.type_info(target)?);
         Ok((input == types::RECORD && matches!(to.typtype, 'c' | 'd') && self.is_composite(target)?)
@@ -108,7 +109,7 @@ impl Analyzer<'_> {
             });
         }
         let (from, to) = (self.type_info(source)?, self.type_info(target)?);
-        // Nothing becomes an oidvector or int2vector element by element, but they become arrays.
+        // Element-wise coercion may produce an array from an oidvector or int2vector, but never the reverse.
         let vectors = [types::OIDVECTOR, types::INT2VECTOR];
         if to.is_array() && from.is_array() && !vectors.contains(&target) {
             let element = self.find_pathway(to.elem, from.elem, context)?;
@@ -133,7 +134,7 @@ impl Analyzer<'_> {
         Ok(Pathway::None)
     }
 
-    /// Casts to a type and modifier, or gives `None` when no cast applies (`coerce_to_target_type`).
+    /// Casts to a type and modifier, or returns `None` if no cast applies (`coerce_to_target_type`).
     pub(crate) fn coerce_to_target(
         &mut self,
         expr: Expr,
@@ -147,13 +148,13 @@ impl Analyzer<'_> {
         if !self.can_coerce_types(&[source], &[target], context)? {
             return Ok(None);
         }
-        // A collation on the outside stays on the outside.
+        // A top-level COLLATE stays on top of the cast.
         let (inner, collation) = match expr {
             Expr::Collate { arg, collation, position } => (*arg, Some((collation, position))),
             other => (other, None),
         };
         let coerced = self.coerce(inner, target, typmod, context, explicit, position)?;
-        // A domain's own modifier has been applied on the way to it.
+        // A domain's own modifier was already applied during the coercion to the domain.
         let coerced = match typmod {
             ..0 => coerced,
             _ => self.coerce_typmod(coerced, target, typmod, context, explicit, position)?,
@@ -167,7 +168,7 @@ impl Analyzer<'_> {
         }))
     }
 
-    /// Casts to a type; the caller knows that it can be done (`coerce_type`). The modifier is used
+    /// Casts to a type. The caller must have checked that the cast is possible (`coerce_type`). The modifier is used
     /// for constants only; [`Analyzer::coerce_typmod`] applies it to other values.
     pub(crate) fn coerce(
         &mut self,
@@ -180,7 +181,8 @@ impl Analyzer<'_> {
     ) -> PgResult<Expr> {
         let source = expr.ty();
         let expr = match expr {
-            // Nothing more will be said about the fields of a row that becomes no composite type.
+            // Unless the target is a composite type, nothing else will determine the row's field types, so resolve them
+            // now.
             row @ Expr::Row { .. } if !self.is_composite(target)? => self.resolve_unknown(row, position)?,
             other => other,
         };
@@ -223,7 +225,7 @@ impl Analyzer<'_> {
                 arg
             });
         }
-        // What is known of a row's type stays known.
+        // Keep the row's specific type instead of widening it to RECORD.
         if matches!(target, types::RECORD | types::RECORD_ARRAY)
             && self.is_record_compatible(source.type_oid, target)?
         {
@@ -232,7 +234,8 @@ impl Analyzer<'_> {
         let base = self.catalog.base_type(target, -1)?.0;
         let coerced = match self.find_pathway(target, source.type_oid, context)? {
             Pathway::Relabel => {
-                // Integers and object identifiers are different datums: leave a domain before converting.
+                // Integers and OIDs have different datum representations, so relabel a domain to its base type before
+                // converting.
                 let under = self.catalog.base_type(source.type_oid, -1)?.0;
                 let converts = (under == types::INT4) != (base == types::INT4);
                 let expr = if converts { self.relabel(expr, under, false)? } else { expr };
@@ -248,7 +251,7 @@ impl Analyzer<'_> {
             },
             Pathway::Array => self.coerce_elements(expr, base, typmod, context, explicit, position)?,
             Pathway::None => {
-                // An explicit cast is pointed at itself, by whoever knows where it stands.
+                // For an explicit cast, the caller sets the error position to the cast itself.
                 let at = if explicit { None } else { position };
                 self.coerce_record(expr, base, context, at)?
             }
@@ -264,15 +267,16 @@ impl Analyzer<'_> {
         Ok(Expr::Relabel { arg: Box::new(expr), ty, explicit })
     }
 
-    /// ANYARRAY and its kin take any array as it is; a domain over one is looked through.
+    /// Coerces to ANYARRAY or a similar pseudo-type: the value is unchanged, except that a domain is relabeled to its
+    /// base type.
     fn coerce_to_any_array(&self, expr: Expr, _target: Oid) -> PgResult<Expr> {
         let source = expr.ty().type_oid;
         let base = self.catalog.base_type(source, -1)?.0;
         if base == source { Ok(expr) } else { self.relabel(expr, base, false) }
     }
 
-    /// Makes a value of the type under all domains one of a domain: its modifier is applied, and its constraints are
-    /// checked when the value is computed (`coerce_to_domain`).
+    /// Coerces a value of a domain's base type to the domain. The domain's modifier is applied, and its constraints are
+    /// checked at evaluation time (`coerce_to_domain`).
     pub(crate) fn wrap_domain(
         &mut self,
         expr: Expr,
@@ -295,8 +299,8 @@ impl Analyzer<'_> {
         Ok(Expr::Relabel { arg: Box::new(expr), ty, explicit })
     }
 
-    /// A literal of unknown type is read by the target type's input function, here and now; the
-    /// error points at the literal.
+    /// Converts a literal of unknown type during analysis, using the target type's input function. Errors point at the
+    /// literal.
     fn coerce_literal(
         &mut self,
         value: Datum,
@@ -308,8 +312,8 @@ impl Analyzer<'_> {
     ) -> PgResult<Expr> {
         let (base, base_typmod) = self.catalog.base_type(target, typmod)?;
         let mut ty = self.plain_type(base)?;
-        // Interval's modifier may change what fields mean; all others are applied afterwards, so
-        // that a literal too long for varchar(n) is truncated or refused by the cast's own rules.
+        // Only interval's modifier is passed to the input function, because it can change the meaning of fields. Others
+        // are applied afterwards, so that the cast's own rules truncate or reject a literal too long for varchar(n).
         let input_typmod = if base == types::INTERVAL { base_typmod } else { -1 };
         ty.typmod = input_typmod;
         let value = match value {
@@ -322,7 +326,8 @@ impl Analyzer<'_> {
         self.wrap_domain(Expr::Const { value, ty }, target, context, explicit, position)
     }
 
-    /// A qualified `regclass` is looked up as a table in FROM is: in a stored text it needs no USAGE of its schema.
+    /// Runs the input function on a literal. A qualified `regclass` is resolved like a table in FROM, so in a stored
+    /// definition it needs no USAGE on its schema.
     fn literal_value(&self, type_oid: Oid, typmod: i32, text: &str) -> PgResult<Datum> {
         if type_oid == types::REGCLASS
             && let Ok([schema, name]) = redoubt_catalog::regnames::split_name(text).as_deref()
@@ -331,7 +336,7 @@ impl Analyzer<'_> {
         {
             return Ok(Datum::Oid(oid));
         }
-        // A position so far is one within the literal.
+        // Any position in the error is relative to the literal, so drop it.
         io::input(type_oid, typmod, text, self.env).map_err(|error| match error.fields().position {
             Some(_) => crate::without_position(error),
             None => error,
@@ -392,7 +397,7 @@ impl Analyzer<'_> {
         Ok(Expr::ArrayCoerce { arg: Box::new(expr), element: Box::new(element), ty })
     }
 
-    /// RECORD to a named composite and back.
+    /// Coerces between RECORD and a named composite type.
     fn coerce_record(
         &mut self,
         expr: Expr,
@@ -486,13 +491,13 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The cast of a type to itself, which applies modifiers.
+    /// Finds a type's length coercion function: its cast to itself, which applies modifiers.
     fn length_function(&self, type_oid: Oid) -> PgResult<Option<Oid>> {
         let cast = self.catalog.cast(type_oid, type_oid)?;
         Ok(cast.filter(|cast| cast.castfunc != 0).map(|cast| cast.castfunc))
     }
 
-    /// A condition must be boolean (`coerce_to_boolean`).
+    /// Coerces a condition to boolean (`coerce_to_boolean`).
     pub(crate) fn coerce_to_boolean(
         &mut self,
         expr: Expr,
@@ -502,7 +507,7 @@ impl Analyzer<'_> {
         self.coerce_to_specific(expr, types::BOOL, construct, position)
     }
 
-    /// A construct wants one type (`coerce_to_specific_type`).
+    /// Coerces an expression to the type that `construct` requires (`coerce_to_specific_type`).
     pub(crate) fn coerce_to_specific(
         &mut self,
         expr: Expr,
@@ -542,7 +547,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// A constant that the analyzer makes itself.
+/// Builds a constant with no type modifier or collation.
 pub(crate) fn constant(value: Datum, type_oid: Oid) -> Expr {
     if type_oid == types::BOOL {
         return Expr::Const { value, ty: BOOL_TYPE };
@@ -550,7 +555,7 @@ pub(crate) fn constant(value: Datum, type_oid: Oid) -> Expr {
     Expr::Const { value, ty: ColumnType { type_oid, typmod: -1, collation: 0 } }
 }
 
-/// The pseudo-types that stand for an argument's own type.
+/// Whether `oid` is a polymorphic pseudo-type, which is resolved from the actual argument types.
 pub fn is_polymorphic(oid: Oid) -> bool {
     matches!(
         oid,

@@ -1,7 +1,9 @@
-//! Which collation an expression has. COLLATE beats a column's collation, which beats the default one. Two different
-//! COLLATEs are an error at once; two different columns leave it indeterminate, an error for whoever needs it.
+//! Collation derivation. An explicit COLLATE overrides a column's collation, which overrides the default. Two different
+//! explicit collations are an immediate error. Two different column collations make the result indeterminate, which is
+//! an error only where a collation is needed.
 //!
-//! A node keeps only the outcome. How it came about is looked up below it, when inputs disagree.
+//! A node stores only its resulting collation. When inputs conflict, the derivation is recovered by inspecting their
+//! subexpressions.
 
 use crate::analyzer::Analyzer;
 use crate::query::{ColumnType, Expr, Position};
@@ -15,7 +17,7 @@ const POSIX: Oid = 951;
 const UCS_BASIC: Oid = 12340;
 
 impl ColumnType {
-    /// This type as that of a result computed under a collation.
+    /// This type with the given collation. Unchanged if the type is not collatable or `collation` is 0.
     #[must_use]
     pub fn under(self, collation: Oid) -> ColumnType {
         if self.collation == 0 || collation == 0 { self } else { ColumnType { collation, ..self } }
@@ -36,7 +38,7 @@ impl Expr {
 }
 
 impl Analyzer<'_> {
-    /// The collation that these inputs give together; 0 if none has one.
+    /// The common collation of the inputs; 0 if none has one.
     pub(crate) fn common_collation<'e>(
         &self,
         inputs: impl IntoIterator<Item = &'e Expr> + Clone,
@@ -61,12 +63,12 @@ impl Analyzer<'_> {
             .unwrap_or(DEFAULT))
     }
 
-    /// What is sorted or grouped by needs a collation.
+    /// Fails if the expression's collation is indeterminate. Sorting and grouping need a determinate one.
     pub(crate) fn check_determinate(&self, expr: &Expr) -> PgResult<()> {
         if expr.ty().collation == INDETERMINATE { self.check_agreement(&inputs(expr)) } else { Ok(()) }
     }
 
-    /// Names the inputs that left a collation indeterminate, unless they are inside a subquery.
+    /// Reports the conflicting inputs that made a collation indeterminate, unless they are inside a subquery.
     pub(crate) fn check_agreement(&self, inputs: &[&Expr]) -> PgResult<()> {
         inputs.iter().try_for_each(|input| self.check_determinate(input))?;
         let mut own =
@@ -98,7 +100,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// The COLLATE that gave an expression its collation.
+/// The explicit COLLATE that determined an expression's collation, if any.
 fn explicit(expr: &Expr) -> Option<(Oid, Position)> {
     match (expr, expr.ty().collation) {
         (Expr::Collate { position, .. }, own) => Some((own, *position)),
@@ -107,7 +109,7 @@ fn explicit(expr: &Expr) -> Option<(Oid, Position)> {
     }
 }
 
-/// What an expression takes its collation from.
+/// The subexpressions from which an expression derives its collation.
 fn inputs(expr: &Expr) -> Vec<&Expr> {
     match expr {
         Expr::Call(call) | Expr::NullIf { equality: call, .. } => call.args.iter().collect(),

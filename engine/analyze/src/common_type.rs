@@ -1,4 +1,4 @@
-//! One type for several expressions: of CASE, VALUES, set operations and their like.
+//! Common type resolution for CASE, VALUES, set operations and similar constructs.
 
 use crate::analyzer::Analyzer;
 use crate::coerce::Coercion;
@@ -7,8 +7,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 
 impl Analyzer<'_> {
-    /// The type that all of these expressions can become (`select_common_type`). Each comes with
-    /// where it stands. `construct` names the place in the error.
+    /// Selects the type to which all `exprs` can be coerced (`select_common_type`). Each expression is paired with its
+    /// source position. `construct` names the construct in error messages.
     pub(crate) fn select_common_type(&self, exprs: &[(&Expr, usize)], construct: &str) -> PgResult<Oid> {
         let first = exprs[0].0.ty().type_oid;
         if first != types::UNKNOWN && exprs.iter().all(|(expr, _)| expr.ty().type_oid == first) {
@@ -70,7 +70,7 @@ impl Analyzer<'_> {
         .at(Some(position)))
     }
 
-    /// The modifier that all of these share, or -1 (`select_common_typmod`).
+    /// The type modifier shared by all `exprs`, or -1 (`select_common_typmod`).
     pub(crate) fn common_typmod(exprs: &[Expr], target: Oid) -> i32 {
         let first = exprs[0].ty().typmod;
         let same = exprs.iter().all(|expr| expr.ty().type_oid == target && expr.ty().typmod == first);

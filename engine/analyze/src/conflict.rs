@@ -1,5 +1,5 @@
-//! ON CONFLICT: which unique indexes arbitrate, and what DO UPDATE assigns
-//! (PostgreSQL's transformOnConflictClause and infer_arbiter_indexes).
+//! ON CONFLICT: arbiter index inference and the DO UPDATE assignments (PostgreSQL's transformOnConflictClause and
+//! infer_arbiter_indexes).
 
 use crate::analyzer::{Analyzer, Place};
 use crate::equal;
@@ -43,7 +43,7 @@ impl Analyzer<'_> {
         relation: &Relation,
         rt: usize,
     ) -> PgResult<OnConflict> {
-        // `excluded` is there from the start, but cannot be referred to by the conflict target.
+        // `excluded` is added first, but the conflict target cannot refer to it.
         let excluded = match &raw.update {
             Some(_) => Some(self.add_excluded(relation)?),
             None => None,
@@ -85,7 +85,7 @@ impl Analyzer<'_> {
         Ok(result)
     }
 
-    /// Finds the indexes that the clause means in the table that is changed in the end.
+    /// Infers the arbiter indexes on `relation`, the table that is finally modified.
     pub(crate) fn choose_arbiters(&mut self, conflict: &mut OnConflict, relation: &Relation) -> PgResult<()> {
         if let Some(wanted) = conflict.target.take().filter(|wanted| wanted.constraint == 0) {
             conflict.arbiter_indexes = self.infer_indexes(&wanted, relation)?;
@@ -93,7 +93,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// The row that was to be inserted.
+    /// Adds the `excluded` range-table entry: the row proposed for insertion.
     fn add_excluded(&mut self, relation: &Relation) -> PgResult<NsItem> {
         let target = self.level().scope.target.expect("INSERT has a target");
         let columns = self.level().rtable[target].columns.clone();
@@ -119,7 +119,7 @@ impl Analyzer<'_> {
                 format!("constraint \"{}\" for table \"{}\" does not exist", name.name, relation.name);
             return Err(PgError::new(code::UNDEFINED_OBJECT, message));
         };
-        // Whether the row is there can be learned, which takes the privilege to read its key.
+        // A conflict reveals that the row exists, so SELECT privilege on the key columns is required.
         for attno in constraint.conkey.clone().unwrap_or_default() {
             self.mark_selected(0, rt, attno);
         }
@@ -194,7 +194,7 @@ impl Analyzer<'_> {
             return refuse("NULLS FIRST/LAST");
         }
         let expr = match &raw.expr {
-            // A plain column is pointed at by the parenthesis before it.
+            // Errors about a plain column point at the preceding parenthesis.
             ast::Expr::Column(column) if column.parts.len() == 1 => self.expr(
                 &ast::Expr::Column(ast::ColumnRef { pos: position, ..column.clone() }),
                 Place::IndexExpression,
@@ -301,7 +301,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// An index that is checked later cannot tell in time.
+/// Rejects a deferrable index as arbiter, because it cannot report a conflict in time.
 fn check_immediate(index: &Index) -> PgResult<()> {
     if index.row.indimmediate {
         return Ok(());
@@ -311,8 +311,7 @@ fn check_immediate(index: &Index) -> PgResult<()> {
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
 }
 
-/// Whether a condition is at least as strong as another, as far as that is plain to see: every
-/// conjunct of the weaker one follows from a conjunct of the stronger.
+/// A simple test of whether `strong` implies `weak`: every conjunct of `weak` must follow from a conjunct of `strong`.
 fn implies(strong: &Expr, weak: &Expr) -> bool {
     let follows = |given: &Expr, wanted: &Expr| match (given, wanted) {
         (Expr::Or(given), Expr::Or(wanted)) => {
@@ -334,7 +333,8 @@ fn conjuncts(expr: &Expr) -> Vec<&Expr> {
     }
 }
 
-/// Whether both compare one expression with an integer, and the first leaves it no more room than the second.
+/// Whether both conditions compare the same expression with an integer, and the range allowed by the first lies within
+/// that of the second.
 fn is_tighter(given: &Expr, wanted: &Expr) -> bool {
     fn room(condition: &Expr) -> Option<(&Expr, i64, i64)> {
         let Expr::Call(call) = condition else { return None };
@@ -360,7 +360,7 @@ fn is_tighter(given: &Expr, wanted: &Expr) -> bool {
     room(given).zip(room(wanted)).is_some_and(|(a, b)| equal::same(a.0, b.0) && a.1 >= b.1 && a.2 <= b.2)
 }
 
-/// A condition with constants in the places of its parameters.
+/// Returns the condition with its parameters replaced by constants.
 fn with_values(condition: &Expr, values: &[redoubt_functions::Datum]) -> Expr {
     let mut condition = condition.clone();
     crate::visit::rewrite(&mut condition, 0, &mut |node, _| {

@@ -10,36 +10,37 @@ use redoubt_sql::tree as ast;
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// A WITH query that may refer to itself, while it is analyzed.
+/// The state of a possibly recursive CTE during its analysis.
 #[derive(Debug)]
 pub(crate) struct Recursion {
     name: Arc<str>,
-    /// Names given to its columns.
+    /// The column aliases.
     aliases: Vec<ast::Ident>,
     /// Output columns, known when the non-recursive term has been analyzed.
     columns: Option<(Vec<Arc<str>>, Vec<ColumnType>)>,
-    /// Why it cannot be recursive: it is no UNION.
+    /// The reason why the query may not refer to itself, such as not being a UNION.
     wrong_form: Option<&'static str>,
-    /// A clause around the UNION that recursion does not work with, and where it stands.
+    /// A clause on the UNION that recursive queries do not support, with its source position.
     decoration: Option<(&'static str, Option<usize>)>,
-    /// Its own WITH clause is being analyzed.
+    /// Whether the CTE's own nested WITH clause is being analyzed.
     in_with: bool,
-    /// How often it referred to itself.
+    /// Number of self-references seen.
     references: usize,
     position: usize,
-    /// The columns of SEARCH and CYCLE.
+    /// The columns added by SEARCH and CYCLE.
     pub(crate) added: Vec<(Arc<str>, ColumnType)>,
 }
 
-/// Where a WITH query was found.
+/// The result of looking up a CTE by name.
 enum Found {
-    /// Index among the level's.
+    /// An already analyzed CTE, with its index in the level's list.
     Done(usize),
-    /// It is the one being analyzed.
+    /// The CTE currently being analyzed.
     Itself,
-    /// It comes later in WITH RECURSIVE: its number among those.
+    /// A later CTE of the WITH RECURSIVE, with its index among the pending ones.
     Later(usize),
-    /// The one being analyzed is analyzed for its sake: they refer to each other.
+    /// A CTE whose analysis triggered that of the current one, so the two are mutually recursive. Holds its source
+    /// position.
     Around(usize),
 }
 
@@ -69,13 +70,12 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Analyzes one of the queries of WITH RECURSIVE that are still to be done. Those that it refers
-    /// to come before it.
+    /// Analyzes one pending CTE of a WITH RECURSIVE. Any CTEs that it references are analyzed first.
     fn next_pending(&mut self, index: usize) -> PgResult<()> {
         let cte = self.level().scope.pending_ctes.remove(index);
         let mut analyzed = self.with_query(&cte, true)?;
         let index = self.level().ctes.len();
-        // References of the query to itself were made before its number was known.
+        // Self-references were created before the CTE's index was known, so patch them now.
         visit::each_query(&mut analyzed.query, 1, &mut |query, depth| {
             for entry in &mut query.rtable {
                 if let RteKind::Cte { levels_up, index: own, self_reference: true, .. } = &mut entry.kind
@@ -184,7 +184,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The non-recursive term gives a recursive query its columns (`determineRecursiveColTypes`).
+    /// Derives a recursive query's columns from its non-recursive term (`determineRecursiveColTypes`).
     pub(crate) fn recursive_columns(
         &mut self,
         raw: &ast::Query,
@@ -215,7 +215,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// The recursive term may not have changed the types.
+    /// Checks that the recursive term has not changed the column types.
     fn check_recursive_types(
         &self,
         cte: &ast::Cte,
@@ -254,13 +254,14 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Whether the default collation becomes one of the same order. Views of the first release rely on that.
+    /// Whether `before` is the default collation and `after` has the same sort order. Views from the first release rely
+    /// on this being allowed.
     fn is_default_and_same(&self, before: u32, after: u32) -> PgResult<bool> {
         use redoubt_functions::collation::{DEFAULT, for_order};
         Ok(before == DEFAULT && for_order(self.env, before)? == for_order(self.env, after)?)
     }
 
-    /// How many levels up a WITH query of this name is visible.
+    /// Finds a visible CTE by name, and returns how many levels up it is defined.
     pub(crate) fn find_cte(&self, name: &str) -> Option<usize> {
         self.search_cte(name).map(|(up, _)| up)
     }
@@ -307,7 +308,7 @@ impl Analyzer<'_> {
                 (index, cte.column_names.clone(), cte.columns.clone(), false)
             }
             Found::Later(index) => {
-                // It is analyzed at its own level, which knows nothing of those further in.
+                // Analyze the CTE at its own level, from which inner levels are not visible.
                 let inner = self.levels.split_off(at + 1);
                 let result = self.next_pending(index);
                 self.levels.extend(inner);
@@ -332,7 +333,7 @@ impl Analyzer<'_> {
         Ok(Some(item))
     }
 
-    /// A query's reference to itself, which must stand where it can be carried out
+    /// Resolves a CTE's reference to itself, and checks that it appears where recursion is supported
     /// (`checkWellFormedRecursion`).
     fn recursive_reference(
         &mut self,
@@ -367,7 +368,7 @@ impl Analyzer<'_> {
         Ok(columns)
     }
 
-    /// Recursive references may not stand in some inputs of nested set operations.
+    /// Forbids recursive references in those inputs of INTERSECT and EXCEPT that do not allow them.
     pub(crate) fn block_recursion(&mut self, operation: &ast::SetOperation, right: bool) {
         let blocked = match operation.op {
             ast::SetOperator::Intersect if operation.all => Some("INTERSECT"),
@@ -379,7 +380,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// The UNION that a WITH query is.
+/// The top-level UNION of a CTE's query, if it is one.
 fn union_of(query: &ast::DmlStatement) -> Option<&ast::SetOperation> {
     let ast::DmlStatement::Select(query) = query else { return None };
     match &query.body {
@@ -388,7 +389,7 @@ fn union_of(query: &ast::DmlStatement) -> Option<&ast::SetOperation> {
     }
 }
 
-/// Where an output column of the non-recursive term was written.
+/// Source position of an output column of the non-recursive term.
 fn non_recursive_target(query: &ast::DmlStatement, index: usize) -> Option<usize> {
     match &union_of(query)?.left.body {
         ast::QueryBody::Select(select) => select.targets.get(index).map(|target| target.expr.location()),
@@ -397,7 +398,7 @@ fn non_recursive_target(query: &ast::DmlStatement, index: usize) -> Option<usize
     }
 }
 
-/// Why a query cannot refer to itself.
+/// The reason why a query may not refer to itself, if any.
 fn wrong_form(query: &ast::DmlStatement) -> Option<&'static str> {
     match query {
         ast::DmlStatement::Select(_) if union_of(query).is_some() => None,
@@ -408,7 +409,7 @@ fn wrong_form(query: &ast::DmlStatement) -> Option<&'static str> {
     }
 }
 
-/// A clause around a UNION that is not implemented for recursive ones, in PostgreSQL neither.
+/// Finds a clause on a UNION that is not implemented for recursive queries, here or in PostgreSQL.
 fn decoration(query: &ast::DmlStatement) -> Option<(&'static str, Option<usize>)> {
     let ast::DmlStatement::Select(query) = query else { return None };
     if let Some(sort) = query.order_by.first() {

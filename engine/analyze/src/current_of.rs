@@ -1,4 +1,5 @@
-//! WHERE CURRENT OF, as `ctid = cursor_row(name, tableoid)`. The session has that function; no catalog does.
+//! WHERE CURRENT OF, represented as `ctid = cursor_row(name, tableoid)`. The session implements that function; it has
+//! no catalog entry.
 
 use crate::analyzer::{Analyzer, Place};
 use crate::properties::{Properties, Volatility};
@@ -13,14 +14,15 @@ const CTID: i16 = -1;
 const TABLEOID: i16 = -6;
 
 impl Call {
-    /// Whether it gives the place of a cursor's row in a table. Its name is its symbol.
+    /// Whether this is the `cursor_row` call, which returns the TID of a cursor's current row. It is identified by name
+    /// only.
     pub fn is_cursor_row(&self) -> bool {
         self.proc_oid == 0 && &*self.name == "cursor_row"
     }
 }
 
 impl Expr {
-    /// If this is WHERE CURRENT OF: the call that finds the row.
+    /// The `cursor_row` call, if this expression is a WHERE CURRENT OF condition.
     pub fn current_of(&self) -> Option<&Call> {
         let Expr::Call(equality) = self else { return None };
         match equality.args.get(1)? {

@@ -13,24 +13,24 @@ use redoubt_functions::{Attribute, Oid, TupleDesc, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-/// The table that an expression is about; it need not be in the catalogs yet.
+/// The table that an expression refers to. It need not be in the catalogs yet.
 #[derive(Clone, Debug)]
 pub struct TableShape {
-    /// Its name.
+    /// The table's name.
     pub name: Arc<str>,
-    /// `pg_class.oid`, or 0 when it has none yet.
+    /// `pg_class.oid`, or 0 if none is assigned yet.
     pub relid: Oid,
-    /// Its columns.
+    /// The table's columns.
     pub desc: TupleDesc,
-    /// The composite type of its rows, or 0.
+    /// The table's composite row type, or 0.
     pub row_type: Oid,
 }
 
-/// Analyzes an expression about a table, or about none. Its columns are `Var`s with `rt` 0. The
-/// type is the expression's own; literals of unknown type have become text.
+/// Analyzes an expression over at most one table, whose columns become `Var`s with `rt` 0. The result is not coerced,
+/// except that literals of unknown type become text.
 ///
 /// # Errors
-/// PostgreSQL's, with positions in the expression's text.
+/// Returns PostgreSQL's analysis errors, with positions in the expression's text.
 pub fn analyze_expression(
     raw: &ast::Expr,
     place: Place,
@@ -52,11 +52,11 @@ pub fn analyze_default(raw: &ast::Expr, column: &Attribute, context: AnalyzeCont
     context.analyzer().default_expression(raw, column)
 }
 
-/// The value that a column gets when none is given: its default, or the next of its identity. `None` is NULL, and a
-/// generated column has none.
+/// The value of a column for which none is given: its default, or the next value of its identity sequence. Returns
+/// `None` for NULL and for a generated column.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog lookup fails.
 pub fn analyze_column_default(
     table: &Relation,
     attno: i16,
@@ -65,17 +65,17 @@ pub fn analyze_column_default(
     context.analyzer().column_default(table, attno)
 }
 
-/// The value that a column without a default gets by its type: a domain's default, or a NULL that the domain may refuse.
-/// `None` is NULL.
+/// The default that a column without its own inherits from its type: a domain's default, or a NULL that is checked
+/// against the domain's constraints. `None` means NULL.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog lookup fails.
 pub fn analyze_type_default(column: &Attribute, context: AnalyzeContext<'_>) -> PgResult<Option<Expr>> {
     context.analyzer().type_default(column)
 }
 
-/// Analyzes what the values of a column become when it gets another type: the expression that USING gives, or else
-/// the column itself, cast as by an assignment. `None` when there is no such cast.
+/// Analyzes the conversion for ALTER COLUMN ... TYPE: the USING expression, or else the column itself, with an
+/// assignment cast to the new type. Returns `None` if there is no such cast.
 ///
 /// # Errors
 /// As [`analyze_expression`].
@@ -107,8 +107,7 @@ pub fn analyze_transform(
     })
 }
 
-/// Casts a column's default, as it is stored, to another type as an assignment would. `None` when there is no such
-/// cast.
+/// Converts a column's stored default to another type with an assignment cast. Returns `None` if there is no such cast.
 ///
 /// # Errors
 /// As [`analyze_expression`].
@@ -124,7 +123,7 @@ pub fn analyze_default_as(
     })
 }
 
-/// Analyzes a value of a partition's bound, cast to the type of the key's column. `None` when there is no such cast.
+/// Analyzes a partition bound value and casts it to the key column's type. Returns `None` if there is no such cast.
 ///
 /// # Errors
 /// As [`analyze_expression`].
@@ -141,7 +140,7 @@ pub fn analyze_partition_value(
     })
 }
 
-/// What implicit casts were put around (`strip_implicit_coercions`).
+/// Removes top-level implicit casts (`strip_implicit_coercions`).
 pub(crate) fn strip_casts(expr: Expr) -> Expr {
     match expr {
         Expr::Relabel { arg, explicit: false, .. } | Expr::CoerceViaIo { arg, explicit: false, .. } => {
@@ -153,7 +152,7 @@ pub(crate) fn strip_casts(expr: Expr) -> Expr {
     }
 }
 
-/// Whether the cast of an array's elements is one that nobody wrote.
+/// Whether the per-element cast of an array coercion is implicit.
 pub(crate) fn is_implicit(cast: &Expr) -> bool {
     match cast {
         Expr::Relabel { explicit, .. } | Expr::CoerceViaIo { explicit, .. } => !explicit,
@@ -165,7 +164,7 @@ pub(crate) fn is_implicit(cast: &Expr) -> bool {
 /// Analyzes the expression of a generated column, cast to the column's type.
 ///
 /// # Errors
-/// As [`analyze_default`]; `42P17` when it is not immutable or refers to what it may not.
+/// As [`analyze_default`]; `42P17` if the expression is not immutable or contains a forbidden reference.
 pub fn analyze_generated(
     raw: &ast::Expr,
     column: &Attribute,
@@ -178,7 +177,7 @@ pub fn analyze_generated(
         let mut expr = analyzer.expr(raw, Place::GeneratedColumn)?;
         // As in PostgreSQL, the cast to the column's type need not be immutable.
         is_accepted = is_accepted || may_be_defined(&expr, analyzer.env)?;
-        // A stored one is cast to the type that the column had.
+        // A stored expression is cast to the column's former type, so remove that cast.
         if (expr.ty().type_oid, expr.ty().typmod) != (column.type_oid, column.typmod) {
             expr = strip_casts(expr);
         }
@@ -239,7 +238,8 @@ pub fn analyze_check(raw: &ast::Expr, table: &TableShape, context: AnalyzeContex
     analyze_condition(raw, Place::CheckConstraint, "CHECK", table, context)
 }
 
-/// The old and the new type of a field that has changed since a stored check was made to build a row with it.
+/// Returns the old and new type of a field used in a stored check's row constructor, if that type has changed since the
+/// check was created.
 ///
 /// # Errors
 /// As [`analyze_check`].
@@ -253,7 +253,7 @@ pub fn retyped_field_in(
     Ok(analyzer.retyped_field)
 }
 
-/// Analyzes a condition about a table's rows; `clause` names it in messages.
+/// Analyzes a condition on a table's rows. `clause` names it in error messages.
 ///
 /// # Errors
 /// As [`analyze_check`].
@@ -271,7 +271,7 @@ pub fn analyze_condition(
     })
 }
 
-/// Analyzes an expression that an index is over; it must be immutable.
+/// Analyzes an index expression, which must be immutable.
 ///
 /// # Errors
 /// As [`analyze_expression`]; `42P17` when it is not immutable.
@@ -307,13 +307,14 @@ pub fn analyze_index_predicate(
     Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message))
 }
 
-/// A table stays usable when a function in one of its definitions is declared mutable later.
+/// Whether the expression is stored, and so was validated at creation. It is not checked again, so that a table stays
+/// usable if a function it uses is later declared mutable.
 fn was_checked(raw: &ast::Expr) -> bool {
     matches!(raw, ast::Expr::Stored(_))
 }
 
 impl Analyzer<'_> {
-    /// Does something at a level that sees one table, or none.
+    /// Runs `f` in a new query level in which only `table`, if any, is visible.
     fn with_table<T>(
         &mut self,
         table: Option<&TableShape>,

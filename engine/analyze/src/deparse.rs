@@ -1,5 +1,5 @@
-//! Typed trees back to SQL, as PostgreSQL's ruleutils.c prints them: what `pg_get_expr`,
-//! `pg_get_viewdef` and `pg_get_constraintdef` show.
+//! Deparses typed trees to SQL as PostgreSQL's ruleutils.c does, for `pg_get_expr`, `pg_get_viewdef` and
+//! `pg_get_constraintdef`.
 //!
 //! Names are qualified where `path` would not find them.
 
@@ -26,24 +26,24 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Env, Oid};
 use std::sync::Arc;
 
-/// What is needed to print a tree.
+/// The catalogs, session and options needed to print a tree.
 pub struct DeparseContext<'a> {
     /// The catalogs, for names.
     pub catalog: CatalogView<'a>,
     /// The session, for the output of constants.
     pub env: &'a dyn Env,
-    /// Schemas in which a name needs no qualification, `pg_catalog` included at its place.
+    /// The search path, with `pg_catalog` at its effective position. Names found in it are not qualified.
     pub path: &'a [Oid],
-    /// Fewer parentheses, as the functions' `pretty` argument asks.
+    /// Whether to omit redundant parentheses, as the `pretty` argument of the `pg_get_*` functions requests.
     pub pretty: bool,
 }
 
 pub use definition::deparse_key;
 
-/// Prints an expression about one table, or about none: columns stand without a qualifier.
+/// Prints an expression over at most one table. Columns are not qualified.
 ///
 /// # Errors
-/// Those of reading the catalogs and of the output functions of constants' types.
+/// Fails if a catalog lookup or a constant's output function fails.
 pub fn deparse_expr(
     expr: &Expr,
     table: Option<&TableShape>,
@@ -57,7 +57,8 @@ pub fn deparse_expr(
     Ok(printer.out)
 }
 
-/// Prints an expression over rows that are parameters, as the condition of a trigger is: `$1` has the first name.
+/// Prints an expression whose parameters are rows, such as a trigger's condition. `$1` is printed as the first name in
+/// `rows`.
 ///
 /// # Errors
 /// As [`deparse_expr`].
@@ -72,8 +73,8 @@ pub fn deparse_over_rows(
     Ok(printer.out)
 }
 
-/// Prints a SELECT. `columns` are the names that its output columns shall have (those of the view that
-/// it defines); without, they have their own.
+/// Prints a SELECT. `columns` overrides the output column names, for example with those of the view that the query
+/// defines.
 ///
 /// # Errors
 /// As [`deparse_expr`]; `0A000` for a statement that changes data.
@@ -87,11 +88,11 @@ pub fn deparse_query(
     Ok(printer.out)
 }
 
-/// Columns that a level of nesting is indented by.
+/// Indentation per nesting level, in columns.
 const INDENT: i32 = 8;
-/// What a join inside FROM is indented by.
+/// Indentation of a join inside FROM.
 const INDENT_JOIN: i32 = 4;
-/// What continued lists are indented by.
+/// Indentation of the continuation lines of a list.
 const INDENT_LIST: i32 = 4;
 /// Beyond this many columns indentation grows more slowly.
 const INDENT_LIMIT: i32 = 40;
@@ -102,17 +103,18 @@ struct Printer<'a> {
     out: String,
     /// Current indentation, in columns.
     indent: i32,
-    /// No line is broken, as in a body that is one RETURN.
+    /// Whether to print without line breaks, as for a body that is a single RETURN.
     is_one_line: bool,
     /// Names that can be referred to, innermost query last.
     scopes: Vec<Scope>,
-    /// Columns are printed with their relation's name.
+    /// Whether columns are qualified with their relation's name.
     prefix: bool,
-    /// A call whose name could be taken for ROLLUP or CUBE must be quoted.
+    /// Whether GROUP BY is being printed, where a function name that could be mistaken for ROLLUP or CUBE needs
+    /// disambiguating.
     in_group_by: bool,
-    /// What parameters are called that are rows.
+    /// Names of the parameters that represent rows.
     rows: &'static [&'static str],
-    /// The function whose body this is, and the names of its parameters.
+    /// The names of the routine and its parameters, when printing a routine body.
     parameters: Option<&'a crate::VariableNames>,
 }
 
@@ -135,7 +137,7 @@ impl<'a> Printer<'a> {
         self.out.push_str(text);
     }
 
-    /// An opening parenthesis that pretty printing does without.
+    /// Prints an opening parenthesis, except in pretty mode.
     fn open(&mut self) {
         if !self.context.pretty {
             self.out.push('(');
@@ -161,7 +163,7 @@ impl<'a> Printer<'a> {
         let columns = if self.indent < INDENT_LIMIT {
             level + extra
         } else {
-            // Deep nesting: a quarter of what is beyond the limit, and not for ever.
+            // For deep nesting, indent by a quarter of the excess over the limit, and wrap around.
             (INDENT_LIMIT + (self.indent - INDENT_LIMIT) / (INDENT / 2)) % INDENT_LIMIT + extra
         };
         self.out.extend(std::iter::repeat_n(' ', usize::try_from(columns).unwrap_or(0)));
@@ -169,7 +171,7 @@ impl<'a> Printer<'a> {
         self.indent = (self.indent + after).max(0);
     }
 
-    /// Separates two words where otherwise a new line does.
+    /// Prints a space in one-line mode, in place of a line break.
     fn blank_in_line(&mut self) {
         if self.is_one_line {
             self.text(" ");
@@ -184,7 +186,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Prints aside: what `print` would have added.
+    /// Runs `print` and returns its output instead of appending it.
     fn aside(&mut self, print: impl FnOnce(&mut Self) -> PgResult<()>) -> PgResult<String> {
         let before = std::mem::take(&mut self.out);
         let result = print(self);

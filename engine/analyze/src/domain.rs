@@ -1,6 +1,6 @@
-//! The value that a domain's constraints are about: VALUE.
+//! The VALUE keyword in a domain's constraints.
 //!
-//! It is analyzed as the one column, `value`, of a table that has no other.
+//! VALUE is analyzed as the column `value` of a one-column table.
 
 use crate::default_expr::TableShape;
 use redoubt_catalog::CatalogView;
@@ -8,18 +8,18 @@ use redoubt_catalog::rows::PgType;
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, TupleDesc};
 
-/// What conditions call the value.
+/// The column name that represents VALUE.
 const VALUE: &str = "value";
 
 /// The table that the constraints of a domain are analyzed against.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog lookup fails.
 pub fn domain_shape(domain: &PgType, catalog: &CatalogView<'_>) -> PgResult<TableShape> {
     let mut attribute = Attribute::new(VALUE, catalog.base_type(domain.typbasetype, -1)?.0);
     (attribute.typmod, attribute.collation) = (domain.typtypmod, domain.typcollation);
     Ok(TableShape {
-        // No name that a condition could use.
+        // An empty name, which no condition can refer to.
         name: "".into(),
         relid: 0,
         desc: TupleDesc::new(vec![attribute]),
@@ -27,7 +27,7 @@ pub fn domain_shape(domain: &PgType, catalog: &CatalogView<'_>) -> PgResult<Tabl
     })
 }
 
-/// A printed condition with VALUE in capitals, as PostgreSQL prints it.
+/// Converts `value` to upper case in a printed condition, as PostgreSQL prints it.
 pub(crate) fn with_capitals(printed: &str) -> String {
     let mut out = String::with_capacity(printed.len());
     let mut rest = printed;

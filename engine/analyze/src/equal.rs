@@ -1,12 +1,12 @@
 //! Structural equality of expressions: PostgreSQL's `equal()` for the analyzer and the planner.
 //!
-//! Positions, names and how a call was written do not count: `a + b` is `int4pl(a, b)`.
+//! Positions, names and call syntax are ignored: `a + b` equals `int4pl(a, b)`.
 
 use crate::query::*;
 use redoubt_functions::{Datum, Oid, compare};
 use std::sync::Arc;
 
-/// Whether two expressions are the same, so that one's value may stand for the other's.
+/// Whether two expressions are equal, so that one can be substituted for the other.
 pub fn same(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Const { value: a, ty: ta }, Expr::Const { value: b, ty: tb }) => {
@@ -49,7 +49,7 @@ pub fn same(a: &Expr, b: &Expr) -> bool {
     }
 }
 
-/// `(a OR b) OR c` is `a OR b OR c`: a dump turns the one into the other.
+/// Compares the arms of two ORs. `(a OR b) OR c` equals `a OR b OR c`, because a dump turns the first into the second.
 fn same_arms(mut a: &[Expr], mut b: &[Expr]) -> bool {
     loop {
         match (a, b) {
@@ -149,7 +149,7 @@ pub fn same_call(a: &Call, b: &Call) -> bool {
         && same_all(&a.args, &b.args)
 }
 
-/// Whether two aggregate calls compute the same.
+/// Whether two aggregate calls compute the same result.
 pub fn same_aggregate(a: &Aggregate, b: &Aggregate) -> bool {
     a.proc_oid == b.proc_oid
         && a.star == b.star
@@ -166,7 +166,7 @@ pub fn same_aggregate(a: &Aggregate, b: &Aggregate) -> bool {
         })
 }
 
-/// Whether two lists are the same, in order.
+/// Whether two expression lists are equal element by element.
 pub fn same_all(a: &[Expr], b: &[Expr]) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b))
 }
@@ -179,8 +179,7 @@ fn same_option(a: &Option<Expr>, b: &Option<Expr>) -> bool {
     }
 }
 
-/// Whether two constants are the same value in every respect: stricter than SQL equality, which
-/// takes 1.0 and 1.00 for equal.
+/// Whether two constants are identical. This is stricter than SQL equality, under which 1.0 equals 1.00.
 pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
     use Datum::*;
     match (a, b) {
@@ -204,7 +203,7 @@ pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
         }
         (Record(a), Record(b)) => {
             let mut fields = a.desc.attrs.iter().zip(a.fields.iter().zip(&b.fields));
-            // No type tells what an anonymous record's columns are.
+            // The type of an anonymous record does not describe its columns, so compare them too.
             let mut columns = a.desc.attrs.iter().zip(b.desc.attrs.iter());
             a.fields.len() == b.fields.len()
                 && (a.type_oid != redoubt_functions::types::RECORD
@@ -226,7 +225,7 @@ pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
     }
 }
 
-// The other parts of a query derive their equality from these three.
+// All other query tree types derive their equality from these three implementations.
 impl PartialEq for Expr {
     fn eq(&self, other: &Self) -> bool {
         same(self, other)

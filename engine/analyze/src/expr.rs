@@ -1,5 +1,4 @@
-//! Expressions: from what was written to typed trees
-//! (PostgreSQL's src/backend/parser/parse_expr.c).
+//! Analysis of raw expressions into typed trees (PostgreSQL's src/backend/parser/parse_expr.c).
 
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::{Coercion, constant};
@@ -9,7 +8,7 @@ use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_sql::tree as ast;
 
 impl Analyzer<'_> {
-    /// Analyzes an expression that stands in `place`. Literals may still be of unknown type.
+    /// Analyzes an expression in the context `place`. Literals in the result may still be of unknown type.
     pub(crate) fn expr(&mut self, expr: &ast::Expr, place: Place) -> PgResult<Expr> {
         let level = self.levels.last_mut().expect("expressions are analyzed at some level");
         let before = level.place.replace(place);
@@ -18,12 +17,12 @@ impl Analyzer<'_> {
         result
     }
 
-    /// Where the expression being analyzed stands.
+    /// The clause that contains the expression being analyzed.
     pub(crate) fn place(&self) -> Place {
         self.levels.last().and_then(|level| level.place).unwrap_or(Place::Other)
     }
 
-    /// A value whose type use did not decide is text, and so are literals in a row.
+    /// Resolves a value of unknown type to text, including literals inside a row.
     pub(crate) fn resolve_unknown(&mut self, expr: Expr, position: Option<usize>) -> PgResult<Expr> {
         if let Expr::Row { fields, ty, names } = expr {
             let fields = fields.into_iter().map(|field| match field {
@@ -38,8 +37,8 @@ impl Analyzer<'_> {
         self.coerce(expr, types::TEXT, -1, Coercion::Implicit, false, position)
     }
 
-    /// The children of AND and OR come flat, and deep trees are refused by the statement layer, so
-    /// that recursion stays within a session's stack.
+    /// Analyzes a subexpression. Recursion fits in a session's stack because the parser flattens AND and OR and rejects
+    /// deep trees.
     fn transform(&mut self, expr: &ast::Expr) -> PgResult<Expr> {
         let transformed = self.transform_node(expr)?;
         // Some constructs copy their operands, so a tree can double at each level on the way up.
@@ -141,7 +140,7 @@ impl Analyzer<'_> {
             ast::Literal::Integer(number) => constant(Datum::Int4(*number), types::INT4),
             // Too large for int4: int8 if it fits, else numeric.
             ast::Literal::Number(text) => match text.parse::<i64>() {
-                // Its digits alone are too large, with their sign it fits.
+                // The digits alone overflow int4, but the negated value fits.
                 Ok(number) if number == i64::from(i32::MIN) => constant(Datum::Int4(i32::MIN), types::INT4),
                 Ok(number) => constant(Datum::Int8(number), types::INT8),
                 Err(_) => {
@@ -233,7 +232,7 @@ impl Analyzer<'_> {
 
     fn cast(&mut self, arg: &ast::Expr, type_name: &ast::TypeName, position: usize) -> PgResult<Expr> {
         let (target, typmod) = self.resolve_type_name(type_name)?;
-        // ARRAY[...]::t[] gives its elements the type right away.
+        // In ARRAY[...]::t[], the elements are coerced directly to the target element type.
         let inner = match arg {
             ast::Expr::Array { elements, pos } => {
                 let base = self.catalog.base_type(target, typmod)?.0;
@@ -249,7 +248,7 @@ impl Analyzer<'_> {
             let coerced = self.coerce_to_target(inner, target, typmod, Coercion::Explicit, true, Some(at));
             return match coerced.map_err(|error| error.at(Some(position)))? {
                 Some(literal @ Expr::Const { .. }) if target == types::UNKNOWN => Ok(literal),
-                // A cast to the bare type forgets the modifier.
+                // A cast to the type without a modifier drops the modifier.
                 Some(expr) if source == target && typmod < 0 && !matches!(expr, Expr::Collate { .. }) => {
                     Ok(Expr::Relabel {
                         ty: crate::query::ColumnType { typmod, ..expr.ty() },
@@ -282,7 +281,7 @@ impl Analyzer<'_> {
         Ok(Expr::Collate { arg: Box::new(inner), collation, position: crate::query::Position::at(position) })
     }
 
-    /// The collation of this name.
+    /// Looks up a collation by name.
     pub(crate) fn resolve_collation(&self, name: &ast::ObjectName, position: usize) -> PgResult<Oid> {
         let path = match self.schema_in(name)? {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
@@ -345,7 +344,7 @@ impl Analyzer<'_> {
         Ok(Expr::Case { arg: arg.map(|(arg, _)| Box::new(arg)), whens, otherwise: Box::new(otherwise), ty })
     }
 
-    /// Arguments brought to their common type: COALESCE, GREATEST, LEAST.
+    /// Analyzes the arguments of COALESCE, GREATEST or LEAST and coerces them to their common type.
     fn common_args(&mut self, raw: &[ast::Expr], construct: &str) -> PgResult<(Vec<Expr>, ColumnType)> {
         let mut args = Vec::with_capacity(raw.len());
         for arg in raw {

@@ -10,8 +10,7 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    /// ARRAY[...]. `target` is the array type, element type and modifier that a cast around it asks
-    /// for.
+    /// Analyzes ARRAY[...]. `target` is the array type, element type and modifier of an enclosing cast.
     pub(crate) fn array(
         &mut self,
         elements: &[ast::Expr],
@@ -78,7 +77,8 @@ impl Analyzer<'_> {
         Ok(Expr::Array { elements: coerced, element_type, multidim, ty })
     }
 
-    /// Array type, element type, the type elements are cast to, and modifier.
+    /// Infers an array constructor's array type, element type, the type that its elements are cast to, and its
+    /// modifier.
     fn array_types(&self, elements: &[(Expr, usize)], position: usize) -> PgResult<(Oid, Oid, Oid, i32)> {
         if elements.is_empty() {
             return Err(PgError::new(code::INDETERMINATE_DATATYPE, "cannot determine type of empty array")
@@ -101,8 +101,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Subscripts and fields behind an expression, from left to right. Neighbouring subscripts
-    /// belong to one reference.
+    /// Applies subscripts and field selections to an expression, from left to right. Adjacent subscripts form one
+    /// reference.
     pub(crate) fn indirection(&mut self, arg: &ast::Expr, path: &[ast::Indirection]) -> PgResult<Expr> {
         let place = self.place();
         let mut value = self.expr(arg, place)?;
@@ -136,7 +136,7 @@ impl Analyzer<'_> {
         self.subscript(value, &subscripts, arg.location())
     }
 
-    /// The FROM item that a value is the whole row of.
+    /// The name of the FROM item, if `value` is a whole-row reference.
     fn whole_row_name(&self, value: &Expr) -> Option<Arc<str>> {
         match value {
             Expr::Var(var) if var.attno == 0 => {
@@ -225,7 +225,7 @@ impl Analyzer<'_> {
         let mut indexes = Vec::with_capacity(steps.len());
         for step in steps {
             indexes.push(match step {
-                // Among slices a single subscript is an upper bound over a lower bound of 1.
+                // In a slice, a single subscript is an upper bound with an implied lower bound of 1.
                 ast::Indirection::Index(index) if slice => {
                     let one = crate::coerce::constant(redoubt_functions::Datum::Int4(1), types::INT4);
                     (Some(one), Some(self.index(index)?))
@@ -243,7 +243,7 @@ impl Analyzer<'_> {
         Ok(Expr::Subscript { arg: Box::new(value), indexes, slice, ty })
     }
 
-    /// The one subscript of an extension's type.
+    /// Analyzes a subscript on an extension type that takes a single text key.
     fn text_subscript(&mut self, name: &str, value: Expr, steps: &[&ast::Indirection]) -> PgResult<Expr> {
         let [ast::Indirection::Index(raw)] = steps else {
             return Err(PgError::new(

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// The strategy number of `=` in a B-tree family.
 const EQUAL: i16 = 3;
-/// Of a row in IS DISTINCT FROM.
+/// Maximum number of row fields for which IS DISTINCT FROM builds nested binary ORs instead of a flat list.
 const MAX_NESTED_FIELDS: usize = 64;
 
 impl Analyzer<'_> {
@@ -39,12 +39,13 @@ impl Analyzer<'_> {
         Ok(Expr::Row { fields: analyzed, ty: self.plain_type(types::RECORD)?, names: Vec::new() })
     }
 
-    /// Fields for a comparison: literals keep their unknown type, so that the other side decides.
+    /// Analyzes row fields for a comparison. Literals keep their unknown type, so that the other side determines it.
     fn row_fields(&mut self, fields: &[ast::Expr]) -> PgResult<Vec<(Expr, usize)>> {
         self.expression_row(fields, self.place(), false)
     }
 
-    /// Whether an operator between two row constructors is applied to their fields. One for whole rows, as `*=`, is not.
+    /// Whether an operator between two row constructors is applied field by field. A whole-row operator such as `*=` is
+    /// not.
     pub(crate) fn compares_fields(&self, name: &ast::OpName) -> PgResult<bool> {
         if matches!(&*name.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=") {
             return Ok(true);
@@ -111,7 +112,8 @@ impl Analyzer<'_> {
         Ok(Expr::RowCompare { calls, equalities, op })
     }
 
-    /// Operators of other names compare rows if B-tree families give all of them one meaning.
+    /// Builds a row comparison for a nonstandard operator name, if all the operators have the same strategy in B-tree
+    /// families.
     fn row_comparison_by_family(&mut self, calls: Vec<Call>, position: usize) -> PgResult<Option<Expr>> {
         use RowCompareOp::{Greater, GreaterEqual, Less, LessEqual};
         let (mut operators, mut negators) = (Vec::new(), Vec::new());
@@ -180,8 +182,8 @@ impl Analyzer<'_> {
         Ok(*call)
     }
 
-    /// IS [NOT] DISTINCT FROM. Rows of literals compare field by field; a plain NULL on one side is
-    /// a null test.
+    /// Analyzes IS [NOT] DISTINCT FROM. Row constructors are compared field by field, and a plain NULL on one side
+    /// becomes a null test.
     pub(crate) fn distinct(
         &mut self,
         left: &ast::Expr,
@@ -247,7 +249,7 @@ impl Analyzer<'_> {
         Ok(match (tests.len(), negated) {
             (0, _) => crate::coerce::constant(redoubt_functions::Datum::Bool(negated), types::BOOL),
             (1, _) => tests.pop().expect("there is one"),
-            // In pairs, as definitions show it, unless the tree would be deep.
+            // Nest the ORs in pairs, as deparsed definitions show them, unless the tree would be too deep.
             (..=MAX_NESTED_FIELDS, false) => {
                 tests.into_iter().reduce(|before, test| Expr::Or(vec![before, test])).expect("there are some")
             }
@@ -272,8 +274,8 @@ impl Analyzer<'_> {
         Ok(Expr::NullIf { equality: call, ty })
     }
 
-    /// IN: constants and parameters of one type become `= ANY (ARRAY[...])`; whatever contains
-    /// columns, and rows, become a chain of comparisons.
+    /// Analyzes IN. Constants and parameters of a common type become `= ANY (ARRAY[...])`. Rows, and items that contain
+    /// columns, become a chain of comparisons.
     pub(crate) fn in_list(
         &mut self,
         arg: &ast::Expr,
@@ -319,7 +321,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// The array form, if all constants have a common scalar type.
+    /// Builds the `ANY (ARRAY[...])` form of IN, if all constants have a common scalar type.
     fn in_array(
         &mut self,
         arg: &ast::Expr,
@@ -358,13 +360,13 @@ impl Analyzer<'_> {
 
 /// Whether an expression refers to columns of this level.
 fn has_var(expr: &Expr) -> bool {
-    // A subquery may reach out; it is not a constant either.
+    // A subquery may refer to outer columns, and is not a constant in any case.
     crate::visit::any(expr, &mut |node, _| {
         matches!(node, Expr::Var(var) if var.levels_up == 0) || matches!(node, Expr::SubLink(_))
     })
 }
 
-/// The error for an operator by which rows have no order.
+/// The error for an operator that cannot be used to compare rows.
 pub fn not_a_row_comparison(symbol: &str) -> PgError {
     let message = format!("could not determine interpretation of row comparison operator {symbol}");
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)

@@ -22,7 +22,7 @@ impl Analyzer<'_> {
             ast::SubLinkKind::Array => {
                 let query = self.sub_query(&link.query)?;
                 let element = self.only_column(&query, link.pos)?;
-                // An array that has no array type over it grows a dimension.
+                // If the column is itself an array with no array type of its own, the result has one more dimension.
                 let array = match self.catalog.array_type(element.type_oid)? {
                     None if self.type_info(element.type_oid)?.is_array() => Some(element.type_oid),
                     array => array,
@@ -46,7 +46,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// `(a, b) op (SELECT c, d ...)`: one row.
+    /// Analyzes `(a, b) op (SELECT c, d ...)`, where the subquery returns one row.
     pub(crate) fn row_compare_sublink(
         &mut self,
         op: &ast::OpName,
@@ -146,7 +146,8 @@ impl Analyzer<'_> {
         Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)))
     }
 
-    /// Set-returning functions are allowed in few places (`check_srf_call_placement`).
+    /// Checks that a set-returning function is allowed in the current clause, and records its use
+    /// (`check_srf_call_placement`).
     pub(crate) fn note_set_returning(&mut self, position: usize) -> PgResult<()> {
         let place = match self.place() {
             Place::SelectTarget

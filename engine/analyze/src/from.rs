@@ -1,5 +1,5 @@
-//! FROM: tables, subqueries, functions and joins, and what each makes visible
-//! (PostgreSQL's src/backend/parser/parse_clause.c).
+//! FROM: tables, subqueries, functions and joins, and the names that each makes visible (PostgreSQL's
+//! src/backend/parser/parse_clause.c).
 
 use crate::analyzer::{Analyzer, Place};
 use crate::query::{FromItem, Perms};
@@ -7,13 +7,13 @@ use crate::scope::NsItem;
 use redoubt_error::PgResult;
 use redoubt_sql::tree as ast;
 
-/// One item of FROM, analyzed.
+/// An analyzed FROM item.
 pub(crate) struct Ranged {
-    /// Its place in the join tree.
+    /// The item's node in the join tree.
     pub item: FromItem,
-    /// Its columns.
+    /// The namespace item that holds its output columns.
     pub top: NsItem,
-    /// Everything that it makes visible, `top` included.
+    /// All namespace items that it makes visible, including `top`.
     pub names: Vec<NsItem>,
 }
 
@@ -24,14 +24,14 @@ impl Ranged {
 }
 
 impl Analyzer<'_> {
-    /// Adds a FROM list to the scope, and gives its join tree (`transformFromClause`).
+    /// Adds a FROM list to the scope, and returns its join tree (`transformFromClause`).
     pub(crate) fn range_list(&mut self, list: &[ast::TableRef]) -> PgResult<Vec<FromItem>> {
         let mut items = Vec::with_capacity(list.len());
         for raw in list {
             self.env.check_interrupts()?;
             let Ranged { item, mut names, .. } = self.range_item(raw)?;
             Self::check_conflicts(&self.level().scope.items, &names)?;
-            // What follows sees it in LATERAL items only.
+            // Later FROM items can see this one only if they are LATERAL.
             set_lateral(&mut names, true, true);
             self.level().scope.items.append(&mut names);
             items.push(item);
@@ -91,7 +91,7 @@ impl Analyzer<'_> {
         Ok(NsItem { rel_visible: alias.is_some(), ..item })
     }
 
-    /// Does something at a place of FROM, where items to the left are visible or not.
+    /// Runs `f` for a FROM item. Items to its left are visible only if `lateral` is set.
     pub(crate) fn at_lateral<T>(
         &mut self,
         lateral: bool,
@@ -108,7 +108,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Marks what items to the right may see.
+/// Sets the flags that control whether FROM items to the right may refer to `items`.
 pub(crate) fn set_lateral(items: &mut [NsItem], lateral_only: bool, lateral_ok: bool) {
     for item in items {
         item.lateral_only = lateral_only;

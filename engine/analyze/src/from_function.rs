@@ -14,7 +14,7 @@ use redoubt_functions::{Oid, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-/// The columns that a function yields.
+/// The result columns of a function in FROM.
 struct Yield {
     names: Vec<Arc<str>>,
     columns: Vec<ColumnType>,
@@ -75,7 +75,7 @@ impl Analyzer<'_> {
             if single && !raw.ordinality {
                 row_type = yielded.row_type;
             } else {
-                // Aliases name the columns that follow by their positions, which must not move.
+                // Aliases name the following columns by position, so those positions must not shift.
                 let count = (0..yielded.names.len()).take_while(|index| is_in_star(&value, *index)).count();
                 yielded.names.truncate(count);
                 yielded.columns.truncate(count);
@@ -99,7 +99,7 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// The columns that `*` gives of an item: see [`is_in_star`].
+    /// The columns that `*` expands to for a FROM item; see [`is_in_star`].
     pub(crate) fn star_columns(&mut self, up: usize, item: usize, position: usize) -> Vec<(Arc<str>, Expr)> {
         let mut columns = self.expand_item(up, item, position);
         columns.retain(|(_, value)| {
@@ -115,7 +115,7 @@ impl Analyzer<'_> {
         columns
     }
 
-    /// What a function yields, by its result type (`get_expr_result_type`).
+    /// Determines a function's result columns from its result type (`get_expr_result_type`).
     fn function_columns(
         &mut self,
         value: &Expr,
@@ -205,7 +205,7 @@ impl Analyzer<'_> {
         Ok(if columns.is_empty() { None } else { Some((names, columns)) })
     }
 
-    /// `AS (a int, b text)`.
+    /// Analyzes a column definition list such as `AS (a int, b text)`.
     fn defined_columns(&mut self, definitions: &[ast::ColumnDefinition]) -> PgResult<Yield> {
         let (mut names, mut columns): (Vec<Arc<str>>, Vec<ColumnType>) = Default::default();
         for definition in definitions {
@@ -231,7 +231,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// A function in FROM may return a set, its arguments may not.
+/// Rejects set-returning functions in the arguments of a function in FROM.
 fn check_nested_sets(value: &Expr) -> PgResult<()> {
     let mut error = None;
     visit::visit(value, 0, &mut |node, depth| {
@@ -248,7 +248,7 @@ fn check_nested_sets(value: &Expr) -> PgResult<()> {
     error.map_or(Ok(()), Err)
 }
 
-/// `unnest(a, b)` is short for one call per argument.
+/// Expands `unnest(a, b)` into one call per argument.
 fn expand_unnest(
     calls: &[(ast::Expr, Vec<ast::ColumnDefinition>)],
 ) -> Vec<(ast::Expr, Vec<ast::ColumnDefinition>)> {

@@ -18,13 +18,14 @@ const INTERNAL_LANGUAGE: Oid = 12;
 /// `pg_language.oid` of `c`.
 const C_LANGUAGE: Oid = 13;
 
-/// Earlier releases let any role declare an argument as `unknown`, and so take the calls that are meant for a built-in function.
+/// Whether a user-defined function declares an `unknown` argument. Earlier releases let any role do so, and thereby
+/// intercept calls meant for a built-in function.
 fn captures_literals(proc: &PgProc) -> bool {
     (proc.prokind == 'a' || ![INTERNAL_LANGUAGE, C_LANGUAGE].contains(&proc.prolang))
         && proc.proargtypes.contains(&types::UNKNOWN)
 }
 
-/// A function found, with how the actual arguments map to its parameters.
+/// A candidate function, with the mapping from actual arguments to its parameters.
 #[derive(Clone, Debug)]
 pub(crate) struct Match {
     pub proc: Arc<PgProc>,
@@ -32,11 +33,11 @@ pub(crate) struct Match {
     pub order: Option<Vec<Option<usize>>>,
     /// Parameters from this index on are elements of the VARIADIC array.
     pub variadic_from: Option<usize>,
-    /// Another function of its schema takes the same arguments, by defaults or VARIADIC.
+    /// Whether another function in the same schema accepts the same arguments, through defaults or VARIADIC.
     pub has_twin: bool,
 }
 
-/// The outcome of a look-up by name and types.
+/// The result of looking up a function by name and argument types.
 enum Found {
     Function(Candidate<Match>),
     /// `typename(x)` is a cast.
@@ -52,7 +53,7 @@ impl Analyzer<'_> {
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))
     }
 
-    /// The parts of a call that come from the function itself.
+    /// Builds a call node from the function's catalog entry and the given arguments.
     pub(crate) fn call_of(&self, proc: &PgProc, args: Vec<Expr>) -> Call {
         Call {
             proc_oid: proc.oid,
@@ -75,7 +76,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// A call as the grammar gives it (`ParseFuncOrColumn`).
+    /// Analyzes a raw function call (`ParseFuncOrColumn`).
     pub(crate) fn func_call(&mut self, call: &ast::FuncCall) -> PgResult<Expr> {
         let place = self.place();
         let mut args = Vec::with_capacity(call.args.len());
@@ -129,7 +130,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// `f(x)` may be field f of the composite x.
+    /// Tries to resolve `f(x)` as field `f` of the composite `x`.
     fn field_by_function(&mut self, call: &ast::FuncCall, arg: Expr) -> PgResult<Option<Expr>> {
         let plain =
             call.name.parts.len() == 1 && call.over.is_none() && call.filter.is_none() && !call.distinct;
@@ -140,7 +141,7 @@ impl Analyzer<'_> {
         self.field_of(arg, &call.name.last().name)
     }
 
-    /// `(x).f` may be the function f of x.
+    /// Tries to resolve `(x).f` as the call `f(x)`.
     pub(crate) fn function_by_field(&mut self, arg: Expr, name: &ast::Ident) -> PgResult<Option<Expr>> {
         let mut call = ast::FuncCall::system("", Vec::new(), name.pos);
         (call.name.parts, call.sql_syntax) = (vec![name.clone()], false);
@@ -185,8 +186,8 @@ impl Analyzer<'_> {
         Ok(format!("{name}({})", parts.join(", ")))
     }
 
-    /// The function that a call with arguments of these types means, with its parameters' and its result's types;
-    /// polymorphic ones are made actual.
+    /// Resolves the function called with arguments of these types. Returns it with its parameter and result types, with
+    /// polymorphic types resolved.
     pub(crate) fn function_for(
         &mut self,
         name: &ast::ObjectName,
@@ -199,14 +200,14 @@ impl Analyzer<'_> {
         let (proc, mut parameters) = (found.target.proc, found.args);
         let is_open = actual.iter().any(|oid| crate::coerce::is_polymorphic(*oid));
         let result = match is_open {
-            // What it is depends on the call of whatever calls it.
+            // The actual result type depends on how the polymorphic caller is itself called.
             true => proc.prorettype,
             false => self.resolve_generics(actual, &mut parameters, proc.prorettype)?,
         };
         Ok(Some(CalledFunction { proc, parameters, result }))
     }
 
-    /// `func_get_detail`.
+    /// Looks up a function by name and argument types (`func_get_detail`).
     fn find_function(
         &mut self,
         name: &ast::ObjectName,
@@ -236,8 +237,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// A type's name used as a function of one argument is a cast, if the cast is trivial or goes
-    /// through text.
+    /// Resolves a one-argument call of a type name as a cast, if the cast is binary-compatible or goes through text
+    /// I/O.
     fn cast_by_name(&mut self, name: &ast::ObjectName, source: Oid) -> PgResult<Option<Oid>> {
         let found = match self.schema_in(name)? {
             Some(schema) => {
@@ -255,7 +256,7 @@ impl Analyzer<'_> {
         }
         let trivial = match self.find_pathway(target, source, Coercion::Explicit)? {
             Pathway::Relabel => true,
-            // Only between strings' own types and others, as PostgreSQL has it.
+            // As in PostgreSQL, an I/O conversion qualifies unless it is from a row type to a string type.
             Pathway::ViaIo => {
                 !((source == types::RECORD || self.type_info(source)?.typtype == 'c')
                     && self.type_info(target)?.category == 'S')
@@ -265,7 +266,7 @@ impl Analyzer<'_> {
         Ok(trivial.then_some(target))
     }
 
-    /// All visible functions of the name that take so many arguments (`FuncnameGetCandidates`).
+    /// All visible functions with this name that accept this number of arguments (`FuncnameGetCandidates`).
     fn function_candidates(
         &self,
         name: &ast::ObjectName,
@@ -288,7 +289,7 @@ impl Analyzer<'_> {
             }
             for proc in procs.iter().filter(|proc| proc.pronamespace == schema && !captures_literals(proc)) {
                 let Some(candidate) = arrange(proc, actual.len(), names, variadic) else { continue };
-                // The same declared types earlier in the path, or without VARIADIC, win.
+                // Among candidates with the same declared types, the one earlier in the path or without VARIADIC wins.
                 match found.iter_mut().find(|other| other.args == candidate.args) {
                     Some(other)
                         if other.target.variadic_from.is_some()
@@ -339,7 +340,7 @@ impl Analyzer<'_> {
             let error = PgError::new(code::DATATYPE_MISMATCH, "VARIADIC argument must be an array");
             return Err(error.at(positions.last().copied()));
         }
-        // Several keys of WITHIN GROUP have a collation each.
+        // With several WITHIN GROUP keys, each has its own collation.
         let collation =
             if call.within_group && call.order_by.len() > 1 { 0 } else { self.common_collation(&args)? };
         let ty = self.plain_type(result)?.under(collation);
@@ -378,7 +379,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// DISTINCT, ORDER BY, FILTER, * and OVER belong to aggregates and window functions.
+    /// Checks DISTINCT, ORDER BY, FILTER, * and OVER, which only aggregates and window functions accept.
     fn check_decorations(&self, call: &ast::FuncCall, proc: &PgProc) -> PgResult<()> {
         let name = call.name.dotted();
         let refuse = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).at(Some(call.pos)));
@@ -414,7 +415,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Puts named arguments in their places and fills in defaults. Says whether anything changed.
+    /// Reorders named arguments and fills in defaults. Returns whether anything changed.
     fn apply_order(
         &mut self,
         found: &Candidate<Match>,
@@ -452,7 +453,7 @@ impl Analyzer<'_> {
         Ok(true)
     }
 
-    /// The arguments from `first` on become one array.
+    /// Collects the arguments from index `first` onward into one array.
     fn gather_variadic(&mut self, mut args: Vec<Expr>, first: usize) -> PgResult<Vec<Expr>> {
         let elements = args.split_off(first);
         let element_type = elements[0].ty().type_oid;
@@ -550,7 +551,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Named arguments come last, each name once.
+/// Checks that named arguments come last and that no name is repeated.
 fn check_notation(name: Option<&ast::Ident>, before: &[Option<Arc<str>>], position: usize) -> PgResult<()> {
     let (message, position) = match name {
         Some(name) if before.iter().flatten().any(|known| *known == name.name) => {

@@ -7,7 +7,8 @@ use redoubt_catalog::rows::PgProc;
 use redoubt_functions::types;
 use std::sync::Arc;
 
-/// Whether a function can take so many arguments in this notation, and with which declared types.
+/// Matches `count` arguments in the given notation against a function. Returns the candidate with its declared types,
+/// or `None` if they do not fit.
 pub(crate) fn arrange(
     proc: &Arc<PgProc>,
     count: usize,
@@ -18,7 +19,7 @@ pub(crate) fn arrange(
     let defaults = proc.pronargdefaults as usize;
     if names.iter().any(Option::is_some) {
         let order = match_named(proc, count, names)?;
-        // The array of a variadic parameter has to be the last argument, with the key word.
+        // The array for a variadic parameter must be the last argument, marked with VARIADIC.
         if proc.provariadic != 0 && !(variadic && order.last() == Some(&Some(count - 1))) {
             return None;
         }
@@ -57,7 +58,7 @@ pub(crate) fn arrange(
     })
 }
 
-/// Named notation: which actual argument each parameter takes; every one without must have a
+/// Maps each parameter to its actual argument in named notation. Every parameter without an argument must have a
 /// default (`MatchNamedCall`).
 fn match_named(proc: &PgProc, count: usize, names: &[Option<Arc<str>>]) -> Option<Vec<Option<usize>>> {
     let parameters = proc.pronargs as usize;
@@ -65,7 +66,7 @@ fn match_named(proc: &PgProc, count: usize, names: &[Option<Arc<str>>]) -> Optio
         return None;
     }
     let declared = proc.proargnames.as_ref()?;
-    // Input parameters only; without modes all are.
+    // Consider input parameters only. Without modes, all parameters are inputs.
     let inputs: Vec<&Arc<str>> = match &proc.proargmodes {
         None => declared.iter().collect(),
         Some(modes) => declared
@@ -91,7 +92,8 @@ fn match_named(proc: &PgProc, count: usize, names: &[Option<Arc<str>>]) -> Optio
     complete.then_some(order)
 }
 
-/// How a call is printed. Defaults are written out, and so a call that needs some goes by position.
+/// Determines how a call is printed. Defaults are expanded in the tree, so a call that uses them records which
+/// parameters were written.
 pub(crate) fn form_of(call: &redoubt_sql::tree::FuncCall, found: &Match) -> CallForm {
     match &found.order {
         Some(order) => {

@@ -1,12 +1,12 @@
-//! Polymorphic types: what ANYELEMENT, ANYARRAY, ANYCOMPATIBLE and their kin stand for in a call
-//! (documentation, "Polymorphic Types"; PostgreSQL's enforce_generic_type_consistency).
+//! Resolution of polymorphic types such as ANYELEMENT, ANYARRAY and ANYCOMPATIBLE in a call (documentation,
+//! "Polymorphic Types"; PostgreSQL's enforce_generic_type_consistency).
 
 use crate::analyzer::Analyzer;
 use crate::coerce::{Coercion, is_polymorphic};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 
-/// The concrete types found for the two families.
+/// The concrete types resolved for the ANYELEMENT and ANYCOMPATIBLE families.
 #[derive(Default)]
 struct Found {
     /// ANYELEMENT's type, 0 while unknown.
@@ -17,11 +17,11 @@ struct Found {
     range: Oid,
     /// ANYMULTIRANGE's type, 0 if no argument gave one.
     multirange: Oid,
-    /// Some argument of the first family is there.
+    /// Whether any parameter is of the ANYELEMENT family.
     simple: bool,
     /// The types that ANYCOMPATIBLE must reconcile.
     compatible_inputs: Vec<Oid>,
-    /// Some argument of the second family is there.
+    /// Whether any parameter is of the ANYCOMPATIBLE family.
     compatible_family: bool,
     /// ANYCOMPATIBLE's type.
     compatible: Oid,
@@ -41,7 +41,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Replaces polymorphic types in `declared` by what they stand for, and gives the result type.
+    /// Replaces the polymorphic types in `declared` with concrete types, and returns the result type.
     pub(crate) fn resolve_generics(
         &self,
         actual: &[Oid],
@@ -52,7 +52,7 @@ impl Analyzer<'_> {
             return Ok(result);
         }
         let mut found = self.find_generics(actual, declared)?;
-        // Statistics have columns of type anyarray, which stay that.
+        // Statistics catalogs have columns of type anyarray, which keep that type.
         if found.simple && found.element == 0 && found.array != types::ANYARRAY {
             return Err(mismatch(
                 "could not determine polymorphic type because input has type unknown".into(),
@@ -70,7 +70,7 @@ impl Analyzer<'_> {
             found.array = self.array_over(found.element)?;
         }
         if found.compatible_range == 0 {
-            // No other type tells which range it is. The range type is named first, wherever it is asked for.
+            // A range type cannot be inferred from the other types. Report it first, wherever it is declared.
             let kinds = [types::ANYCOMPATIBLERANGE, types::ANYCOMPATIBLEMULTIRANGE];
             if let Some(generic) = kinds.into_iter().find(|oid| result == *oid || declared.contains(oid)) {
                 self.substitute(&found, generic)?;
@@ -129,7 +129,7 @@ impl Analyzer<'_> {
         self.range_of(range, multirange, "anycompatiblerange", "anycompatiblemultirange")?;
         self.check_restrictions(&found, declared)?;
         if found.compatible_range != 0 {
-            // Ranges are never cast: the others must become their bounds' type.
+            // Ranges are never cast, so the other arguments must be coerced to the range's subtype.
             let bound = self.range_bound(found.compatible_range, "anycompatiblerange")?;
             found.compatible_inputs.push(bound);
             found.compatible = self.common_of(&found.compatible_inputs)?;
@@ -150,7 +150,7 @@ impl Analyzer<'_> {
         Ok(found)
     }
 
-    /// A multirange gives the range type that it is of.
+    /// Derives the range type from a multirange type, and checks it against any range type already found.
     fn range_of(&self, range: &mut Oid, multirange: Oid, name: &str, multi_name: &str) -> PgResult<()> {
         if multirange == 0 {
             return Ok(());
@@ -300,7 +300,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// The common type of the inputs of the second family (`select_common_type_from_oids`).
+    /// The common type of the ANYCOMPATIBLE family's inputs (`select_common_type_from_oids`).
     fn common_of(&self, inputs: &[Oid]) -> PgResult<Oid> {
         let Some((&first, rest)) = inputs.split_first() else { return Ok(types::TEXT) };
         let mut chosen = first;

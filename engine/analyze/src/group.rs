@@ -1,5 +1,5 @@
-//! ORDER BY, GROUP BY, DISTINCT and LIMIT: which output column an item means, and by which
-//! operators it is sorted and grouped (PostgreSQL's src/backend/parser/parse_clause.c).
+//! ORDER BY, GROUP BY, DISTINCT and LIMIT: resolves items to output columns, and chooses their sort and grouping
+//! operators (PostgreSQL's src/backend/parser/parse_clause.c).
 
 use crate::analyzer::{Analyzer, Place};
 use crate::equal;
@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
 
-/// A clause's words in messages.
+/// The clause's name in error messages.
 fn clause_name(place: Place) -> &'static str {
     match place {
         Place::GroupBy => "GROUP BY",
@@ -31,7 +31,7 @@ fn integer_literal(raw: &ast::Expr) -> Option<i64> {
     }
 }
 
-/// Another constant than an integer.
+/// Whether `raw` is a literal other than an integer.
 fn other_literal(raw: &ast::Expr) -> bool {
     match raw {
         ast::Expr::Literal { value, .. } => !matches!(value, ast::Literal::Integer(_)),
@@ -43,8 +43,8 @@ fn other_literal(raw: &ast::Expr) -> bool {
 }
 
 impl Analyzer<'_> {
-    /// The target entry that an item means by SQL92's rules: an output column's name or number, or
-    /// else an expression (`findTargetlistEntrySQL92`).
+    /// Finds an item's target entry by SQL92's rules: an output column name or number, or else an expression
+    /// (`findTargetlistEntrySQL92`).
     pub(crate) fn find_target(
         &mut self,
         raw: &ast::Expr,
@@ -55,7 +55,7 @@ impl Analyzer<'_> {
             && let [name] = column.parts.as_slice()
             && !column.star
         {
-            // In GROUP BY a column of FROM comes before an output column.
+            // In GROUP BY, a FROM column takes precedence over an output column.
             let hidden = place == Place::GroupBy && self.is_from_column(&name.name, column.pos)?;
             if !hidden && let Some(found) = named_target(&name.name, targets, place, column.pos)? {
                 self.check_target_sql92(targets, found, place)?;
@@ -79,7 +79,7 @@ impl Analyzer<'_> {
         self.find_target_sql99(raw, targets, place)
     }
 
-    /// GROUP BY may not name an output column that aggregates.
+    /// Rejects a GROUP BY reference to an output column that contains an aggregate or window function.
     fn check_target_sql92(&mut self, targets: &Targets, index: usize, place: Place) -> PgResult<()> {
         if place != Place::GroupBy {
             return Ok(());
@@ -112,7 +112,8 @@ impl Analyzer<'_> {
         place: Place,
     ) -> PgResult<usize> {
         let expr = self.expr(raw, place)?;
-        // An implicit cast around an output column belongs to a merged column, which may sort and group unlike its side.
+        // An implicit cast on an output column belongs to a merged column, which may sort and group differently from
+        // the join input that it casts.
         let same = targets.entries.iter().position(|entry| equal::same(&expr, &entry.expr));
         let side = targets.entries.iter().position(|entry| equal::same(&expr, strip_implicit(&entry.expr)));
         if let Some(found) = self.by_merge_rules(same, side) {
@@ -161,8 +162,8 @@ impl Analyzer<'_> {
         Ok(SortGroup { target: index, descending, nulls_first, sort_operator, eq_operator })
     }
 
-    /// ORDER BY ... USING: the operator must be `<` or `>` of a btree family. Gives it, the equality
-    /// that goes with it, and whether it sorts downwards.
+    /// Resolves the operator of ORDER BY ... USING, which must be `<` or `>` of a btree family. Returns the operator,
+    /// the matching equality operator, and whether the order is descending.
     pub(crate) fn using_operator(
         &self,
         name: &ast::OpName,
@@ -189,7 +190,8 @@ impl Analyzer<'_> {
             .at(Some(position)))
     }
 
-    /// A literal that is sorted or grouped by is text.
+    /// Prepares a target entry for use as a sort or grouping key: an unknown literal becomes text, and the collation
+    /// must be determinate.
     fn settle_target(&mut self, targets: &mut Targets, index: usize) -> PgResult<()> {
         let entry = &mut targets.entries[index];
         if entry.expr.ty().type_oid == types::UNKNOWN {
@@ -199,7 +201,7 @@ impl Analyzer<'_> {
         self.check_determinate(&entry.expr)
     }
 
-    /// A key with the type's default grouping (`addTargetToGroupList`); sorting need not be possible.
+    /// Builds a grouping key with the type's default operators (`addTargetToGroupList`). The type need not be sortable.
     pub(crate) fn group_key(
         &mut self,
         targets: &mut Targets,
@@ -252,7 +254,7 @@ impl Analyzer<'_> {
         Ok(Distinct::All(keys))
     }
 
-    /// DISTINCT ON: its items must be the first of ORDER BY (`transformDistinctOnClause`).
+    /// Analyzes DISTINCT ON, whose items must match the leading ORDER BY items (`transformDistinctOnClause`).
     pub(crate) fn distinct_on_clause(
         &mut self,
         raw: &[ast::Expr],
@@ -271,7 +273,7 @@ impl Analyzer<'_> {
         let mut skipped = false;
         for key in sort {
             match wanted.iter().find(|(index, _)| *index == key.target) {
-                // A key that is repeated in the other direction sorts nothing.
+                // A key repeated with the opposite direction has no effect on the order.
                 Some(_)
                     if keys
                         .iter()
@@ -305,7 +307,8 @@ impl Analyzer<'_> {
         self.coerce_to_boolean(expr, clause, raw.location()).map(Some)
     }
 
-    /// LIMIT and OFFSET: an int8 without columns of this query (`transformLimitClause`).
+    /// Analyzes LIMIT or OFFSET: an int8 expression that may not refer to this query's columns
+    /// (`transformLimitClause`).
     pub(crate) fn limit_clause(
         &mut self,
         raw: Option<&ast::Expr>,
@@ -329,7 +332,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// The one output column of this name; several must be the same expression.
+/// Finds the output column with this name. If there are several, they must be the same expression.
 fn named_target(name: &str, targets: &Targets, place: Place, position: usize) -> PgResult<Option<usize>> {
     let mut found: Option<usize> = None;
     for (index, entry) in targets.entries.iter().enumerate() {
@@ -348,7 +351,7 @@ fn named_target(name: &str, targets: &Targets, place: Place, position: usize) ->
     Ok(found)
 }
 
-/// The expression below casts that nobody wrote.
+/// Returns the expression without its top-level implicit casts.
 pub(crate) fn strip_implicit(expr: &Expr) -> &Expr {
     use crate::query::CallForm;
     match expr {

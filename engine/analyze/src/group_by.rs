@@ -6,12 +6,13 @@ use crate::target::Targets;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
 
-/// More expanded sets than this are refused.
+/// Maximum number of grouping sets after expansion.
 const MAX_SETS: usize = 4096;
-/// A larger CUBE is refused.
+/// Maximum number of elements in a CUBE.
 const MAX_CUBE: usize = 12;
 
-/// The keys and, if there are grouping sets, the sets of indexes into them and how they were written.
+/// The grouping keys and, if there are grouping sets, the expanded sets (as indexes into the keys) and their original
+/// form.
 type Grouping = (Vec<SortGroup>, Option<Vec<Vec<usize>>>, Option<Box<WrittenGroups>>);
 
 /// A GROUP BY with grouping sets as it was written.
@@ -21,7 +22,7 @@ pub struct WrittenGroups {
     pub(crate) is_distinct: bool,
 }
 
-/// An item of GROUP BY, over indexes into the keys.
+/// An item of GROUP BY, expressed as indexes into the grouping keys.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum GroupingItem {
     Keys(Vec<usize>),
@@ -31,7 +32,7 @@ pub(crate) enum GroupingItem {
 }
 
 impl GroupingItem {
-    /// The sets that it stands for; `None` when they are too many.
+    /// Expands the item into grouping sets. Returns `None` if there are too many.
     fn sets(&self) -> Option<Vec<Vec<usize>>> {
         Some(match self {
             Self::Keys(keys) => vec![keys.clone()],
@@ -72,7 +73,7 @@ impl Analyzer<'_> {
         if !has_sets {
             return Ok((keys, None, None));
         }
-        // Shorter sets first; GROUP BY DISTINCT drops those that are there twice.
+        // Sort shorter sets first. GROUP BY DISTINCT drops duplicates.
         product.sort_by_key(Vec::len);
         if select.group_distinct {
             let mut seen: Vec<Vec<usize>> = Vec::new();
@@ -149,7 +150,7 @@ impl Analyzer<'_> {
         if let Some(known) = keys.iter().position(|key| key.target == target) {
             return Ok(vec![known]);
         }
-        // A key that is also sorted by takes over how it is sorted.
+        // A key that also appears in ORDER BY takes its sort options from there.
         let key = match sort.iter().find(|key| key.target == target) {
             Some(key) => *key,
             None => self.group_key(targets, target, raw.location())?,
@@ -180,7 +181,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Every set of one list joined with every set of the other; `None` when they are too many.
+/// The cross product of two lists of grouping sets. Returns `None` if it is too large.
 fn cross(left: &[Vec<usize>], right: &[Vec<usize>]) -> Option<Vec<Vec<usize>>> {
     if left.len().checked_mul(right.len())? > MAX_SETS {
         return None;
@@ -188,7 +189,7 @@ fn cross(left: &[Vec<usize>], right: &[Vec<usize>]) -> Option<Vec<Vec<usize>>> {
     Some(left.iter().flat_map(|a| right.iter().map(|b| union(&[a.clone(), b.clone()]))).collect())
 }
 
-/// All members in order, each once.
+/// Concatenates the parts in order, without duplicates.
 fn union(parts: &[Vec<usize>]) -> Vec<usize> {
     let mut all: Vec<usize> = Vec::new();
     for member in parts.iter().flatten() {

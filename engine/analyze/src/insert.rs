@@ -15,9 +15,9 @@ use redoubt_functions::{Attribute, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-/// Where the rows come from, after analysis.
+/// The analyzed source of an INSERT's rows.
 struct Source {
-    /// One value per column, with where it was written.
+    /// One value per column, with its source position.
     values: Vec<(Expr, usize)>,
     /// The FROM item that the values refer to.
     item: Option<FromItem>,
@@ -40,7 +40,7 @@ impl Analyzer<'_> {
         }
         let entry = &mut self.level().rtable[target.rt];
         entry.modified_columns.extend(assigned.iter().map(|entry| entry.target_attno));
-        // What follows sees the table alone, and not OLD and NEW of a rule.
+        // The remaining clauses see only the target table, not a rule's OLD and NEW.
         if self.levels[0].scope.is_rule && self.is_top_level() {
             self.levels[0].scope.items.clear();
         }
@@ -74,7 +74,7 @@ impl Analyzer<'_> {
         Ok(query)
     }
 
-    /// The columns named, or all of them (`checkInsertTargets`).
+    /// Resolves the target column list, which defaults to all columns (`checkInsertTargets`).
     pub(crate) fn insert_columns(
         &mut self,
         raw: &[ast::AssignTarget],
@@ -95,7 +95,7 @@ impl Analyzer<'_> {
         for target in raw {
             let mut column = match relation.desc.position(&target.column.name) {
                 Some(_) => self.target_column(relation, &target.column)?,
-                // INSERT does not tell system columns from others.
+                // INSERT reports a system column like any other nonexistent column.
                 None => {
                     let message = format!(
                         "column \"{}\" of relation \"{}\" does not exist",
@@ -104,7 +104,7 @@ impl Analyzer<'_> {
                     return Err(PgError::new(code::UNDEFINED_COLUMN, message).at(Some(target.column.pos)));
                 }
             };
-            // Parts of a column may come one by one, but not beside the whole.
+            // Several parts of a column may be assigned, but not together with the whole column.
             let clashes = |other: &Column| {
                 other.attno == column.attno && (other.path.is_empty() || target.path.is_empty())
             };
@@ -144,7 +144,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Checks the number of a row's values and casts them (`transformInsertRow`).
+    /// Checks the number of values in a row and casts them to the column types (`transformInsertRow`).
     pub(crate) fn insert_row(
         &mut self,
         row: Vec<(Expr, usize)>,
@@ -182,7 +182,7 @@ impl Analyzer<'_> {
         Ok(values)
     }
 
-    /// How many fields the row has that a subquery's column is.
+    /// The number of fields of a subquery's output column, if it is a row constructor.
     fn row_width(&mut self, column: &crate::query::Var) -> Option<usize> {
         let RteKind::Subquery(query) = &self.level().rtable[column.rt].kind else { return None };
         match &query.target_list.get(column.attno as usize - 1)?.expr {
@@ -191,7 +191,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Several rows of VALUES become a table of values, already cast to the columns' types.
+    /// Turns a multi-row VALUES into a range-table entry whose values are already cast to the column types.
     fn insert_rows(
         &mut self,
         rows: &[Vec<ast::Expr>],
@@ -238,8 +238,8 @@ impl Analyzer<'_> {
         let mut row = Vec::with_capacity(shown.len());
         for (index, value) in shown.into_iter().enumerate() {
             let position = crate::setop::target_position(query, &value, index);
-            // A literal or parameter of unknown type is taken over, so that the column decides
-            // what it is; anything else is a column of the subquery.
+            // A literal or parameter of unknown type is copied out of the subquery, so that the target column
+            // determines its type. Anything else becomes a reference to the subquery's column.
             let is_open = value.ty().type_oid == types::UNKNOWN
                 && matches!(value, Expr::Const { .. } | Expr::Param { .. });
             let value = if is_open {
@@ -313,14 +313,14 @@ impl Analyzer<'_> {
         rows
     }
 
-    /// Whether a column of VALUES says DEFAULT in every row.
+    /// Whether a column of VALUES is DEFAULT in every row.
     fn only_defaults(&mut self, rt: Option<usize>, column: Option<usize>) -> bool {
         let (Some(rt), Some(column)) = (rt, column) else { return false };
         self.value_rows(rt).iter().all(|row| matches!(row[column], Expr::SetToDefault(_)))
     }
 
-    /// Replaces DEFAULT in a column of VALUES (`rewriteValuesRTE`); in one that is not used it is
-    /// just taken away.
+    /// Replaces DEFAULT in a column of VALUES with the column's default (`rewriteValuesRTE`), or with NULL if the
+    /// column is `unused`.
     pub(crate) fn fill_defaults(
         &mut self,
         relation: &Relation,

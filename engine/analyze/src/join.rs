@@ -1,4 +1,4 @@
-//! Joins in FROM: ON, USING and NATURAL, and the columns that a join shows.
+//! Joins in FROM: ON, USING and NATURAL, and a join's output columns.
 
 pub(crate) mod columns;
 pub(crate) mod earlier_rules;
@@ -19,7 +19,7 @@ impl Analyzer<'_> {
     pub(crate) fn range_join(&mut self, join: &ast::Join) -> PgResult<Ranged> {
         let mut left =
             self.join_side(&join.left, matches!(join.kind, ast::JoinKind::Right | ast::JoinKind::Full))?;
-        // The right side sees the left one if it is LATERAL and the join works that way round.
+        // A LATERAL right side may refer to the left side only in an inner or left join.
         let lateral_ok = matches!(join.kind, ast::JoinKind::Inner | ast::JoinKind::Left);
         set_lateral(&mut left.names, true, lateral_ok);
         let before = self.level().scope.items.len();
@@ -76,7 +76,7 @@ impl Analyzer<'_> {
         Ok(Ranged { item, top, names })
     }
 
-    /// One side; a recursive reference may not stand where the join adds rows of nulls.
+    /// Analyzes one side of a join. A recursive reference is not allowed on a nullable side.
     fn join_side(&mut self, raw: &ast::TableRef, nullable: bool) -> PgResult<Ranged> {
         let before = self.level().scope.blocked;
         if nullable {
@@ -103,7 +103,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// ON sees the two sides only, and outer queries (`transformJoinOnClause`).
+    /// Analyzes ON, which can see only the two sides and outer queries (`transformJoinOnClause`).
     fn join_condition(&mut self, on: &ast::Expr, names: &[NsItem]) -> PgResult<Expr> {
         let hidden = std::mem::replace(&mut self.level().scope.items, names.to_vec());
         let result = self.expr(on, Place::JoinOn);
@@ -111,7 +111,7 @@ impl Analyzer<'_> {
         self.coerce_to_boolean(result?, "JOIN/ON", on.location())
     }
 
-    /// USING: each pair of columns is compared and shown once.
+    /// Analyzes USING: each pair of columns is compared for equality and merged into one output column.
     fn merge_columns(
         &mut self,
         join: &ast::Join,
@@ -154,7 +154,7 @@ impl Analyzer<'_> {
         right: Expr,
         position: usize,
     ) -> PgResult<Expr> {
-        // PostgreSQL points nowhere here.
+        // PostgreSQL reports no position for this error.
         let common = self
             .select_common_type(&[(&left, position), (&right, position)], "JOIN/USING")
             .map_err(crate::view::without_position)?;
@@ -184,14 +184,14 @@ impl Analyzer<'_> {
             return self.coerce(side, common, typmod, Coercion::Implicit, false, Some(position));
         }
         if side.ty().typmod != typmod {
-            // The value is as it was, its type says less about it.
+            // The value is unchanged; only its type modifier is dropped.
             let ty = ColumnType { typmod, ..side.ty() };
             return Ok(Expr::Relabel { arg: Box::new(side), ty, explicit: false });
         }
         Ok(side)
     }
 
-    /// The join's own entry. Its name is visible only if it was given one.
+    /// Adds the join's range-table entry. Its name is visible only if it has an alias.
     fn add_join(&mut self, join: &ast::Join, mut columns: Columns) -> PgResult<NsItem> {
         let alias = join.alias.as_ref();
         let name: Arc<str> = alias.map_or_else(|| "unnamed_join".into(), |alias| alias.name.name.clone());
@@ -240,7 +240,7 @@ fn common_names(left: &Columns, right: &Columns) -> Vec<ast::Ident> {
     names
 }
 
-/// Takes the one column of this name out of a side.
+/// Removes and returns the column with this name from one side. Fails unless there is exactly one.
 fn take_column(columns: &mut Columns, name: &Arc<str>, side: &str) -> PgResult<Expr> {
     let mut found =
         columns.iter().enumerate().filter(|(_, (column, _))| column == name).map(|(index, _)| index);

@@ -13,27 +13,28 @@ use redoubt_functions::{Datum, Oid, ScalarFn, sql_json};
 use redoubt_sql::tree::{self as ast, JsonForm};
 
 impl Call {
-    /// Whether it calls the function of this name that no catalog has.
+    /// Whether this calls the SQL/XML or SQL/JSON function `name`, which has no catalog entry.
     pub fn is_form(&self, name: &str) -> bool {
         self.proc_oid == 0 && &*self.name == name
     }
 }
 
-/// The planner folds calls that have their function at hand. A constant document is read only once that way.
+/// The implementation to attach to a call so that the planner can constant-fold it. This way a constant document is
+/// parsed only once.
 pub(crate) fn folded_function(name: &str) -> Option<ScalarFn> {
     redoubt_functions::builtin(name).filter(|_| name == sql_json::FORMAT)
 }
 
-/// Where a value stands, which decides what it is converted to.
+/// The context in which a value is used, which determines its conversion.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// In an object or array: JSON text only with FORMAT JSON.
+    /// A member of an object or array. Treated as JSON text only with FORMAT JSON.
     Member,
     /// The argument of JSON_SERIALIZE.
     Serialized,
-    /// It must have a cast to this type.
+    /// A JSON document, which must be castable to this type.
     Document(Oid),
-    /// In PASSING.
+    /// A variable in PASSING.
     Variable,
 }
 
@@ -156,7 +157,7 @@ impl Analyzer<'_> {
         Ok(true)
     }
 
-    /// What a constructor has built, as the type of its RETURNING clause.
+    /// Converts a constructor's result to the type of its RETURNING clause.
     fn json_result(&mut self, value: Expr, ty: ColumnType, pos: usize) -> PgResult<Expr> {
         let (from, to) = (value.ty().type_oid, if ty.type_oid == BYTEA { JSON } else { ty.type_oid });
         match self.coerce_to_target(value, to, ty.typmod, Coercion::Assignment, false, None)? {
@@ -228,7 +229,7 @@ impl Analyzer<'_> {
         let is_encoded = from == BYTEA && (raw.format.is_some() || target == JSON);
         let value = match self.can_coerce_types(&[from], &[target], Coercion::Explicit)? {
             _ if from == target => return Ok(value),
-            // The function reads text itself: a cast would not be folded.
+            // Let the function parse the text itself, because a cast would not be constant-folded.
             _ if is_encoded || from == TEXT || from == JSON && role == Role::Variable => value,
             true => self.coerce(value, target, -1, Coercion::Explicit, false, Some(pos))?,
             false if role == Role::Variable => value,
@@ -237,7 +238,7 @@ impl Analyzer<'_> {
         self.json_formatted(value, raw.format, target, pos)
     }
 
-    /// Strings and `bytea` as `text`; anything else as it is.
+    /// Analyzes a value, converting strings and `bytea` to `text` and leaving other types unchanged.
     fn json_text(&mut self, raw: &ast::Expr, format: Option<ast::JsonFormat>) -> PgResult<Expr> {
         let (value, pos) = (self.expr(raw, self.place())?, raw.location());
         match (value.ty().type_oid, format) {
@@ -280,7 +281,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// The types other than strings that `jsonpath` has items of.
+/// Whether the type is a non-string type that `jsonpath` supports as a scalar item.
 fn is_path_scalar(oid: Oid) -> bool {
     use types::{DATE, FLOAT4, FLOAT8, INT2, INT4, INT8, NUMERIC, TIME, TIMESTAMP, TIMESTAMPTZ, TIMETZ};
     [BOOL, INT2, INT4, INT8, FLOAT4, FLOAT8, NUMERIC, DATE, TIME, TIMETZ, TIMESTAMP, TIMESTAMPTZ]
@@ -288,7 +289,7 @@ fn is_path_scalar(oid: Oid) -> bool {
 }
 
 fn call(name: &str, args: Vec<Expr>, ty: ColumnType, is_immutable: bool, pos: usize) -> PgResult<Expr> {
-    // Programs count arguments in 16 bits.
+    // Compiled expressions store the argument count in 16 bits.
     if u16::try_from(args.len()).is_err() {
         return refuse(code::TOO_MANY_ARGUMENTS, "too many arguments of an SQL/JSON function", pos);
     }

@@ -1,9 +1,8 @@
-//! Names and types resolved by PostgreSQL's rules: statement in, typed query tree out.
+//! Parse analysis: resolves names and types by PostgreSQL's rules, turning a statement into a typed query tree.
 //!
-//! [`analyze_statement`] takes a raw tree of `redoubt_sql` and answers with a [`query::Query`] in which
-//! nothing is left to be looked up by name. [`analyze_default`] and its kin do the same for the
-//! expressions of DDL. PostgreSQL's src/backend/parser is the reference
-//! for rules, messages and positions.
+//! [`analyze_statement`] takes a raw tree from `redoubt_sql` and returns a [`query::Query`] in which all names are
+//! resolved. [`analyze_default`] and related functions do the same for expressions in DDL. PostgreSQL's
+//! src/backend/parser is the reference for rules, messages and positions.
 
 mod agg;
 mod agg_call;

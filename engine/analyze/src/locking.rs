@@ -1,4 +1,4 @@
-//! FOR UPDATE and its kin (PostgreSQL's transformLockingClause).
+//! Row locking clauses such as FOR UPDATE (PostgreSQL's transformLockingClause).
 
 use crate::analyzer::Analyzer;
 use crate::query::{LockStrength, LockWait, Perms, Query, RowMark, RteKind};
@@ -100,8 +100,8 @@ fn lock_all(query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
     Ok(())
 }
 
-/// A table's rows are locked; a subquery's clause goes to all of its tables. The subquery is marked too: the planner
-/// may then lock its rows at this level, after the joins and the sort.
+/// Marks a range-table entry for row locking. For a subquery, the clause is pushed down to all its tables. The subquery
+/// is marked too, so that the planner may lock its rows at this level, after the joins and the sort.
 fn lock_entry(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<()> {
     let entry = &mut query.rtable[rt];
     if entry.perms_relid != 0 {
@@ -123,7 +123,7 @@ fn lock_entry(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<
         ast::LockWait::Error => LockWait::Error,
     };
     match query.row_marks.iter_mut().find(|mark| mark.rt == rt) {
-        // Two clauses for one table: the stronger lock, and the more impatient way of waiting.
+        // With two clauses for one table, the stronger lock and the stricter wait policy win.
         Some(mark) => {
             mark.strength = mark.strength.max(strength);
             mark.wait = more_impatient(mark.wait, wait);

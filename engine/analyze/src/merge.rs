@@ -18,7 +18,7 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Query {
-    /// What it returns.
+    /// The query's output columns: the target list of a SELECT, and otherwise the RETURNING list.
     pub fn outputs(&self) -> &[TargetEntry] {
         match self.command {
             CommandType::Select => &self.target_list,
@@ -26,7 +26,7 @@ impl Query {
         }
     }
 
-    /// What it may do to its target's rows.
+    /// The commands that the query may apply to its target's rows.
     pub(crate) fn actions(&self) -> Vec<CommandType> {
         match self.command {
             CommandType::Merge => self.merge.iter().filter_map(|step| step.command.as_command()).collect(),
@@ -71,7 +71,7 @@ impl Analyzer<'_> {
         let all = self.level().scope.items.clone();
         let mut steps = Vec::with_capacity(raw.whens.len());
         for when in &raw.whens {
-            // The side that has no row cannot be spoken of.
+            // In a NOT MATCHED clause, the side that has no row is not visible.
             self.level().scope.items.retain(|item| match when.kind {
                 MatchKind::Matched => true,
                 MatchKind::NotMatchedBySource => item.rt == rt,
@@ -83,7 +83,7 @@ impl Analyzer<'_> {
         let returning = self.merge_returning(&raw.returning)?;
         let join = self.add_entry(RteKind::Join, &Arc::from("unnamed_join"), Vec::new(), Vec::new(), None)?;
         self.level().rtable[join.rt].in_from_clause = false;
-        // Rows that nothing matches come through only if something is to be done about them.
+        // Use an outer join only if some WHEN clause handles the unmatched rows.
         let has = |kind| steps.iter().any(|step| step.kind == kind);
         let kind = match (has(MatchKind::NotMatchedByTarget), has(MatchKind::NotMatchedBySource)) {
             (true, true) => JoinKind::Full,
@@ -137,7 +137,7 @@ impl Analyzer<'_> {
         Ok(MergeStep { kind: when.kind, condition, command, assigned, overriding_system: overriding })
     }
 
-    /// Leaves each clause one assignment for each column, with the relation's defaults.
+    /// Reduces each WHEN clause to one assignment per column, filling in the relation's defaults.
     pub(crate) fn complete_steps(&mut self, steps: &mut [MergeStep], relation: &Relation) -> PgResult<()> {
         for step in steps {
             let written = merge_assignments(std::mem::take(&mut step.assigned), relation)?;
@@ -154,7 +154,7 @@ impl Analyzer<'_> {
 }
 
 impl MergeCommand {
-    /// The statement that does the same.
+    /// The equivalent statement type, or `None` for DO NOTHING.
     pub fn as_command(self) -> Option<CommandType> {
         match self {
             MergeCommand::Nothing => None,
@@ -165,8 +165,8 @@ impl MergeCommand {
     }
 }
 
-/// Once the target is final: a DEFAULT that a view has left open is NULL, and with BY SOURCE the first junk column says
-/// whether the source has a row.
+/// Completes a MERGE once its target is final. A DEFAULT left unresolved by a view becomes NULL. With BY SOURCE, the
+/// first junk column indicates whether there is a source row.
 pub(crate) fn finish(query: &mut Query) {
     for step in &mut query.merge {
         step.assigned.retain(|entry| !matches!(entry.expr, Expr::SetToDefault(_)));
@@ -183,7 +183,7 @@ pub(crate) fn finish(query: &mut Query) {
     }
 }
 
-/// Whether an item of FROM has contributed a row, be it one of NULLs, to an outer join.
+/// Builds a test for whether a FROM item contributed a row, even an all-NULL one, to an outer join.
 fn has_row(item: &FromItem, query: &Query) -> Expr {
     match item {
         FromItem::Join { kind: JoinKind::Full, left, right, .. } => {
@@ -200,7 +200,7 @@ fn has_row(item: &FromItem, query: &Query) -> Expr {
     }
 }
 
-/// The privileges that the actions take. Nothing can come after an action that is always taken.
+/// The privileges that the actions require. Also rejects a WHEN clause that follows an unconditional one.
 fn permissions(whens: &[ast::MergeWhen]) -> PgResult<Perms> {
     let mut perms = Perms::default();
     let mut ended = [false; 3];
@@ -218,6 +218,6 @@ fn permissions(whens: &[ast::MergeWhen]) -> PgResult<Perms> {
             ast::MergeAction::Insert { .. } => Perms::INSERT,
         });
     }
-    // DO NOTHING alone must not open the table to everybody.
+    // Require SELECT if all actions are DO NOTHING, so that the table is not accessible to everyone.
     Ok(if perms == Perms::default() { Perms::SELECT } else { perms })
 }

@@ -12,8 +12,8 @@ use redoubt_sql::tree::{Ident, OpName};
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    /// `left symbol right`, or `symbol right`, as a call (`make_op`). `positions` are where the
-    /// operator and its operands stand.
+    /// Builds the call for `left symbol right` or `symbol right` (`make_op`). The position arguments locate the
+    /// operator and its operands in the source.
     pub(crate) fn make_op(
         &mut self,
         name: &OpName,
@@ -96,7 +96,7 @@ impl Analyzer<'_> {
         right: Oid,
         position: Option<usize>,
     ) -> PgResult<Arc<PgOperator>> {
-        // An unknown literal is first taken to be of the other operand's type.
+        // An unknown literal is first assumed to have the other operand's type.
         let (exact_left, exact_right) = match left {
             Some(types::UNKNOWN) if right != types::UNKNOWN => (right, right),
             Some(left) if right == types::UNKNOWN => (left, left),
@@ -142,9 +142,9 @@ impl Analyzer<'_> {
         Err(self.operator_error(name, left, right, ambiguous)?.at(position))
     }
 
-    /// As [`Analyzer::make_op`], for syntax that has no place for the operator's schema: NULLIF, IS DISTINCT FROM, CASE,
-    /// USING, rows. Dumps are read along `pg_catalog` alone, where `citext` would be compared as `text`: there
-    /// an extension's type brings its own operators.
+    /// Like [`Analyzer::make_op`], for syntax that cannot qualify the operator with a schema: NULLIF, IS DISTINCT FROM,
+    /// CASE, USING and row comparisons. Dumps are restored with only `pg_catalog` in the search path, where `citext`
+    /// would be compared as `text`. With that path, an extension's type therefore uses its own operators.
     pub(crate) fn make_implied_op(
         &mut self,
         name: &OpName,
@@ -209,8 +209,8 @@ impl Analyzer<'_> {
         })
     }
 
-    /// Operators of this name along the search path; of several with the same operand types the
-    /// first in the path stands.
+    /// Operators of this name in the search path. Among several with the same operand types, the first in the path
+    /// wins.
     fn visible_operators(
         &self,
         name: &OpName,
@@ -228,7 +228,7 @@ impl Analyzer<'_> {
             if own.peek().is_none() || named.is_none() && self.is_temporary(*schema)? {
                 continue;
             }
-            // Only those of earlier schemas can hide one.
+            // Only operators from earlier schemas can hide another.
             let earlier = found.len();
             for operator in own {
                 if !found[..earlier]
@@ -272,7 +272,7 @@ impl Analyzer<'_> {
         if proc.proretset {
             return Err(wrong("op ANY/ALL (array) requires operator not to return a set"));
         }
-        // An array that is polymorphic on the right goes as it is.
+        // If the operator's right operand is polymorphic, the array is passed without a cast.
         let is_of_arrays = operator.oprright == types::ANYARRAY;
         let array_type = if (declared[1] == element || is_of_arrays) && element != types::UNKNOWN {
             self.catalog.base_type(array, -1)?.0

@@ -1,5 +1,5 @@
-//! The parameters of a prepared statement: types declared by the client, or found out by use
-//! (PostgreSQL's src/backend/parser/parse_param.c).
+//! Parameter types of a prepared statement, declared by the client or inferred from context (PostgreSQL's
+//! src/backend/parser/parse_param.c).
 
 use crate::variables::{NameConflict, VariableNames};
 use redoubt_error::{PgError, PgResult, code};
@@ -10,18 +10,19 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct Params {
     types: Vec<Oid>,
-    /// Types may still be found out; otherwise a number beyond the list is an error.
+    /// Whether types may still be inferred. If not, a parameter number beyond the list is an error.
     variable: bool,
-    /// A parameter of CALL that is declared `void` keeps that type, and so is no argument.
+    /// Whether a CALL parameter declared `void` keeps that type, and so is not passed as an argument.
     pub(crate) keeps_void: bool,
     pub(crate) names: Option<Arc<VariableNames>>,
     pub(crate) values: ParamValues,
 }
 
-/// What is known of the parameters' values. Only ON CONFLICT asks, to match its predicate with a partial index.
+/// The parameter values available during analysis. Only ON CONFLICT uses them, to match its predicate against a partial
+/// index.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum ParamValues {
-    /// The query must be good for any.
+    /// The query must be valid for any values.
     #[default]
     Any,
     /// The query is not going to be planned.
@@ -30,28 +31,28 @@ pub(crate) enum ParamValues {
 }
 
 impl Params {
-    /// Exactly these parameters.
+    /// A fixed list of parameter types.
     pub fn fixed(types: Vec<Oid>) -> Params {
         Params { types, variable: false, ..Params::default() }
     }
 
-    /// Exactly these parameters, which have names.
+    /// A fixed list of parameter types, with names.
     pub fn named(types: Vec<Oid>, names: Arc<VariableNames>) -> Params {
         Params { types, variable: false, names: Some(names), ..Params::default() }
     }
 
-    /// For an analysis that is only asked for the types of parameters and columns.
+    /// Marks the analysis as needed only to describe the parameter and column types.
     pub fn only_described(self) -> Params {
         Params { values: ParamValues::Later, ..self }
     }
 
-    /// For an analysis that is used with these values alone.
+    /// Supplies the parameter values, for an analysis that will be used with these values only.
     pub fn with_values(self, values: &[Datum]) -> Params {
         Params { values: ParamValues::Known(values.into()), ..self }
     }
 
-    /// A name that is both a column's and a variable's means the column, unless variables were asked to come first. It is
-    /// for queries in utility statements, which saw no variables in earlier releases.
+    /// Resolves a name that matches both a column and a variable to the column, unless variables were configured to
+    /// win. Used for queries in utility statements, where earlier releases did not substitute variables.
     pub fn preferring_columns(mut self) -> Params {
         if let Some(names) = self.names.as_mut().filter(|names| names.conflict == NameConflict::Error) {
             Arc::make_mut(names).conflict = NameConflict::UseColumn;
@@ -59,17 +60,17 @@ impl Params {
         self
     }
 
-    /// Their names, if they have any.
+    /// The parameters' names, if they have any.
     pub fn names(&self) -> Option<Arc<VariableNames>> {
         self.names.clone()
     }
 
-    /// Parameters of a Parse message: 0 or `unknown` means that use decides.
+    /// Parameters of a Parse message. A type of 0 or `unknown` is inferred from context.
     pub fn variable(types: Vec<Oid>) -> Params {
         Params { types, variable: true, ..Params::default() }
     }
 
-    /// The collation of `$number`; 0 for that of its type.
+    /// The collation of `$number`, or 0 to use its type's collation.
     pub(crate) fn collation(&self, number: usize) -> Oid {
         self.names.as_ref().and_then(|names| names.names.get(number - 1)).map_or(0, |name| name.collation)
     }
@@ -79,9 +80,10 @@ impl Params {
         &self.types
     }
 
-    /// A reference to `$number`; its type so far.
+    /// Records a reference to `$number`, and returns its type as known so far.
     pub(crate) fn refer(&mut self, number: usize, position: usize) -> PgResult<Oid> {
-        /// EXECUTE can pass more than the protocol's 65,535. A number takes memory for all those below it.
+        /// Highest parameter number. EXECUTE can pass more than the protocol's 65,535, but a reference allocates memory
+        /// for all lower numbers.
         const MAX_PARAMS: usize = 1 << 20;
         let missing = number == 0
             || number > MAX_PARAMS
@@ -99,7 +101,7 @@ impl Params {
         Ok(*entry)
     }
 
-    /// In CALL, use decides the type of a parameter that is declared `void`, as JDBC declares outputs.
+    /// In CALL, resets a parameter declared `void`, as JDBC declares outputs, to unknown so that its type is inferred.
     pub(crate) fn open_if_void(&mut self, number: usize) {
         if self.variable
             && !self.keeps_void
@@ -110,7 +112,7 @@ impl Params {
         }
     }
 
-    /// Refuses `$number` if it holds a transition table, which SQL can only name in FROM.
+    /// Rejects `$number` if it holds a transition table, which SQL can only name in FROM.
     pub(crate) fn check_not_table(&self, number: usize, position: usize) -> PgResult<()> {
         let mut tables = self.names.iter().flat_map(|names| &names.tables);
         if tables.any(|(_, own)| *own as usize == number) {
@@ -120,12 +122,12 @@ impl Params {
         }
     }
 
-    /// Whether the parameter's type is still to be found out.
+    /// Whether parameter types may still be inferred.
     pub(crate) fn is_open(&self) -> bool {
         self.variable
     }
 
-    /// Use decides the type of `$number`.
+    /// Records the type inferred for `$number`. Fails if it conflicts with an earlier inference.
     pub(crate) fn settle(&mut self, number: usize, target: Oid, position: Option<usize>) -> PgResult<()> {
         let entry = &mut self.types[number - 1];
         if *entry == types::UNKNOWN {
@@ -137,7 +139,7 @@ impl Params {
         Ok(())
     }
 
-    /// After analysis: every parameter that was referred to must have a type.
+    /// Checks after analysis that every parameter has a type.
     pub(crate) fn check_settled(&self) -> PgResult<()> {
         match self.types.iter().position(|oid| *oid == types::UNKNOWN) {
             Some(index) => Err(PgError::new(

@@ -1,4 +1,4 @@
-//! A table's row as one of a table that it inherits from, or of the type that it is a table of.
+//! Conversion of a table's row to the row type of a parent table, or to the type of a typed table.
 
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types};
 
 impl Analyzer<'_> {
-    /// Whether the rows of one composite type are rows of another too.
+    /// Whether the row type `child` inherits from `parent`, or belongs to a typed table of it.
     pub(crate) fn row_descends_from(&self, child: Oid, parent: Oid) -> PgResult<bool> {
         let mut tables = vec![self.catalog.type_must(child)?.typrelid];
         let mut seen = std::collections::HashSet::new();
@@ -24,7 +24,8 @@ impl Analyzer<'_> {
         Ok(false)
     }
 
-    /// Takes the parent's columns by name. The row is computed once for each.
+    /// Converts a row to the parent's type by selecting columns by name. The row expression is evaluated once per
+    /// column.
     pub(crate) fn as_parent_row(&self, row: Expr, parent: Oid) -> PgResult<Expr> {
         if is_volatile(&row) {
             return Err(PgError::unsupported("converting a volatile row to the type of its parent"));
@@ -49,7 +50,8 @@ impl Analyzer<'_> {
     }
 }
 
-/// The child's row, if the expression is its conversion. No other ROW of a named type has names for its fields.
+/// The child row, if the expression is a conversion to a parent's row type. It is recognized as the only ROW of a named
+/// type that has field names.
 pub fn converted_row(expr: &Expr) -> Option<&Expr> {
     let Expr::Case { whens, otherwise, .. } = expr else { return None };
     match (&whens[..], &**otherwise) {

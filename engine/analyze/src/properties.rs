@@ -1,4 +1,5 @@
-//! What an expression may do. A rewrite that moves, repeats or skips one asks here, and never goes by a function's name.
+//! Properties of expressions, such as volatility. Any rewrite that moves, repeats or skips an expression must check
+//! them here, and never rely on a function's name.
 //!
 //! | to do this with an expression | it needs |
 //! |---|---|
@@ -23,12 +24,12 @@ pub use text_casts::{
     has_varying_cast, is_immutable_cast, keeps_its_value, may_be_defined, may_be_stored, printed_types,
 };
 
-/// So many numbers of a declared precision cannot overflow together.
+/// Number of `numeric` values with a declared precision that can be combined without risk of overflow.
 const MAX_FACTORS: usize = 32;
 
 impl Call {
-    /// Whether a stable call changes nothing and cannot reach a user's code, as others do through views and domains. An
-    /// error in such code must not be ignored without a rollback.
+    /// Whether a non-volatile call has no side effects and cannot reach user code, as some do through views and
+    /// domains. An error in user code must not be ignored without a rollback.
     pub fn is_safe_to_try(&self) -> bool {
         !self.properties.is_volatile()
             && matches!(self.properties.effect, Effect::ReadsSettings | Effect::Independent)
@@ -36,22 +37,23 @@ impl Call {
     }
 }
 
-/// Whether evaluating it twice may give two answers. Aggregates and window functions are judged by their arguments.
+/// Whether evaluating the expression twice may give different results. Aggregates and window functions are judged by
+/// their arguments.
 pub fn is_volatile(expr: &Expr) -> bool {
     visit::any(expr, &mut |node, _| calls_volatile(node))
 }
 
-/// The same of a whole query.
+/// Whether any expression in the query is volatile.
 pub fn is_volatile_query(query: &Query) -> bool {
     visit::any_in_query(query, &mut |node, _| calls_volatile(node))
 }
 
-/// The same of one node, its arguments aside.
+/// Whether this node itself calls a volatile function, ignoring its arguments.
 pub fn calls_volatile(node: &Expr) -> bool {
     visit::own_calls(node).any(|call| call.properties.is_volatile())
 }
 
-/// Whether it may see what its statement has done so far, as the queries of a volatile function do.
+/// Whether the expression may see changes made so far by its own statement, as queries in a volatile function do.
 pub fn may_read_changes(expr: &Expr) -> bool {
     visit::any(expr, &mut |node, _| {
         visit::own_calls(node).filter(|call| call.properties.is_volatile()).any(|call| {
@@ -65,14 +67,14 @@ pub fn may_read_changes(expr: &Expr) -> bool {
     })
 }
 
-/// Whether an expression gives the same answer for ever, as far as that is known without the catalogs.
+/// Whether an expression is immutable, as far as can be determined without the catalogs.
 pub fn is_immutable(expr: &Expr) -> bool {
     is_immutable_given(expr, &text_casts::has_immutable_text)
 }
 
-/// The same, if `is_fixed` says which text forms count as immutable.
+/// Like [`is_immutable`], with `is_fixed` deciding which types' text input and output count as immutable.
 fn is_immutable_given(expr: &Expr, is_fixed: &dyn Fn(Oid, Half) -> bool) -> bool {
-    /// `text || anynonarray` and its reverse are stable only for the sake of the types whose output is.
+    /// `text || anynonarray` and its reverse, which are declared stable only because some types' output functions are.
     const CONCATENATIONS: [Oid; 2] = [2003, 2004];
     let prints_alike = |arg: &Expr| is_fixed(arg.ty().type_oid, Half::Output);
     let is_fixed_call = |call: &Call| {
@@ -87,8 +89,8 @@ fn is_immutable_given(expr: &Expr, is_fixed: &dyn Fn(Oid, Half) -> bool) -> bool
     })
 }
 
-/// Whether it tells of a row by its result alone: not by an error, a notice or a side effect. `is_unconstrained` says that
-/// a type is no domain that refuses values.
+/// Whether the expression reveals nothing about a row except through its result: not by an error, a notice or a side
+/// effect. `is_unconstrained` tests that a type is not a domain with constraints.
 pub fn is_leakproof(expr: &Expr, is_unconstrained: &dyn Fn(Oid) -> bool) -> bool {
     !visit::any(expr, &mut |node, _| {
         let is_harmless = match node {
@@ -109,7 +111,7 @@ pub fn is_leakproof(expr: &Expr, is_unconstrained: &dyn Fn(Oid) -> bool) -> bool
     })
 }
 
-/// Whether one node, its arguments aside, may raise an error for some row.
+/// Whether this node itself, ignoring its arguments, may raise an error for some row.
 pub fn can_fail(node: &Expr) -> bool {
     match node {
         Expr::Var(_)
@@ -164,7 +166,7 @@ fn call_can_fail(call: &Call) -> bool {
     }
 }
 
-/// Of how many numbers of at most 2,000 digits these expressions are sums or products.
+/// Counts the operands of these sums and products. Returns `None` unless each is a number of at most 2,000 digits.
 fn factors(operands: &[Expr]) -> Option<usize> {
     let of_one = |operand: &Expr| match operand {
         Expr::Var(var) => (var.type_oid == types::NUMERIC && var.typmod >= 0).then_some(1),
@@ -179,7 +181,8 @@ fn factors(operands: &[Expr]) -> Option<usize> {
     operands.iter().map(of_one).sum()
 }
 
-/// Aggregates have no symbols, so the built-in ones go by their names.
+/// Whether an aggregate may raise an error. Aggregates have no implementation symbol, so the built-in ones are
+/// recognized by name.
 fn aggregate_can_fail(call: &Aggregate) -> bool {
     let is_total = match &*call.name {
         "sum" | "avg" => matches!(call.ty.type_oid, types::INT8 | types::NUMERIC),
@@ -188,7 +191,8 @@ fn aggregate_can_fail(call: &Aggregate) -> bool {
     !(is_total && is_built_in(call.proc_oid) && call.levels_up == 0)
 }
 
-/// Whether no function can tell two equal values of a type apart. It can `1.0` and `1.00`, or `'1 day'` and `'24 hours'`.
+/// Whether equal values of a type are indistinguishable to any function. Counterexamples are `1.0` and `1.00`, or `'1
+/// day'` and `'24 hours'`.
 pub fn equal_means_identical(ty: ColumnType, env: &dyn Env) -> bool {
     use types::*;
     match ty.type_oid {
@@ -204,8 +208,8 @@ pub fn equal_means_identical(ty: ColumnType, env: &dyn Env) -> bool {
     }
 }
 
-/// Whether equal values of `key` give an expression one result, even if they are not identical: it only tests the key for NULL,
-/// or gives it to calls that `compares_alike` says have the same equality.
+/// Whether an expression gives the same result for equal but non-identical values of `key`. This holds if it only tests
+/// the key for NULL, or passes it to calls that use the same equality according to `compares_alike`.
 pub fn respects_equality(expr: &Expr, key: &Expr, compares_alike: &dyn Fn(&Call) -> bool) -> bool {
     fn unlabelled(expr: &Expr) -> &Expr {
         if let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = expr { unlabelled(arg) } else { expr }

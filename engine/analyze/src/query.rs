@@ -1,8 +1,8 @@
-//! The typed query tree: what the analyzer makes and every executor reads.
+//! The typed query tree, produced by the analyzer and read by every executor.
 //!
-//! It follows PostgreSQL's `Query` (src/include/nodes/parsenodes.h, primnodes.h) in substance:
-//! names are resolved to range-table indexes and attribute numbers, every expression knows its
-//! type, and every cast is explicit. Whoever executes the tree resolves nothing by name.
+//! It closely follows PostgreSQL's `Query` (src/include/nodes/parsenodes.h, primnodes.h): names are resolved to
+//! range-table indexes and attribute numbers, every expression carries its type, and every cast is a node. Execution
+//! needs no name resolution.
 
 use redoubt_error::PgError;
 use redoubt_functions::{Oid, TupleDesc};
@@ -19,7 +19,7 @@ pub use crate::row_security::{CheckedRow, PolicyCheck};
 pub use crate::search_cycle::WrittenCte;
 pub use redoubt_sql::tree::MatchKind;
 
-/// What a statement does.
+/// The type of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommandType {
     /// SELECT, VALUES, TABLE.
@@ -35,7 +35,7 @@ pub enum CommandType {
 }
 
 impl CommandType {
-    /// What it does to a table, as in "cannot insert into".
+    /// The verb phrase for error messages, as in "cannot insert into".
     pub fn verb(self) -> &'static str {
         match self {
             Self::Select => "select from",
@@ -50,7 +50,7 @@ impl CommandType {
 /// One analyzed SELECT, INSERT, UPDATE or DELETE, or a subquery of one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Query {
-    /// What it does.
+    /// The statement type.
     pub command: CommandType,
     /// Range table. `Var::rt` and `result_relation` index it.
     pub rtable: Vec<RangeTblEntry>,
@@ -66,15 +66,15 @@ pub struct Query {
     pub returning: Vec<TargetEntry>,
     /// MERGE's WHEN clauses.
     pub merge: Vec<MergeStep>,
-    /// What views with CHECK OPTION demand of new rows, in the order in which it is checked.
+    /// WITH CHECK OPTION conditions on new rows, in the order in which they are checked.
     pub view_checks: Vec<ViewCheck>,
-    /// What row security demands of the rows that are written, in the order in which it is checked.
+    /// Row security checks on written rows, in the order in which they are applied.
     pub policy_checks: Vec<PolicyCheck<Expr>>,
     /// GROUP BY items (`SortGroupClause`s over target entries), flattened.
     pub group_by: Vec<SortGroup>,
     /// Expanded grouping sets, each a list of indexes into `group_by`; `None` for plain GROUP BY.
     pub grouping_sets: Option<Vec<Vec<usize>>>,
-    /// The clause that they were expanded from, for printing. Trees of earlier releases lack it.
+    /// The GROUP BY clause before expansion into grouping sets, for deparsing. Trees from earlier releases lack it.
     pub written_groups: Option<Box<WrittenGroups>>,
     /// HAVING.
     pub having: Option<Expr>,
@@ -82,7 +82,7 @@ pub struct Query {
     pub has_aggs: bool,
     /// Window definitions that `Expr::WindowFunc::window` indexes.
     pub windows: Vec<WindowClause>,
-    /// Whether a set-returning function stands in the target list.
+    /// Whether the target list contains a set-returning function.
     pub has_target_srfs: bool,
     /// DISTINCT (all non-junk columns) or DISTINCT ON.
     pub distinct: Option<Distinct>,
@@ -94,17 +94,18 @@ pub struct Query {
     pub limit_count: Option<Expr>,
     /// FETCH FIRST ... WITH TIES.
     pub with_ties: bool,
-    /// FOR UPDATE and its kin.
+    /// Row locking clauses such as FOR UPDATE.
     pub row_marks: Vec<RowMark>,
     /// WITH queries, in order of definition.
     pub ctes: Vec<Cte>,
     /// UNION, INTERSECT, EXCEPT; leaves are subqueries in the range table.
     pub set_operation: Option<SetOperation>,
-    /// Primary keys by which columns that are not grouped by are determined: the query is good as long as they are.
+    /// The primary key constraints on which ungrouped columns functionally depend. The query is valid only while they
+    /// exist.
     pub constraint_deps: Vec<Oid>,
     /// INSERT's OVERRIDING SYSTEM VALUE (true) or OVERRIDING USER VALUE (false).
     pub overriding_system: Option<bool>,
-    /// The other queries that rules have made of the statement.
+    /// The additional queries that rules produced from the statement.
     pub rewritten: Option<Box<Rewritten<Query>>>,
     /// The statement's hint comment. Subqueries and stored trees have none.
     pub hints: Option<Arc<redoubt_sql::HintComment>>,
@@ -115,18 +116,18 @@ pub struct Query {
 pub struct ViewCheck {
     /// The view's name.
     pub view: Arc<str>,
-    /// The view's condition, over the table that is changed.
+    /// The view's condition, expressed over the table being modified.
     pub condition: Expr,
 }
 
 /// `WHEN [NOT] MATCHED [AND condition] THEN ...`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergeStep {
-    /// Which rows it is about.
+    /// The kind of match that the clause applies to.
     pub kind: MatchKind,
-    /// What it demands of them.
+    /// The optional AND condition.
     pub condition: Option<Expr>,
-    /// What is done.
+    /// The action to take.
     pub command: MergeCommand,
     /// The values that are written.
     pub assigned: Vec<TargetEntry>,
@@ -134,7 +135,7 @@ pub struct MergeStep {
     pub overriding_system: Option<bool>,
 }
 
-/// What MERGE does about a row.
+/// The action of a WHEN clause of MERGE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MergeCommand {
     /// DO NOTHING.
@@ -150,9 +151,9 @@ pub enum MergeCommand {
 /// One entry of the range table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RangeTblEntry {
-    /// What it stands for.
+    /// The kind of entry, with its kind-specific data.
     pub kind: RteKind,
-    /// The alias, or the relation's name: what an error message and EXPLAIN call it.
+    /// The alias, or the relation's name. Used in error messages and EXPLAIN.
     pub alias: Arc<str>,
     /// An alias was written that equals the relation's name.
     pub repeats_name: bool,
@@ -160,35 +161,37 @@ pub struct RangeTblEntry {
     pub repeats_columns: bool,
     /// Column names after aliasing; dropped columns are present with an empty name.
     pub column_names: Vec<Arc<str>>,
-    /// Column types, typmods and collations, in step with `column_names`.
+    /// Column types, typmods and collations, parallel to `column_names`.
     pub columns: Vec<ColumnType>,
     /// May refer to earlier FROM items.
     pub lateral: bool,
-    /// A view with `security_barrier`: conditions from outside must not be tried on rows it would hide.
+    /// Whether this is a `security_barrier` view: outer conditions must not be evaluated on rows that it hides.
     pub security_barrier: bool,
     /// Conditions of policies and barrier views on a table's rows. Each is tested before those after it, and before any
     /// condition of the query that could leak a value.
     pub security_quals: Vec<Expr>,
     /// Named in FROM (or the target of DML), as opposed to made by the analyzer.
     pub in_from_clause: bool,
-    /// Privileges the statement needs on it; a relation only.
+    /// Privileges that the statement requires on the entry; for relations only.
     pub required_perms: Perms,
     /// Attribute numbers (1-based) read, and written, for column privileges.
     pub selected_columns: Vec<i16>,
     /// Attribute numbers inserted or updated.
     pub modified_columns: Vec<i16>,
-    /// Of a statement that inserts and updates, those updated; `modified_columns` then has those inserted.
+    /// For a statement that both inserts and updates, the updated columns. `modified_columns` then holds the inserted
+    /// ones.
     pub also_updated: Vec<i16>,
-    /// The relation whose privileges count: the relation itself, the view that a subquery
-    /// stands for, or 0 when nothing is to be checked.
+    /// The relation on which privileges are checked: the relation itself, the view that a subquery was expanded from,
+    /// or 0 for no check.
     pub perms_relid: Oid,
-    /// The role whose privileges count: 0 is the current user; inside a view it is the view's owner.
+    /// The role whose privileges are checked: 0 for the current user, or the view's owner inside a view.
     pub check_as_user: Oid,
-    /// A view with `security_invoker` reads it: the current user counts, whatever view is around that one.
+    /// Whether the entry is read by a `security_invoker` view, so that the current user's privileges apply regardless
+    /// of any enclosing view.
     pub for_invoker: bool,
-    /// TABLESAMPLE, of a table.
+    /// The table's TABLESAMPLE clause.
     pub sample: Option<Box<TableSample>>,
-    /// ONLY: without the rows of the tables that inherit from it.
+    /// ONLY: exclude the rows of child tables.
     pub only: bool,
 }
 
@@ -204,16 +207,16 @@ pub struct TableSample {
 /// The sampling methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SampleMethod {
-    /// Row by row.
+    /// Samples individual rows.
     Bernoulli,
-    /// Block by block.
+    /// Samples whole blocks.
     System,
-    /// Block by block, up to a number of rows. It has the OID of its extension's handler function.
+    /// Samples whole blocks, up to a number of rows. Holds the OID of the extension's handler function.
     SystemRows(Oid),
 }
 
 impl SampleMethod {
-    /// Its name.
+    /// The method's SQL name.
     pub fn name(self) -> &'static str {
         match self {
             SampleMethod::Bernoulli => "bernoulli",
@@ -223,7 +226,7 @@ impl SampleMethod {
     }
 }
 
-/// A column's type in full.
+/// A column's type, type modifier and collation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ColumnType {
     /// `pg_type.oid`.
@@ -234,7 +237,7 @@ pub struct ColumnType {
     pub collation: Oid,
 }
 
-/// What a range-table entry stands for.
+/// The kind of a range-table entry.
 #[derive(Clone, Debug)]
 pub enum RteKind {
     /// A table, catalog or sequence; column n is attribute n+1.
@@ -262,7 +265,7 @@ pub enum RteKind {
     Values(Vec<Vec<Expr>>),
     /// A reference to a WITH query.
     Cte {
-        /// Its name.
+        /// The CTE's name.
         name: Arc<str>,
         /// How many query levels up it is defined.
         levels_up: usize,
@@ -270,13 +273,13 @@ pub enum RteKind {
         index: usize,
         /// Inside its own recursive term: reads the working table.
         self_reference: bool,
-        /// What its query reads from outside of itself. Empty until the planner takes the definition out of the
-        /// tree; from then on only this tells that the reference depends on an outer row.
+        /// The outer references of the CTE's query. Empty until the planner moves the definition out of the tree; after
+        /// that, only this field shows that the reference depends on an outer row.
         outer: Vec<Expr>,
     },
     /// The `excluded` row of ON CONFLICT DO UPDATE.
     Excluded,
-    /// What only RETURNING can read.
+    /// A pseudo-relation that only RETURNING can read.
     Returned(Returned),
 }
 
@@ -302,11 +305,11 @@ impl Perms {
     pub const UPDATE: Perms = Perms(1 << 2);
     /// DELETE.
     pub const DELETE: Perms = Perms(1 << 3);
-    /// Both sets.
+    /// The union of both privilege sets.
     pub fn with(self, other: Perms) -> Perms {
         Perms(self.0 | other.0)
     }
-    /// Whether all bits of `other` are here.
+    /// Whether this set contains all of `other`.
     pub fn has(self, other: Perms) -> bool {
         self.0 & other.0 == other.0
     }
@@ -328,7 +331,7 @@ pub enum FromItem {
     Rte(usize),
     /// A join of two items.
     Join {
-        /// Kind.
+        /// The join type.
         kind: JoinKind,
         /// Left side.
         left: Box<FromItem>,
@@ -343,7 +346,7 @@ pub enum FromItem {
     },
 }
 
-/// Kinds of join in the tree; semi and anti joins are the planner's.
+/// Join types in the query tree. Semi and anti joins exist only in the planner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinKind {
     /// INNER (CROSS too).
@@ -363,7 +366,7 @@ pub struct TargetEntry {
     pub expr: Expr,
     /// Column name shown to the client.
     pub name: Arc<str>,
-    /// Not shown: a sort or grouping key only.
+    /// Whether the entry is omitted from the output, being only a sort or grouping key.
     pub junk: bool,
     /// INSERT, UPDATE, ON CONFLICT: the attribute number assigned (1-based); 0 otherwise.
     pub target_attno: i16,
@@ -382,7 +385,7 @@ pub struct SortGroup {
     pub nulls_first: bool,
     /// The ordering operator (`<` or `>` of the type's default btree opclass, or USING's).
     pub sort_operator: Oid,
-    /// The equality operator that goes with it.
+    /// The equality operator that matches `sort_operator`.
     pub eq_operator: Oid,
 }
 
@@ -400,7 +403,7 @@ pub enum Distinct {
 pub struct RowMark {
     /// Range-table index.
     pub rt: usize,
-    /// Strength.
+    /// The lock strength.
     pub strength: LockStrength,
     /// What to do when the row is locked.
     pub wait: LockWait,
@@ -419,10 +422,10 @@ pub enum LockStrength {
     Update,
 }
 
-/// What a row lock does when it must wait.
+/// The wait policy for a row that is already locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockWait {
-    /// Waits.
+    /// Waits for the lock.
     Block,
     /// NOWAIT: fails with 55P03.
     Error,
@@ -433,23 +436,23 @@ pub enum LockWait {
 /// A WITH query.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cte {
-    /// Its name.
+    /// The CTE's name.
     pub name: Arc<str>,
-    /// Its query; for a recursive one the set operation of both terms.
+    /// The CTE's query. For a recursive CTE, the set operation of both terms.
     pub query: Box<Query>,
-    /// Refers to itself.
+    /// Whether the CTE refers to itself.
     pub recursive: bool,
-    /// MATERIALIZED (Some(true)), NOT MATERIALIZED (Some(false)), or unsaid.
+    /// MATERIALIZED (Some(true)), NOT MATERIALIZED (Some(false)), or unspecified.
     pub materialized: Option<bool>,
-    /// How often it is referred to.
+    /// Number of references to the CTE.
     pub references: usize,
-    /// Column names and types.
+    /// Column names.
     pub column_names: Vec<Arc<str>>,
-    /// In step with the names.
+    /// Column types, parallel to `column_names`.
     pub columns: Vec<ColumnType>,
-    /// With SEARCH or CYCLE, which `query` carries out: how it was written.
+    /// The CTE as written, if it has SEARCH or CYCLE. `query` holds the expanded form.
     pub written: Option<Box<WrittenCte>>,
-    /// Names of columns were written after its own.
+    /// Whether a column list was written after the CTE's name.
     pub has_column_list: bool,
 }
 
@@ -460,7 +463,7 @@ pub enum SetOperation {
     Leaf(usize),
     /// An operation of two trees.
     Node {
-        /// Which.
+        /// The set operator.
         op: SetOp,
         /// ALL.
         all: bool,
@@ -489,7 +492,7 @@ pub enum SetOp {
 /// ON CONFLICT.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OnConflict {
-    /// What the statement says about the arbiters, until the rewriter has chosen them.
+    /// The conflict target, kept until the rewriter has chosen the arbiter indexes.
     pub target: Option<Box<ConflictTarget>>,
     /// The unique indexes that arbitrate (inferred by the analyzer); empty for "any".
     pub arbiter_indexes: Vec<Oid>,
@@ -503,11 +506,11 @@ pub struct OnConflict {
     pub excluded_rt: Option<usize>,
 }
 
-/// What analysis of one statement yields.
+/// The result of analyzing one statement.
 pub type AnalyzeResult = Result<Query, PgError>;
 
 impl Query {
-    /// Whether it is `SELECT expression` and no more.
+    /// Whether the query is just `SELECT expression`, with no other clauses.
     pub fn is_expression(&self) -> bool {
         self.rtable.is_empty()
             && self.jointree.quals.is_none()

@@ -11,16 +11,16 @@ pub enum Expr {
     Const {
         /// The value, of exactly this type.
         value: Datum,
-        /// Its type.
+        /// The constant's type.
         ty: ColumnType,
     },
     /// A column of a range-table entry.
     Var(Var),
     /// `$n` of a prepared statement (1-based).
     Param {
-        /// Number.
+        /// Parameter number.
         number: usize,
-        /// Type.
+        /// Parameter type.
         ty: ColumnType,
     },
     /// A call of a function, operator or cast function: they differ only in how EXPLAIN and
@@ -32,7 +32,7 @@ pub enum Expr {
         arg: Box<Expr>,
         /// Result type.
         ty: ColumnType,
-        /// Explicit in the text.
+        /// Whether the cast was written explicitly.
         explicit: bool,
     },
     /// A cast through the types' text output and input functions.
@@ -41,7 +41,7 @@ pub enum Expr {
         arg: Box<Expr>,
         /// Result type.
         ty: ColumnType,
-        /// Explicit in the text.
+        /// Whether the cast was written explicitly.
         explicit: bool,
     },
     /// An element-wise cast of an array; `element` has a `CaseTest` in place of the element.
@@ -53,9 +53,9 @@ pub enum Expr {
         /// Result type.
         ty: ColumnType,
     },
-    /// AND of two or more.
+    /// AND of two or more operands.
     And(Vec<Expr>),
-    /// OR of two or more.
+    /// OR of two or more operands.
     Or(Vec<Expr>),
     /// NOT.
     Not(Box<Expr>),
@@ -104,11 +104,11 @@ pub enum Expr {
     },
     /// The value under test inside CASE or an array element cast.
     CaseTest(ColumnType),
-    /// A computed column of a subquery below an outer join, which only the planner makes.
+    /// A computed column of a subquery below an outer join. Only the planner creates these.
     Placeholder {
         /// True where the join has a row of the subquery, else NULL.
         presence: Box<Expr>,
-        /// The result where it has. Elsewhere this must not be computed, and the result is NULL.
+        /// The value when the row is present. Otherwise it must not be evaluated, and the result is NULL.
         value: Box<Expr>,
     },
     /// COALESCE.
@@ -151,7 +151,7 @@ pub enum Expr {
         fields: Vec<Expr>,
         /// RECORD or a named composite.
         ty: ColumnType,
-        /// What a RECORD's fields are called, if not `f1`, `f2` and so on.
+        /// The field names of a RECORD, if they are not `f1`, `f2` and so on.
         names: Vec<Arc<str>>,
     },
     /// Row-wise comparison `(a, b) < (c, d)`.
@@ -160,12 +160,12 @@ pub enum Expr {
         calls: Vec<Call>,
         /// Per column: the equality call.
         equalities: Vec<Call>,
-        /// Which comparison.
+        /// The comparison operator.
         op: RowCompareOp,
     },
     /// Field of a composite value.
     FieldSelect {
-        /// The field's name when it was analyzed; no catalog has those of a `record`.
+        /// The field's name at analysis time. The field names of a `record` are not in any catalog.
         name: Arc<str>,
         /// Composite argument.
         arg: Box<Expr>,
@@ -180,12 +180,12 @@ pub enum Expr {
         arg: Box<Expr>,
         /// Per dimension: lower (slices only) and upper.
         indexes: Vec<(Option<Expr>, Option<Expr>)>,
-        /// A slice.
+        /// Whether the subscripts select a slice.
         slice: bool,
         /// Result type.
         ty: ColumnType,
     },
-    /// A value with one part of it replaced: what an assignment to an element or a field makes of a column.
+    /// A value with one part replaced: the result of assigning to an element or field of a column.
     Store(Box<Store>),
     /// An aggregate call; its argument expressions see the rows below the aggregation.
     Aggregate(Box<Aggregate>),
@@ -193,16 +193,16 @@ pub enum Expr {
     Grouping {
         /// Indexes into `group_by`.
         keys: Vec<usize>,
-        /// Levels up.
+        /// Number of query levels up to the GROUP BY that the call refers to.
         levels_up: usize,
     },
     /// A window function call.
     WindowFunc(Box<WindowFunc>),
     /// A subquery as an expression.
     SubLink(Box<SubLink>),
-    /// NEXT VALUE-like and session functions (CURRENT_DATE, CURRENT_USER, ...).
+    /// An SQL value function (CURRENT_DATE, CURRENT_USER, ...).
     SqlValue {
-        /// Which.
+        /// The function.
         function: SqlValueFunction,
         /// Type and typmod.
         ty: ColumnType,
@@ -215,7 +215,7 @@ pub enum Expr {
         arg: Box<Expr>,
         /// Collation.
         collation: Oid,
-        /// Where it was written.
+        /// Source position of the COLLATE clause.
         position: Position,
     },
 }
@@ -223,13 +223,13 @@ pub enum Expr {
 /// A value with one part of it replaced (PostgreSQL's FieldStore and assigning SubscriptingRef).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Store {
-    /// The value as it was.
+    /// The value before the assignment.
     pub old: Expr,
-    /// Which part is new.
+    /// The part being replaced.
     pub part: StorePart,
-    /// The part. If it is a store itself, a `CaseTest` in it stands for the part as it was.
+    /// The new value of the part. If this is itself a store, a `CaseTest` in it represents the part's old value.
     pub new: Expr,
-    /// Type of the whole.
+    /// Type of the whole value.
     pub ty: ColumnType,
 }
 
@@ -242,7 +242,7 @@ pub enum StorePart {
     Subscript {
         /// Per dimension: lower (slices only) and upper.
         indexes: Vec<(Option<Expr>, Option<Expr>)>,
-        /// A slice.
+        /// Whether the subscripts select a slice.
         slice: bool,
     },
 }
@@ -260,7 +260,7 @@ pub enum RowCompareOp {
     Greater,
 }
 
-/// Where something stands in the statement's text. Positions tell no nodes apart: all are equal.
+/// A position in the statement's text. All positions compare equal, so they do not affect node equality.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Position(Option<u32>);
 
@@ -288,8 +288,8 @@ impl std::hash::Hash for Position {
     fn hash<H: std::hash::Hasher>(&self, _state: &mut H) {}
 }
 
-/// Tells apart subqueries and calls that are written alike but have values of their own. The planner gives it out, and
-/// the copies that it makes keep it.
+/// Distinguishes subqueries and calls that are written identically but must be evaluated separately. The planner
+/// assigns it, and preserves it in copies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity(pub u32);
 
@@ -309,40 +309,39 @@ pub struct Var {
     pub collation: Oid,
     /// 0 for this query.
     pub levels_up: usize,
-    /// Where it was written, for errors that are found later.
+    /// Source position, for errors that are detected later.
     pub position: Position,
 }
 
-/// A function call, with all that is needed to make it.
+/// A function call, with everything needed to execute it.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// `pg_proc.oid`.
     pub proc_oid: Oid,
-    /// Its implementation; `None` when it is not built in (the executor reports 0A000, or runs
-    /// a language handler).
+    /// The built-in implementation. If `None`, the executor runs a language handler or reports 0A000.
     pub function: Option<ScalarFn>,
     /// `pg_proc.proname`, for messages and EXPLAIN.
     pub name: Arc<str>,
-    /// NULL in, NULL out.
+    /// Whether any NULL argument makes the result NULL.
     pub strict: bool,
-    /// What its function may do.
+    /// The function's properties, such as volatility and side effects.
     pub properties: crate::properties::Properties,
     /// Returns a set.
     pub returns_set: bool,
-    /// The last argument is the array of a VARIADIC parameter: written with the key word, or built of
-    /// the arguments. Functions with VARIADIC "any" need to know.
+    /// Whether the last argument is the array of a VARIADIC parameter, either written with the keyword or built from
+    /// the arguments. Functions with VARIADIC "any" need this flag.
     pub variadic: bool,
     /// Arguments, coerced to the declared types; defaults and VARIADIC arrays filled in.
     pub args: Vec<Expr>,
     /// Actual argument types.
     pub arg_types: Vec<Oid>,
-    /// Result.
+    /// Result type.
     pub ty: ColumnType,
     /// Collation the function should use.
     pub input_collation: Oid,
-    /// How it was written.
+    /// The syntax in which the call was written.
     pub form: CallForm,
-    /// Byte offset in the statement, for run-time errors and EXPLAIN-less messages.
+    /// Byte offset in the statement, for run-time errors and other messages.
     pub position: Option<usize>,
 }
 
@@ -353,7 +352,7 @@ pub enum CallForm {
     Function,
     /// SQL's own syntax: EXTRACT, OVERLAY, AT TIME ZONE and the like.
     SqlSyntax,
-    /// `f(1, b => 2)`: for each argument as written, its place in `args` and its name.
+    /// `f(1, b => 2)`: for each argument as written, its index in `args` and its name.
     Named(Arc<[(usize, Option<Arc<str>>)]>),
     /// `a op b` or `op a`, with the operator's oid and name.
     Operator {
@@ -371,7 +370,7 @@ pub enum CallForm {
 /// An aggregate call.
 #[derive(Clone, Debug)]
 pub struct Aggregate {
-    /// Its own if it has a volatile argument.
+    /// A unique identity if the call has a volatile argument.
     pub identity: Identity,
     /// `pg_proc.oid` of the aggregate.
     pub proc_oid: Oid,
@@ -391,13 +390,13 @@ pub struct Aggregate {
     pub order_by: Vec<OrderKey>,
     /// FILTER.
     pub filter: Option<Expr>,
-    /// Result.
+    /// Result type.
     pub ty: ColumnType,
     /// Collation for its transition function.
     pub input_collation: Oid,
     /// The query level it aggregates at.
     pub levels_up: usize,
-    /// Byte offset.
+    /// Byte offset of the call in the statement.
     pub position: Option<usize>,
 }
 
@@ -419,7 +418,7 @@ pub struct OrderKey {
 /// A window function call.
 #[derive(Clone, Debug)]
 pub struct WindowFunc {
-    /// Its own if it has a volatile argument, else that of its query level.
+    /// A unique identity if the call has a volatile argument, and otherwise the identity of its query level.
     pub identity: Identity,
     /// `pg_proc.oid`.
     pub proc_oid: Oid,
@@ -437,29 +436,30 @@ pub struct WindowFunc {
     pub star: bool,
     /// Index into `Query::windows`.
     pub window: usize,
-    /// Result.
+    /// Result type.
     pub ty: ColumnType,
     /// Collation.
     pub input_collation: Oid,
-    /// Byte offset.
+    /// Byte offset of the call in the statement.
     pub position: Option<usize>,
 }
 
 /// A subquery in an expression.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SubLink {
-    /// Which of the written subqueries it is.
+    /// Identifies the subquery in the statement that this node is, or is a copy of.
     pub identity: Identity,
-    /// What is asked of it.
+    /// The kind of subquery expression.
     pub kind: SubLinkKind,
     /// The subquery; `Var`s with `levels_up` > 0 make it correlated.
     pub query: Query,
-    /// ANY/ALL: one comparison per output column, over the left expression and
-    /// `SubLinkKind`'s placeholder (`Expr::Param` is not used: see `SubLinkOutput`).
+    /// For ANY and ALL, one comparison per output column, between the left expression and a placeholder for the column.
+    /// The placeholder is not an `Expr::Param`; see [`SubLinkTest`].
     pub tests: Vec<SubLinkTest>,
     /// Result type: bool, or the scalar's, or the array's.
     pub ty: ColumnType,
-    /// In `SET (a, b) = (SELECT ...)` each column has a copy, and they run as one. This tells which belong together.
+    /// In `SET (a, b) = (SELECT ...)`, each column has its own copy of the subquery, and the copies are executed as
+    /// one. Copies that belong together have the same value here.
     pub assignment: Option<usize>,
 }
 
@@ -473,7 +473,7 @@ pub struct SubLinkTest {
     pub call: Call,
 }
 
-/// What is asked of a subquery.
+/// The kind of subquery expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubLinkKind {
     /// EXISTS (...).
@@ -490,7 +490,7 @@ pub enum SubLinkKind {
     RowCompare,
 }
 
-/// CURRENT_DATE and its kin.
+/// SQL value functions such as CURRENT_DATE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum SqlValueFunction {
@@ -507,7 +507,7 @@ pub enum SqlValueFunction {
     CurrentSchema,
 }
 
-/// A type for booleans.
+/// The `boolean` column type.
 pub const BOOL_TYPE: ColumnType = ColumnType { type_oid: 16, typmod: -1, collation: 0 };
 
 impl Expr {
@@ -552,7 +552,7 @@ impl Expr {
 }
 
 impl Expr {
-    /// The same value, under another modifier or collation of its type.
+    /// Relabels the value with another modifier or collation of its type, if they differ.
     #[must_use]
     pub fn labelled(self, ty: ColumnType) -> Expr {
         if self.ty() == ty { self } else { Expr::Relabel { arg: Box::new(self), ty, explicit: false } }

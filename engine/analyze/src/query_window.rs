@@ -6,13 +6,14 @@ use std::sync::Arc;
 /// OVER (...) or a WINDOW clause.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WindowClause {
-    /// The planner's: conditions that end a partition once they fail, each with the target that its one column stands for.
+    /// Conditions set by the planner that end a partition as soon as they fail. Each is paired with the target entry
+    /// that its single column refers to.
     pub run_conditions: Vec<(usize, Expr)>,
     /// Name, if given.
     pub name: Option<Arc<str>>,
-    /// The named window that it builds on, for printing. The keys below include those of that window.
+    /// The named window that this one is based on, for deparsing. The keys below include those of the base window.
     pub base: Option<Arc<str>>,
-    /// ORDER BY is that of `base`.
+    /// Whether ORDER BY is inherited from `base`.
     pub copies_order: bool,
     /// PARTITION BY.
     pub partition_by: Vec<SortGroup>,
@@ -27,20 +28,20 @@ pub struct WindowClause {
 pub struct WindowFrame {
     /// ROWS, RANGE or GROUPS.
     pub mode: FrameMode,
-    /// Where it starts.
+    /// The frame's start bound.
     pub start: FrameBound,
-    /// Where it ends.
+    /// The frame's end bound.
     pub end: FrameBound,
     /// EXCLUDE.
     pub exclude: FrameExclude,
-    /// It was written without BETWEEN.
+    /// Whether the frame was written without BETWEEN.
     pub omits_end: bool,
-    /// It was written although it is the default.
+    /// Whether the frame was written explicitly although it equals the default.
     pub repeats_default: bool,
 }
 
 impl WindowFrame {
-    /// Whether it is the frame of a window that names none.
+    /// Whether this is the default frame, used when a window has no frame clause.
     pub fn is_default(&self) -> bool {
         self.mode == FrameMode::Range
             && matches!(self.start, FrameBound::UnboundedPreceding)
@@ -49,7 +50,7 @@ impl WindowFrame {
     }
 }
 
-/// How frame bounds count.
+/// The unit of a frame's bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameMode {
     /// ROWS.

@@ -1,5 +1,5 @@
-//! The fields of values of type RECORD, which only the expression that makes them knows
-//! (PostgreSQL's expandRecordVariable).
+//! Finds the fields of a RECORD value by tracing it to the expression that produces it (PostgreSQL's
+//! expandRecordVariable).
 
 use crate::analyzer::Analyzer;
 use crate::query::{ColumnType, Cte, Expr, Query, RangeTblEntry, RteKind, Var};
@@ -11,12 +11,12 @@ use std::sync::Arc;
 /// Field names and types.
 pub(crate) type Fields = Vec<(Arc<str>, ColumnType)>;
 
-/// Where an expression stands: in a finished subquery of a level, or of a subquery in it, and so
-/// on, innermost last; or, with no such query, in the level itself.
+/// The query that contains an expression: an analyzer level, plus a possibly empty chain of analyzed subqueries nested
+/// in it, innermost last.
 #[derive(Clone)]
 struct Place<'q> {
     queries: Vec<&'q Query>,
-    /// The level, counted from the innermost.
+    /// The analyzer level, counted from the innermost.
     up: usize,
 }
 
@@ -83,7 +83,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The place that many levels further out.
+    /// The location `by` query levels further out.
     fn outer<'q>(&self, place: &Place<'q>, by: usize) -> Place<'q> {
         let kept = place.queries.len().saturating_sub(by);
         let beyond = by - (place.queries.len() - kept);

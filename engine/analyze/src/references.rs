@@ -1,5 +1,5 @@
-//! What the expressions and queries that the catalogs keep depend on: the rows that `pg_depend` gets
-//! (PostgreSQL's `recordDependencyOnSingleRelExpr` and `recordDependencyOnExpr`).
+//! Collects the dependencies of stored expressions and queries, for `pg_depend` (PostgreSQL's
+//! `recordDependencyOnSingleRelExpr` and `recordDependencyOnExpr`).
 
 use crate::query::{CallForm, Distinct, Expr, Query, RteKind, StorePart};
 use crate::visit;
@@ -17,7 +17,7 @@ pub struct References {
 }
 
 impl References {
-    /// Adds what another expression refers to.
+    /// Merges in the references of another expression.
     pub fn add(&mut self, other: References) {
         self.columns.extend(other.columns);
         self.objects.extend(other.objects);
@@ -32,7 +32,7 @@ impl References {
     }
 }
 
-/// What an expression whose columns are `Var`s with `rt` 0 refers to.
+/// Collects the references of an expression whose columns are `Var`s with `rt` 0.
 pub fn references_of(expr: &Expr) -> References {
     let mut found = References::default();
     visit::rewrite(&mut expr.clone(), 0, &mut |node, _| {
@@ -46,8 +46,8 @@ pub fn references_of(expr: &Expr) -> References {
     found
 }
 
-/// Everything that a query names: relations with the columns that are read, functions, operators, types and
-/// collations. What a view inside it reads is that view's own business.
+/// Collects everything that a query references: relations and the columns read, functions, operators, types and
+/// collations. The references of views that it uses are not included.
 pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
     let mut found = Vec::new();
     let mut own = query.clone();
@@ -101,7 +101,7 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
                 .filter(|attnum| **attnum > 0);
             found.extend(columns.map(|attnum| ObjectAddress::column(entry.perms_relid, *attnum)));
             if matches!(entry.kind, RteKind::Subquery(_)) {
-                // The parent walks on after this: there is nothing left to walk into.
+                // Replace the view's query, so that the ongoing walk does not descend into it.
                 entry.kind = RteKind::Excluded;
             }
         }
@@ -115,7 +115,8 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
     found
 }
 
-/// Everything that a policy's condition names: columns of its table, and what its subqueries read.
+/// Collects everything that a policy's condition references: columns of its table, and the objects that its subqueries
+/// read.
 pub fn references_of_policy(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
     let mut found = Vec::new();
     visit::rewrite(&mut expr.clone(), 0, &mut |node, depth| {
@@ -135,12 +136,13 @@ pub fn references_of_policy(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
     found
 }
 
-/// What one node names, columns apart. What a function's defaults name is the function's business, so they are cleared.
+/// Collects the references of one node, except columns. Default arguments are cleared, because their dependencies
+/// belong to the function.
 fn note(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
     if let Expr::Call(call) = node {
         call.clear_defaults();
     }
-    // A child's row as its parent's has the columns that the parent has when it is read, and needs none of them.
+    // A child row converted to its parent's type follows the parent's current columns, so it depends on none of them.
     if let Some(row) = crate::parent_row::converted_row(node) {
         *node = Expr::Relabel { arg: Box::new(row.clone()), ty: node.ty(), explicit: true };
     }
@@ -198,7 +200,7 @@ fn called(form: &CallForm, function: Oid) -> ObjectAddress {
     }
 }
 
-/// A field of a user's type. The catalog records it as the column of the type's relation.
+/// The address of a field of a user-defined type. The catalog records it as a column of the type's relation.
 fn field_of(type_oid: Oid, field: i16) -> Option<ObjectAddress> {
     Some(ObjectAddress { sub: field.into(), ..ObjectAddress::type_(type_oid) })
         .filter(|_| !is_built_in(type_oid))

@@ -11,7 +11,7 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    /// The relation that a name means, which must be one that has rows.
+    /// Looks up a relation by name. Fails unless it exists and is of a kind that has rows.
     pub(crate) fn open_relation(&self, name: &ast::ObjectName) -> PgResult<Arc<Relation>> {
         let position = Some(name.pos());
         let relation = self.find_relation(name)?;
@@ -42,7 +42,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The schema of this name; `pg_temp` is the session's own.
+    /// Looks up a schema by name. `pg_temp` is the session's temporary schema.
     pub(crate) fn namespace_named(&self, name: &str) -> PgResult<Option<Oid>> {
         if name != "pg_temp" {
             let namespace = self.catalog.namespace_by_name(name)?.map(|namespace| namespace.oid);
@@ -60,7 +60,7 @@ impl Analyzer<'_> {
         Ok(None)
     }
 
-    /// The relation that a name means, if there is one (`RangeVarGetRelid`).
+    /// Looks up a relation by name, or returns `None` (`RangeVarGetRelid`).
     pub(crate) fn find_relation(&self, name: &ast::ObjectName) -> PgResult<Option<Arc<Relation>>> {
         let last = &name.last().name;
         let parts = name.parts.iter().map(ast::Ident::as_str);
@@ -76,8 +76,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Adds a table (or anything with rows of its own) to the range table. The item is not in the
-    /// scope yet.
+    /// Adds a table, or another relation that has its own rows, to the range table. The returned item is not yet added
+    /// to the scope.
     pub(crate) fn add_relation(
         &mut self,
         relation: &Relation,
@@ -159,11 +159,11 @@ impl Analyzer<'_> {
         Ok(NsItem::of_entry(name, level.rtable.len() - 1, types::RECORD))
     }
 
-    /// No two items of a scope may have one name (`checkNameSpaceConflicts`).
+    /// Checks that no two namespace items have the same name (`checkNameSpaceConflicts`).
     pub(crate) fn check_conflicts(left: &[NsItem], right: &[NsItem]) -> PgResult<()> {
         for a in left.iter().filter(|item| item.rel_visible) {
             for b in right.iter().filter(|item| item.rel_visible && item.name == a.name) {
-                // The same name in two schemas is no conflict while neither has an alias.
+                // Tables with the same name in different schemas do not conflict if neither has an alias.
                 if a.relid != 0 && b.relid != 0 && a.relid != b.relid {
                     continue;
                 }
@@ -175,7 +175,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Gives the first live columns other names. Dropped columns have empty names and take none.
+/// Applies column aliases to the leading columns. Dropped columns have empty names and are skipped.
 pub(crate) fn rename_columns(relation: &str, names: &mut [Arc<str>], aliases: &[ast::Ident]) -> PgResult<()> {
     let mut aliases = aliases.iter();
     let given = aliases.len();
@@ -194,7 +194,7 @@ pub(crate) fn rename_columns(relation: &str, names: &mut [Arc<str>], aliases: &[
     Ok(())
 }
 
-/// The name as messages quote it: schema and relation.
+/// The name as error messages quote it: schema and relation.
 fn relation_words(name: &ast::ObjectName) -> String {
     match name.schema() {
         Some(schema) => format!("{}.{}", schema.name, name.last().name),

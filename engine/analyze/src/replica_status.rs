@@ -1,5 +1,5 @@
-//! The columns that `aurora_replica_status()` has gained since its release. They must be named, like system columns, so that
-//! statements for earlier releases keep their meaning.
+//! Columns added to `aurora_replica_status()` after its first release. Like system columns, they must be named
+//! explicitly, so that statements written for earlier releases keep their meaning.
 
 use crate::analyzer::Analyzer;
 use crate::query::{Call, Expr, RteKind};
@@ -10,11 +10,11 @@ use redoubt_sql::tree as ast;
 
 const AURORA_REPLICA_STATUS: Oid = 8901;
 const REDOUBT_RECEIVED_LSN: Oid = 8973;
-/// A whole row also has `cpu`.
+/// Number of columns that `*` expands to. A whole-row reference also includes `cpu`.
 const COLUMNS_IN_STAR: usize = 10;
 const SERVER_ID: usize = 0;
 const DURABLE_LSN: usize = 2;
-/// Aurora's columns that are not in the row.
+/// Aurora's columns that are not in the result row, with the source of each one's value.
 const IMPLIED_COLUMNS: [(&str, Implied); 15] = [
     ("active_txns", Implied::Null(types::INT8)),
     ("cur_replay_latency_in_usec", Implied::Null(types::INT8)),
@@ -34,11 +34,11 @@ const IMPLIED_COLUMNS: [(&str, Implied); 15] = [
 ];
 
 enum Implied {
-    /// It has the value of the row's column with this index.
+    /// A copy of the row's column with this index.
     SameAs(usize),
-    /// What the row's instance has received, which only that instance knows.
+    /// The LSN received by the row's instance, which is available only on that instance.
     ReceivedLsn,
-    /// It is not measured, and has this type.
+    /// A value that is not measured: a NULL of this type.
     Null(Oid),
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn is_in_star(call: &Expr, index: usize) -> bool {
 }
 
 impl Analyzer<'_> {
-    /// The value of one of [`IMPLIED_COLUMNS`], for a name that means nothing else.
+    /// Resolves an otherwise unknown column name as one of [`IMPLIED_COLUMNS`].
     pub(crate) fn implied_column(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
         let (found, name) = match column.parts.as_slice() {
             [name] => (self.only_replica_status(), name),
@@ -71,7 +71,8 @@ impl Analyzer<'_> {
         }))
     }
 
-    /// The level and the item of the innermost call in sight, unless that level has several.
+    /// The level and item index of the innermost visible `aurora_replica_status()` call. `None` if that level has
+    /// several.
     fn only_replica_status(&self) -> Option<(usize, usize)> {
         for up in 0..self.levels.len() {
             let scope = &self.level_up(up).scope;

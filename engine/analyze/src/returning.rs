@@ -1,4 +1,4 @@
-//! RETURNING. OLD, NEW and `merge_action()` are entries of the range table that are in no FROM.
+//! RETURNING. OLD, NEW and `merge_action()` are range-table entries that are not part of any FROM clause.
 
 use crate::analyzer::{Analyzer, Place};
 use crate::query::{ColumnType, Expr, Position, Query, RangeTblEntry, RteKind, TargetEntry};
@@ -10,32 +10,32 @@ use redoubt_sql::tree as ast;
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// What RETURNING can read beside the statement's tables.
+/// The pseudo-relations that RETURNING can read in addition to the statement's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Returned {
-    /// The target's row before the change. All NULL, `tableoid` too, for a row that is inserted.
+    /// The target row before the change. For an inserted row, all columns are NULL, including `tableoid`.
     Old,
-    /// The row after the change. All NULL for one that is deleted.
+    /// The target row after the change. For a deleted row, all columns are NULL.
     New,
     /// One column, the value of `merge_action()`.
     MergeAction,
 }
 
-/// A value that is NULL where an entry, so many levels up, has no row.
+/// Wraps `value` so that it is NULL when the entry `rt`, `levels_up` levels up, has no row.
 pub fn if_present(rt: usize, levels_up: usize, value: Expr) -> Expr {
     let ty = value.ty();
     let otherwise = Box::new(Expr::Const { value: Datum::Null, ty });
     Expr::Case { arg: None, whens: vec![(is_present(rt, levels_up), value)], otherwise, ty }
 }
 
-/// Whether a table's entry has a row. One of NULLs still has its `tableoid`.
+/// Builds a test for whether a table's entry has a row. It checks `tableoid`, which is set even in an all-NULL row.
 pub(crate) fn is_present(rt: usize, levels_up: usize) -> Expr {
     let table = var(rt, TABLEOID, system_type(TABLEOID), levels_up, Position::default());
     Expr::IsNull { arg: Box::new(Expr::Var(table)), negated: true, row: false }
 }
 
 impl Returned {
-    /// Its name unless the statement gives another.
+    /// The default name, used unless the statement gives an alias.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Returned::Old => "old",
@@ -91,7 +91,7 @@ impl Analyzer<'_> {
         Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(position)))
     }
 
-    /// A table that is called `old` or `new` keeps the name.
+    /// Adds the OLD and NEW entries. A table that is already named `old` or `new` keeps that name.
     fn add_old_and_new(&mut self, aliases: &[ast::ReturningAlias]) -> PgResult<()> {
         for ast::ReturningAlias { is_old, name: ast::Ident { name, .. }, pos } in aliases {
             let row = if *is_old { Returned::Old } else { Returned::New };
@@ -137,7 +137,7 @@ pub(crate) fn find(rtable: &[RangeTblEntry], what: Returned) -> Option<usize> {
     rtable.iter().position(|entry| entry.kind == RteKind::Returned(what))
 }
 
-/// Makes OLD and NEW rows of the query's present target.
+/// Updates the columns of OLD and NEW to match the query's current target.
 pub(crate) fn follow_target(query: &mut Query) {
     let Some(target) = query.result_relation else { return };
     for rt in 0..query.rtable.len() {
@@ -148,7 +148,7 @@ pub(crate) fn follow_target(query: &mut Query) {
     }
 }
 
-/// A relation's columns in terms of the target that a view or a rule has put in its place.
+/// A relation's columns, expressed over the target that a view or rule has substituted for it.
 pub(crate) struct Redirection<'a> {
     pub columns: &'a [Expr],
     pub row_type: ColumnType,
@@ -156,7 +156,8 @@ pub(crate) struct Redirection<'a> {
 }
 
 impl Redirection<'_> {
-    /// Makes a column of the relation's OLD or NEW an expression over the target's, which is the entry `row`.
+    /// Rewrites a column of the relation's OLD or NEW as an expression over the target's OLD or NEW, which is the entry
+    /// `row`.
     pub(crate) fn put(&self, node: &mut Expr, depth: usize, row: usize) {
         let Expr::Var(var) = node else { return };
         var.rt = row;

@@ -1,7 +1,7 @@
-//! The rewriter: INSERT, UPDATE and DELETE as they were written become the queries that are run.
+//! The rewriter: turns analyzed INSERT, UPDATE and DELETE statements into the queries that are executed.
 //!
-//! Each round is about one target relation: its defaults are filled in, its rules fire, and a view gives way to what is
-//! under it. Every query that comes of a round has a round of its own.
+//! Each round handles one target relation: its defaults are filled in, its rules fire, and a view is replaced by its
+//! base relation. Every query produced by a round gets a round of its own.
 
 pub(crate) mod action;
 
@@ -14,27 +14,27 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 use std::sync::Arc;
 
-/// How many rules and views may lie between a statement and a table.
+/// Maximum number of rules and views between a statement and a table.
 const MAX_DEPTH: usize = 100;
-/// How many actions one statement may set off. Rules with several actions multiply.
+/// Maximum number of rule actions for one statement. Rules with several actions multiply the count.
 const MAX_ACTIONS: usize = 10_000;
 
-/// What rules have made of a statement. It hangs on the query or plan whose rows the client gets.
+/// The queries that rules produced from a statement. Attached to the query or plan whose rows the client receives.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rewritten<T> {
-    /// What the statement was.
+    /// The original statement's command type.
     pub command: CommandType,
     /// The other queries, in the order in which they run.
     pub others: Vec<T>,
-    /// How many of them run before this one; `None` if this one is a mere placeholder.
+    /// Number of `others` that run before the main query, or `None` if the main query is only a placeholder.
     pub place: Option<usize>,
-    /// Whose count of rows is the statement's, by its place among all that run.
+    /// The query whose row count is reported for the statement, as an index among all executed queries.
     pub counted: Option<usize>,
-    /// The kind of rule that stands in the way where exactly one query is needed.
+    /// The kind of rule to name in the error when exactly one query is required.
     pub kind: &'static str,
 }
 
-/// Where a query comes from.
+/// The source of a rewritten query: the original statement or a kind of rule.
 #[derive(Clone, Copy, PartialEq)]
 enum Origin {
     Statement,
@@ -45,17 +45,17 @@ enum Origin {
 
 type Products = Vec<(Query, Origin)>;
 
-/// What the rules of one relation make of one query.
+/// The result of firing one relation's rules for one query.
 #[derive(Default)]
 struct Fired {
     actions: Products,
-    /// An unconditional INSTEAD rule has taken the query's place.
+    /// Whether an unconditional INSTEAD rule has replaced the query.
     replaced: bool,
-    /// Conditions of INSTEAD rules: the query is left with the rows that satisfy none.
+    /// The conditions of conditional INSTEAD rules. The original query handles only the rows that satisfy none of them.
     diverted: Vec<Expr>,
 }
 
-/// The rounds of one statement.
+/// Tracks recursion and the number of rule actions while one statement is rewritten.
 #[derive(Default)]
 struct Rounds {
     under_way: Vec<(Oid, CommandType)>,
@@ -107,7 +107,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// `cascades` says that a view above the target has WITH CASCADED CHECK OPTION.
+    /// Rewrites a query for its current target. `cascades` is set if a view above the target has WITH CASCADED CHECK
+    /// OPTION.
     fn round(
         &mut self,
         mut query: Query,
@@ -152,7 +153,8 @@ impl Analyzer<'_> {
             }
             vec![(self.last_round(query, &relation)?, origin)]
         };
-        // Actions are to see the rows that are inserted, and those that are about to be changed.
+        // Actions run after an INSERT, to see the inserted rows, and before UPDATE or DELETE, to see the rows about to
+        // change.
         let place = if command == CommandType::Insert { 0 } else { products.len() };
         products.splice(place..place, own);
         rounds.under_way.pop();
@@ -165,7 +167,7 @@ impl Analyzer<'_> {
         found.ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {relid}")))
     }
 
-    /// Leaves one assignment for each column, with the relation's defaults.
+    /// Reduces the query to one assignment per column, filling in the relation's defaults.
     pub(crate) fn complete(&mut self, query: &mut Query, relation: &Relation) -> PgResult<()> {
         if query.command == CommandType::Merge {
             return self.in_level(|analyzer| analyzer.complete_steps(&mut query.merge, relation));
@@ -192,7 +194,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Opens a finished query's level again, for what works on the range table.
+    /// Runs `f` in a query level that holds the range table of an already analyzed query.
     pub(crate) fn with_ranges<T>(
         &mut self,
         query: &mut Query,
@@ -206,7 +208,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// The last step, once it is certain that this relation is the one to be changed.
+    /// Finishes the rewrite once `relation` is known to be the final target.
     fn last_round(&mut self, mut query: Query, relation: &Relation) -> PgResult<Query> {
         if relation.kind == 'f' {
             self.catalog.check_foreign_changes(relation, query.command.verb())?;
@@ -270,7 +272,7 @@ impl Rounds {
             let message = format!("infinite recursion detected in rules for relation \"{}\"", relation.name);
             return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
         }
-        // Views alone are bounded by what reading them costs.
+        // Views alone need no limit here, because the cost of expanding them bounds them.
         if self.under_way.len().min(self.actions) >= MAX_DEPTH {
             let message = format!("rules are nested more than {MAX_DEPTH} levels deep");
             return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, message));
@@ -280,7 +282,7 @@ impl Rounds {
     }
 }
 
-/// `pg_rewrite.ev_type`.
+/// The `pg_rewrite.ev_type` code of a command.
 pub(crate) fn event_letter(command: CommandType) -> char {
     match command {
         CommandType::Select => '1',
@@ -291,7 +293,7 @@ pub(crate) fn event_letter(command: CommandType) -> char {
     }
 }
 
-/// The key word for a `pg_rewrite.ev_type`.
+/// The keyword for a `pg_rewrite.ev_type` code.
 pub(crate) fn event_word(letter: char) -> &'static str {
     match letter {
         '1' => "SELECT",
@@ -340,7 +342,7 @@ fn check_merge(relation: &Relation) -> PgResult<()> {
         .detail("MERGE is not supported for relations with rules."))
 }
 
-/// What a statement cannot have together with the rules that it has met.
+/// Rejects statement features that are incompatible with the rules that fired.
 fn check_fired(query: &Query, relation: &Relation, fired: &Fired, passes_down: bool) -> PgResult<()> {
     if passes_down {
         let detail = "Views with conditional DO INSTEAD rules are not automatically updatable.";

@@ -12,11 +12,11 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::tree as ast;
 
-/// Casts the output columns of a statement to declared types, where they are not such values as they stand.
-/// Returns the place of the first that cannot be cast, or `None` when all is well. The statement has as many columns.
+/// Casts a statement's output columns to the declared types where necessary. Returns the index of the first column that
+/// cannot be cast, or `None` on success. The statement must have as many columns as `declared`.
 ///
 /// # Errors
-/// `0A000` where a cast would have to be computed above the query; those of reading the catalogs.
+/// `0A000` if a cast would have to be computed above the query. Also fails if a catalog lookup fails.
 pub fn coerce_results(
     query: &mut Query,
     declared: &[(Oid, i32)],
@@ -30,7 +30,7 @@ pub fn coerce_results(
         {
             continue;
         }
-        // What rows are compared by must stay as it is.
+        // Columns used to sort, group or compare rows must keep their types, so wrap the query first.
         let is_key = query.sort.iter().chain(&query.group_by).any(|key| key.target == at);
         if is_key || query.set_operation.is_some() || query.distinct.is_some() || !query.windows.is_empty() {
             *query = wrap(std::mem::replace(query, placeholder()));
@@ -54,10 +54,11 @@ pub fn coerce_results(
     Ok(None)
 }
 
-/// A function's query as a FROM item of these columns, if its values are such as they stand. Dropped columns get NULL.
+/// Adapts a function's query to be a FROM item with the given columns. Returns `None` unless its values fit without
+/// conversion. Dropped columns become NULL.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog lookup fails.
 pub fn label_results(
     query: Query,
     columns: &[ColumnType],
@@ -97,12 +98,13 @@ pub fn label_results(
     Ok(targets.next().is_none().then_some(query))
 }
 
-/// Values of one type are values of the other as they stand. What becomes a domain's must be checked.
+/// Whether values of `found` are valid values of `wanted` without conversion. Never true for a domain, whose
+/// constraints must be checked.
 fn is_same_value(analyzer: &crate::analyzer::Analyzer<'_>, found: Oid, wanted: Oid) -> PgResult<bool> {
     if analyzer.catalog.type_info_must(wanted)?.typtype == 'd' {
         return Ok(false);
     }
-    // An `integer` is another kind of datum than the object identifiers that it is coercible to.
+    // `integer` is binary-coercible to the OID types, but has a different datum representation.
     if analyzer.catalog.base_type(found, -1)?.0 == types::INT4 {
         return Ok(wanted == types::INT4);
     }
@@ -112,7 +114,7 @@ fn is_same_value(analyzer: &crate::analyzer::Analyzer<'_>, found: Oid, wanted: O
 /// The types of a function's output parameters in a call with arguments of these types; `None` if it has none.
 ///
 /// # Errors
-/// Those of resolving polymorphic types.
+/// Fails if polymorphic types cannot be resolved.
 pub fn output_types(
     proc: &PgProc,
     arg_types: &[Oid],
@@ -122,15 +124,16 @@ pub fn output_types(
     Ok(found.map(|(_, columns)| columns.into_iter().map(|column| column.type_oid).collect()))
 }
 
-/// A call of a procedure with its arguments, cast to its parameters' types.
+/// Analyzes a procedure call, casting the arguments to the parameter types.
 ///
 /// # Errors
-/// `42883` when there is none, `42809` for what is no procedure; those of the arguments.
+/// `42883` if the procedure does not exist, `42809` if the routine is not a procedure, and any error from analyzing the
+/// arguments.
 pub fn analyze_call(call: &ast::FuncCall, context: AnalyzeContext<'_>) -> PgResult<Call> {
     procedure_call(&mut context.analyzer(), call)
 }
 
-/// The types of the parameters in a call of a procedure, as far as they can be told.
+/// Infers the types of the `$n` parameters in a procedure call, as far as possible.
 ///
 /// # Errors
 /// As [`analyze_call`].
@@ -153,7 +156,7 @@ fn procedure_call(analyzer: &mut crate::Analyzer<'_>, call: &ast::FuncCall) -> P
     let raw = ast::Expr::Call(Box::new(call.clone()));
     let value = analyzer.in_level(|analyzer| analyzer.expr(&raw, Place::CallArgument));
     let value = value.map_err(|error| match error.message().strip_prefix("function ") {
-        // The procedure itself, as opposed to a function among its arguments.
+        // The error is about the procedure itself, not a function among its arguments.
         Some(rest) if error.code() == code::UNDEFINED_FUNCTION && error.fields().position == Some(call.pos) => {
             let hint = "No procedure matches the given name and argument types. You might need to add explicit \
                         type casts.";
@@ -211,7 +214,7 @@ fn not_a_procedure(analyzer: &crate::Analyzer<'_>, call: &ast::FuncCall, types: 
 /// Whether an argument of CALL can be cast implicitly to a parameter's type.
 ///
 /// # Errors
-/// Those of analyzing it.
+/// Returns any error from analyzing the argument.
 pub fn fits_parameter(arg: &ast::Expr, parameter: Oid, context: AnalyzeContext<'_>) -> PgResult<bool> {
     let mut analyzer = context.analyzer();
     let value = analyzer.in_level(|analyzer| analyzer.expr(arg, Place::CallArgument))?;

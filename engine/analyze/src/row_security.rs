@@ -1,5 +1,5 @@
-//! Row security: the policies of a query's tables become conditions on the rows that it reads and checks of those
-//! that it writes. It is a step between analysis and planning, since the result is good for one role only.
+//! Row security: turns the policies of a query's tables into filters on the rows read and checks on the rows written.
+//! This is a separate step between analysis and planning, because the result is valid for one role only.
 
 use crate::analyzer::Place;
 use crate::default_expr::{TableShape, analyze_condition};
@@ -25,33 +25,34 @@ const ALL: char = '*';
 /// A condition that a row must satisfy, or the statement fails with `42501`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PolicyCheck<Condition> {
-    /// Which row.
+    /// The row to check.
     pub row: CheckedRow,
     /// The error's message.
     pub message: Arc<str>,
-    /// Only true passes.
+    /// The condition. The row passes only if it is true.
     pub condition: Condition,
 }
 
-/// The row that a [`PolicyCheck`] is about.
+/// The row that a [`PolicyCheck`] applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckedRow {
-    /// One to be inserted.
+    /// A row about to be inserted.
     Inserted,
-    /// The new version of one that is updated.
+    /// The new version of an updated row.
     Updated,
-    /// The one that ON CONFLICT DO UPDATE has met.
+    /// The existing row that ON CONFLICT DO UPDATE conflicts with.
     Conflicting,
-    /// One that MERGE is about to update.
+    /// A row that MERGE is about to update.
     MatchedForUpdate,
-    /// One that MERGE is about to delete.
+    /// A row that MERGE is about to delete.
     MatchedForDelete,
 }
 
-/// Whether a table's policies bind a role. Superusers and roles with BYPASSRLS are exempt, and the owner without FORCE.
+/// Whether a table's policies apply to a role. Superusers and roles with BYPASSRLS are exempt, and so is the owner
+/// unless FORCE is set.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog lookup fails.
 pub fn is_under_policies(catalog: &CatalogView<'_>, role: Oid, table: &Relation) -> PgResult<bool> {
     Ok(table.class.relrowsecurity
         && !catalog.role_by_oid(role)?.is_some_and(|row| row.rolsuper || row.rolbypassrls)
@@ -67,14 +68,14 @@ pub struct RowSecurity<'a> {
     allowed: bool,
     /// The tables whose policies are being expanded, outermost first.
     expanding: Vec<Oid>,
-    /// Some table had row security: another user may need another plan.
+    /// Whether any table had row security enabled, so that another user may need a different plan.
     pub depends_on_user: bool,
-    /// Some table's policies were applied.
+    /// Whether any table's policies were applied.
     pub applied: bool,
 }
 
 impl<'a> RowSecurity<'a> {
-    /// Unless policies are `allowed`, a query that they would affect is refused.
+    /// Creates the state for `user`. If `allowed` is false, any query that policies would affect is rejected.
     pub fn new(catalog: CatalogView<'a>, env: &'a dyn Env, user: Oid, allowed: bool) -> Self {
         RowSecurity {
             catalog,
@@ -87,10 +88,10 @@ impl<'a> RowSecurity<'a> {
         }
     }
 
-    /// Adds the policies of every table in a query, and of the tables that those read.
+    /// Applies the policies of every table in a query, and of the tables that those policies read.
     ///
     /// # Errors
-    /// `42501` with `row_security` off; `42P17` for policies that need themselves.
+    /// `42501` if `row_security` is off; `42P17` for recursive policies.
     pub fn apply(&mut self, query: &mut Query) -> PgResult<()> {
         let mut result = Ok(());
         visit::each_query(query, 0, &mut |query, _| {
@@ -104,7 +105,7 @@ impl<'a> RowSecurity<'a> {
     fn secure(&mut self, query: &mut Query, rt: usize) -> PgResult<()> {
         let (entry, is_target) = (&query.rtable[rt], query.result_relation == Some(rt));
         let RteKind::Relation { relid, .. } = entry.kind else { return Ok(()) };
-        // The walk comes to a policy's subqueries again after they were expanded.
+        // The walk visits a policy's subqueries again after they were expanded, so skip them.
         if !is_target && !entry.security_quals.is_empty() {
             return Ok(());
         }
@@ -155,7 +156,8 @@ impl<'a> RowSecurity<'a> {
         Ok(rows)
     }
 
-    /// A policy's subqueries read as whoever reads its table, and under their own tables' policies.
+    /// Applies row security to a policy's subqueries. They run with the privileges of the role that reads the policy's
+    /// table.
     fn expand(&mut self, condition: &mut Expr, table: &Relation, check_as_user: Oid) -> PgResult<()> {
         let is_recursive = self.expanding.contains(&table.oid);
         self.expanding.push(table.oid);
@@ -172,7 +174,7 @@ impl<'a> RowSecurity<'a> {
     }
 }
 
-/// The policies of one range-table entry that name its role, in order of name.
+/// The policies that apply to one range-table entry's role, sorted by name.
 struct Policies<'p> {
     security: &'p RowSecurity<'p>,
     table: &'p Relation,
@@ -180,11 +182,12 @@ struct Policies<'p> {
     rt: usize,
 }
 
-/// What one command's policies demand: one of the permissive ones, and each restrictive one, which has its name.
+/// The conditions of one command's policies: the OR of the permissive ones, and each restrictive one with its name.
 type Demands = (Expr, Vec<(Arc<str>, Expr)>);
 
 impl Policies<'_> {
-    /// Which rows are there for a command. FOR UPDATE counts as updating; reading a column of the target, as selecting.
+    /// The conditions that filter the rows visible to a command. FOR UPDATE counts as updating, and reading a column of
+    /// the target counts as selecting.
     fn quals(&self, command: CommandType, perms: Perms) -> PgResult<Vec<Expr>> {
         let (own, reads) = match command {
             CommandType::Select => (perms.has(Perms::UPDATE).then_some(UPDATE), true),
@@ -205,7 +208,7 @@ impl Policies<'_> {
         Ok(quals)
     }
 
-    /// What is demanded of the rows that a command writes. If it reads them too, they must be visible.
+    /// The checks on the rows that a command writes. If the command also reads them, they must be visible too.
     fn checks(&self, command: CommandType, perms: Perms, query: &Query) -> PgResult<Vec<PolicyCheck<Expr>>> {
         use CheckedRow::*;
         let upserts = query.on_conflict.as_ref().is_some_and(|conflict| conflict.do_update);
@@ -245,7 +248,8 @@ impl Policies<'_> {
         Ok(checks)
     }
 
-    /// Without a permissive policy nothing is permitted. USING stands in for a missing WITH CHECK.
+    /// Collects the conditions of a command's policies. Without a permissive policy, all rows are denied. USING
+    /// substitutes for a missing WITH CHECK.
     fn demands(&self, command: char, with_check: bool) -> PgResult<Demands> {
         let (mut permissions, mut restrictions) = (Vec::new(), Vec::new());
         for row in self.rows.iter().filter(|row| row.polcmd == ALL || row.polcmd == command) {
@@ -257,7 +261,7 @@ impl Policies<'_> {
                 false => restrictions.push((row.polname.clone(), condition)),
             }
         }
-        // The order in which PostgreSQL tries them.
+        // Match the order in which PostgreSQL evaluates them.
         permissions.reverse();
         let ty = ColumnType { type_oid: types::BOOL, typmod: -1, collation: 0 };
         Ok(match permissions.len() {

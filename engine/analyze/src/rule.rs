@@ -1,5 +1,5 @@
-//! Rules as trees. OLD and NEW are the two entries of a query level around the rule's actions; its condition stands at
-//! that level. The actions are as they were written: `rewrite.rs` has not seen them.
+//! Analyzed rules. OLD and NEW are the two range-table entries of a query level that encloses the rule's actions and
+//! holds its condition. The actions have not been processed by `rewrite.rs`.
 
 use crate::analyzer::{Analyzer, Place};
 use crate::query::{Expr, Perms, Query, RteKind};
@@ -27,11 +27,11 @@ pub(crate) const NEW: usize = 1;
 pub struct Rule {
     /// WHERE.
     pub condition: Option<Expr>,
-    /// None for NOTHING.
+    /// The actions; empty for DO NOTHING.
     pub actions: Vec<RuleAction>,
 }
 
-/// One thing that a rule does.
+/// One action of a rule.
 pub enum RuleAction {
     /// SELECT, INSERT, UPDATE or DELETE.
     Query(Box<Query>),
@@ -48,7 +48,8 @@ impl Rule {
     /// Analyzes CREATE RULE.
     ///
     /// # Errors
-    /// Those of its statements; `42P17` for OLD or NEW where the event has none.
+    /// Returns any error from analyzing the rule's statements, and `42P17` if it uses OLD or NEW where the event has
+    /// none.
     pub fn analyze(
         create: &ast::CreateRule,
         relation: &Relation,
@@ -60,13 +61,13 @@ impl Rule {
     /// Reads a rule from the catalog.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn read(row: &PgRewrite, relation: &Relation, context: AnalyzeContext<'_>) -> PgResult<Rule> {
         let path = context.path;
         Analyzer { allows_circles: true, ..context.analyzer() }.stored_rule(relation, row, path)
     }
 
-    /// Its actions but NOTIFY.
+    /// The rule's actions other than NOTIFY.
     pub fn queries(&self) -> impl Iterator<Item = &Query> {
         self.actions.iter().filter_map(|action| match action {
             RuleAction::Query(query) => Some(&**query),
@@ -90,7 +91,7 @@ impl Rule {
         });
     }
 
-    /// Everything that it names.
+    /// All objects that the rule depends on.
     pub fn references(&self, relation: Oid) -> Vec<ObjectAddress> {
         let mut found: Vec<_> =
             self.condition.iter().flat_map(|expr| references_of_policy(expr, relation)).collect();
@@ -111,7 +112,7 @@ impl Rule {
 }
 
 impl Analyzer<'_> {
-    /// A rule acts with the privileges of its relation's owner.
+    /// Loads a rule for firing. Its actions run with the privileges of the relation's owner.
     pub(crate) fn rule_to_fire(&self, relation: &Relation, row: &PgRewrite) -> PgResult<Rule> {
         let mut rule = self.stored_rule(relation, row, &[PG_CATALOG])?;
         rule.each_query(&mut |query| read_as(relation.owner, query));
@@ -190,13 +191,13 @@ impl Analyzer<'_> {
         Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message))
     }
 
-    /// Whether the query at hand is a whole statement, or a whole action of a rule.
+    /// Whether the current query is a top-level statement or a top-level action of a rule.
     pub(crate) fn is_top_level(&self) -> bool {
         self.levels.len() == 1 + usize::from(self.levels[0].scope.is_rule)
     }
 }
 
-/// Whether an action or the condition speaks of OLD, and of NEW.
+/// Whether the action or the condition refers to OLD, and whether to NEW.
 pub(crate) fn mentioned_rows(action: &Query, condition: Option<&Expr>) -> [bool; 2] {
     [OLD, NEW].map(|row| {
         visit::any_in_query(action, &mut is_row(row, 1))
@@ -208,7 +209,7 @@ fn is_row(row: usize, above: usize) -> impl FnMut(&Expr, usize) -> bool {
     move |node, depth| matches!(node, Expr::Var(var) if var.rt == row && var.levels_up == depth + above)
 }
 
-/// The query that will be joined to a statement, and how far below OLD and NEW it is.
+/// The query that will be joined to the triggering statement, and its number of levels below OLD and NEW.
 fn host_of(action: &Query) -> (&Query, usize) {
     match source_of(action).map(|rt| &action.rtable[rt].kind) {
         Some(RteKind::Subquery(select)) => (select, 2),
@@ -233,7 +234,8 @@ fn check_rows(action: &Query, event: &str, available: [bool; 2]) -> PgResult<()>
     Ok(())
 }
 
-/// OLD and NEW will be columns of the action's own level, so they have to be grouped by like any other.
+/// Checks an action's set operations and grouping. OLD and NEW will become columns of the action's own level, so they
+/// must be grouped like any other column.
 fn check_shape(action: &Query, relation: &Relation, is_conditional: bool) -> PgResult<()> {
     let (host, above) = host_of(action);
     if host.set_operation.is_some() && is_conditional {

@@ -7,10 +7,10 @@ use redoubt_functions::types;
 use redoubt_sql::tree as ast;
 
 impl Analyzer<'_> {
-    /// The sampling of the FROM item that was added last, which stands at `position`.
+    /// Analyzes the TABLESAMPLE clause of the most recently added FROM item, located at `position`.
     ///
     /// # Errors
-    /// PostgreSQL's.
+    /// Returns the same errors as PostgreSQL.
     pub(crate) fn table_sample(&mut self, raw: &ast::TableSample, position: usize) -> PgResult<TableSample> {
         let entry = self.level().rtable.last();
         if !entry
@@ -44,7 +44,7 @@ impl Analyzer<'_> {
         Ok(TableSample { method, args })
     }
 
-    /// An extension's method has the name of its handler function.
+    /// Looks up an extension's sampling method, which is named after its handler function.
     fn installed_sample_method(&self, name: &ast::ObjectName) -> PgResult<SampleMethod> {
         let path = match self.schema_in(name)? {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],

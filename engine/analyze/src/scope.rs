@@ -1,5 +1,5 @@
-//! What names can see: the namespace of each query level, and the columns found in it
-//! (PostgreSQL's src/backend/parser/parse_relation.c).
+//! Name resolution: the namespace of each query level, and column lookup in it (PostgreSQL's
+//! src/backend/parser/parse_relation.c).
 
 use crate::analyzer::{Analyzer, Level, Place};
 use crate::query::{ColumnType, Expr, Perms, Position, RangeTblEntry, RteKind, Var};
@@ -10,52 +10,51 @@ use redoubt_sql::tree as ast;
 use redoubt_version::{Leniency, is_built_in};
 use std::sync::Arc;
 
-/// The part of a query level that names are looked up in.
+/// The namespace of a query level.
 #[derive(Debug, Default)]
 pub(crate) struct Scope {
-    /// What FROM has contributed so far.
+    /// The namespace items that FROM has added so far.
     pub items: Vec<NsItem>,
     /// A LATERAL item is being analyzed: items to its left are visible.
     pub lateral_active: bool,
     /// The range-table index of the target of INSERT, UPDATE or DELETE.
     pub target: Option<usize>,
-    /// WITH names that are not analyzed yet, for a hint.
+    /// Names of the CTEs not yet analyzed, used for an error hint.
     pub future_ctes: Vec<Arc<str>>,
-    /// Queries of WITH RECURSIVE that are still to be analyzed, but visible already.
+    /// CTEs of a WITH RECURSIVE that are already visible but not yet analyzed.
     pub pending_ctes: Vec<ast::Cte>,
-    /// WITH queries of this level that are being analyzed and may refer to themselves, each because
-    /// the one before refers to it.
+    /// Stack of this level's possibly recursive CTEs under analysis. Each one is referenced by the one before it.
     pub recursive: Vec<crate::cte::Recursion>,
-    /// This level is such a query: its set operation has a recursive term.
+    /// Whether this level is the body of such a CTE, so that its set operation has a recursive term.
     pub parent_cte: bool,
-    /// Why a recursive reference may not stand here.
+    /// The enclosing construct that forbids a recursive reference here, if any.
     pub blocked: Option<&'static str>,
-    /// Window definitions as written, in step with the level's windows to be.
+    /// The raw window definitions, parallel to the level's windows once those are analyzed.
     pub window_specs: Vec<ast::WindowSpec>,
     /// Arguments of GROUPING calls of this level; see `agg.rs`.
     pub grouping_calls: Vec<crate::agg::GroupingCall>,
     /// How messages name the window frame being analyzed: `window ROWS` and so on.
     pub frame_words: &'static str,
-    /// The level is that of a rule's OLD and NEW.
+    /// Whether this level holds a rule's OLD and NEW.
     pub is_rule: bool,
 }
 
-/// One name that columns can be qualified by, or a join's merged columns.
+/// A namespace item: a name that can qualify columns, or a join's merged columns.
 #[derive(Clone, Debug)]
 pub(crate) struct NsItem {
     /// The alias, or the relation's name.
     pub name: Arc<str>,
     /// Range-table index at its level.
     pub rt: usize,
-    /// The relation, if it can be named with its schema: a relation without alias.
+    /// The relation's OID if it has no alias, so that it can be referenced with its schema; otherwise 0.
     pub relid: Oid,
     /// The columns.
     pub columns: NsColumns,
     /// The type of a whole row: a composite type or RECORD.
     pub row_type: Oid,
-    /// The name can qualify columns.
+    /// Whether the item's name can qualify columns.
     pub rel_visible: bool,
-    /// Columns can be named without it.
+    /// Whether the item's columns can be referenced without qualification.
     pub cols_visible: bool,
     /// Visible to LATERAL items only.
     pub lateral_only: bool,
@@ -63,16 +62,16 @@ pub(crate) struct NsItem {
     pub lateral_ok: bool,
 }
 
-/// Where an item's columns come from.
+/// The source of a namespace item's columns.
 #[derive(Clone, Debug)]
 pub(crate) enum NsColumns {
-    /// They are the range-table entry's.
+    /// The columns of the range-table entry.
     Entry,
-    /// Names and values: a join's columns stand for those of its sides.
+    /// Explicit names and values. A join's columns are expressions over its sides.
     Values(Arc<[(Arc<str>, Expr)]>),
 }
 
-/// A column that a name stands for.
+/// The result of a column lookup.
 #[derive(Clone, Copy, Debug)]
 struct Found {
     /// Levels up from the innermost.
@@ -84,9 +83,9 @@ struct Found {
 
 #[derive(Clone, Copy, Debug)]
 enum Column {
-    /// Index from 0.
+    /// A user column, by 0-based index.
     User(usize),
-    /// Attribute number below 0.
+    /// A system column, by its negative attribute number.
     System(i16),
 }
 
@@ -134,7 +133,7 @@ impl Analyzer<'_> {
         self.levels.last_mut().expect("analysis happens at some level")
     }
 
-    /// The level that many levels up, and its index.
+    /// The query level `up` levels above the current one.
     pub(crate) fn level_up(&self, up: usize) -> &Level {
         &self.levels[self.levels.len() - 1 - up]
     }
@@ -207,12 +206,12 @@ impl Analyzer<'_> {
         Err(self.missing_column(None, name, position))
     }
 
-    /// Whether a bare name is a column of this level's FROM (GROUP BY prefers those).
+    /// Whether an unqualified name is a column of this level's FROM. GROUP BY prefers such columns.
     pub(crate) fn is_from_column(&self, name: &str, position: usize) -> PgResult<bool> {
         Ok(self.find_bare(name, position, true)?.is_some())
     }
 
-    /// A column by its bare name, innermost level first (`colNameToVar`).
+    /// Looks up an unqualified column name, innermost level first (`colNameToVar`).
     fn find_bare(&self, name: &str, position: usize, local_only: bool) -> PgResult<Option<Found>> {
         let levels = if local_only { 1 } else { self.levels.len() };
         for up in 0..levels {
@@ -244,7 +243,7 @@ impl Analyzer<'_> {
         Ok(None)
     }
 
-    /// A column of one item (`scanNSItemForColumn`).
+    /// Looks up a column in one namespace item (`scanNSItemForColumn`).
     fn scan_item(&self, up: usize, index: usize, name: &str, position: usize) -> PgResult<Option<Found>> {
         let level = self.level_up(up);
         let item = &level.scope.items[index];
@@ -293,7 +292,7 @@ impl Analyzer<'_> {
         Ok(Some(Found { up, item: index, column: Column::System(attno) }))
     }
 
-    /// The item that qualifiers name: `t`, `s.t` or `db.s.t`.
+    /// Resolves the qualifiers `t`, `s.t` or `db.s.t` to a namespace item.
     fn qualified_item(
         &mut self,
         qualifiers: &[ast::Ident],
@@ -376,7 +375,7 @@ impl Analyzer<'_> {
         Ok(None)
     }
 
-    /// A LATERAL reference must not cross a join that could not be carried out that way.
+    /// Rejects a LATERAL reference across a join type that cannot support it.
     fn check_lateral(&self, up: usize, item: &NsItem, position: usize) -> PgResult<()> {
         if !item.lateral_only || item.lateral_ok {
             return Ok(());
@@ -409,7 +408,7 @@ impl Analyzer<'_> {
         Ok(Expr::Var(var(rt, attno, ty, up, Position::at(position))))
     }
 
-    /// A value of an outer level, as an inner level sees it.
+    /// Adjusts a value from the level `up` levels up for use in the current level, and marks its columns as read.
     pub(crate) fn outer_value(&mut self, mut value: Expr, up: usize, position: usize) -> Expr {
         let mut seen = Vec::new();
         visit::rewrite(&mut value, 0, &mut |node, depth| {
@@ -437,7 +436,7 @@ impl Analyzer<'_> {
             return Ok(Expr::Row { fields, ty: self.plain_type(types::RECORD)?, names });
         }
         let entry = &self.level_up(up).rtable[found.rt];
-        // A function that returns one plain value stands for that value.
+        // For a function that returns a scalar, the whole-row reference is that scalar.
         if let RteKind::Function { functions, with_ordinality: false } = &entry.kind
             && functions.len() == 1
             && found.row_type == 0
@@ -479,11 +478,11 @@ impl Analyzer<'_> {
         columns
     }
 
-    /// Notes that a column is read, for the check of privileges (`markVarForSelectPriv`).
+    /// Records that a column is read, for privilege checks (`markVarForSelectPriv`).
     pub(crate) fn mark_selected(&mut self, up: usize, rt: usize, attno: i16) {
         let level = self.level_up_mut(up);
         let rt = match level.rtable[rt].kind {
-            // Reading `excluded`, OLD or NEW takes the privilege to read the target.
+            // Reading `excluded`, OLD or NEW requires SELECT privilege on the target.
             RteKind::Excluded | RteKind::Returned(_) => level.scope.target.unwrap_or(rt),
             _ => rt,
         };
@@ -516,7 +515,7 @@ pub(crate) fn system_type(attno: i16) -> ColumnType {
     ColumnType { type_oid: *type_oid, typmod: -1, collation: 0 }
 }
 
-/// The hint when something is there but out of reach.
+/// The error hint for a table that exists in the query but cannot be referenced here.
 pub(crate) fn unreachable_hint(name: &str) -> String {
     format!(
         "There is an entry for table \"{name}\", but it cannot be referenced from this part of the query."

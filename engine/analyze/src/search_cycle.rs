@@ -15,12 +15,12 @@ use std::sync::Arc;
 const ARRAY_CAT: Oid = 383;
 const INT8INC: Oid = 1219;
 
-/// A WITH query before SEARCH and CYCLE were worked into it, for printing.
+/// A CTE before SEARCH and CYCLE were expanded, kept for deparsing.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WrittenCte {
     /// The query without the added columns.
     pub(crate) plain: Cte,
-    /// The clauses, up to the name of CYCLE's mark.
+    /// The text of the clauses, up to the name of CYCLE's mark column.
     pub(crate) clauses: String,
     /// CYCLE's TO and DEFAULT, unless they are true and false.
     pub(crate) marks: Option<(Expr, Expr)>,
@@ -28,8 +28,8 @@ pub struct WrittenCte {
     pub(crate) path: Option<Arc<str>>,
 }
 
-/// A column that a clause adds. Its expressions read a term's output, which in the recursive term ends with the added
-/// columns of the row that it comes from.
+/// A column added by SEARCH or CYCLE. Its expressions read a term's output, which in the recursive term ends with the
+/// added columns of the parent row.
 struct Added {
     name: Arc<str>,
     first: Expr,
@@ -51,7 +51,8 @@ impl Analyzer<'_> {
         Ok(added)
     }
 
-    /// Gives a recursive reference those columns. They have no names yet, so that `*` and joins leave them out.
+    /// Appends the SEARCH and CYCLE columns to a recursive reference. They have no names yet, so that `*` and joins
+    /// omit them.
     pub(crate) fn reserve_added_columns(&mut self, rt: usize) {
         let types = Vec::from_iter(self.added_to(0, rt).iter().map(|(_, ty)| *ty));
         let entry = &mut self.level().rtable[rt];
@@ -59,7 +60,7 @@ impl Analyzer<'_> {
         entry.column_names.resize(entry.columns.len(), "".into());
     }
 
-    /// The place of the added column of this name, if the item is a recursive reference.
+    /// The index of the added column with this name, if the item is a recursive reference.
     pub(crate) fn find_added_column(&self, up: usize, item: usize, name: &str) -> Option<usize> {
         let level = self.level_up(up);
         let rt = level.scope.items[item].rt;
@@ -135,7 +136,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// `ROW(depth, fields)`, as column `at`.
+    /// Builds the breadth-first sequence column `ROW(depth, fields)` at index `at`.
     fn depth_column(&self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<Added> {
         let number = |value| constant(Datum::Int8(value), types::INT8);
         let with = |depth| row([depth].into_iter().chain(fields.clone()).collect());
@@ -149,7 +150,7 @@ impl Analyzer<'_> {
         Ok(Added { name, first, next: with(self.next_value(INT8INC, vec![depth])?) })
     }
 
-    /// The array of `ROW(fields)` of all rows on the way, as column `at`.
+    /// Builds the path column at index `at`: an array with `ROW(fields)` for each row visited.
     fn path_column(&mut self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<Added> {
         let ty = self.plain_type(types::RECORD_ARRAY)?;
         let first =
@@ -158,13 +159,13 @@ impl Analyzer<'_> {
         Ok(Added { name, first, next })
     }
 
-    /// A call whose result has the type of its first argument.
+    /// Builds a call whose result has the type of its first argument.
     fn next_value(&self, function: Oid, args: Vec<Expr>) -> PgResult<Expr> {
         let (ty, arg_types) = (args[0].ty(), args.iter().map(|arg| arg.ty().type_oid).collect());
         Ok(Expr::Call(Box::new(Call { ty, arg_types, ..self.call_of(&*self.proc_must(function)?, args) })))
     }
 
-    /// TO and DEFAULT, of one type.
+    /// Analyzes CYCLE's TO and DEFAULT values and coerces them to a common type.
     fn marks(&mut self, cycle: &ast::CteCycle) -> PgResult<(Expr, Expr)> {
         let Some((mark, default)) = &cycle.values else { return Ok((boolean(true), boolean(false))) };
         let (mark_at, default_at) = (mark.location(), default.location());
@@ -244,7 +245,7 @@ fn extend_term(
     Ok(())
 }
 
-/// The columns that a clause lists.
+/// Resolves the column list of a SEARCH or CYCLE clause.
 fn listed(cte: &Cte, names: &[ast::Ident], clause: &str, position: usize) -> PgResult<Vec<Expr>> {
     let find = |(index, name): (usize, &ast::Ident)| {
         let refuse = |code, why| {
@@ -261,7 +262,7 @@ fn listed(cte: &Cte, names: &[ast::Ident], clause: &str, position: usize) -> PgR
     names.iter().enumerate().map(find).collect()
 }
 
-/// The added columns need names of their own.
+/// Checks that the added columns' names differ from each other and from the CTE's columns.
 fn check_names(raw: &ast::Cte, cte: &Cte) -> PgResult<()> {
     let search = raw.search.iter().map(|search| ("search sequence", &search.sequence.name, search.pos));
     let cycle = raw.cycle.iter().flat_map(|cycle| {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 impl Analyzer<'_> {
     /// A subquery of an expression.
     pub(crate) fn sub_query(&mut self, query: &ast::Query) -> PgResult<Query> {
-        // In a policy or in a rule's condition, no statement is around the subquery.
+        // In a policy or a rule's condition, the subquery has no enclosing statement.
         match self.merge_rules {
             MergeRules::Idle => self.with_either_merge_rules(|analyzer| analyzer.sub_query(query)),
             _ => self.in_level(|analyzer| {
@@ -22,13 +22,13 @@ impl Analyzer<'_> {
         }
     }
 
-    /// A query at a level of its own. `resolve_unknowns` makes text of output columns whose type is
-    /// still unknown; whoever casts the columns to types of its own leaves them.
+    /// Analyzes a query in a new level. `resolve_unknowns` turns output columns of unknown type into text; callers that
+    /// cast the columns themselves pass false.
     pub(crate) fn analyze_subquery(&mut self, query: &ast::Query, resolve_unknowns: bool) -> PgResult<Query> {
         self.in_level(|analyzer| analyzer.query(query, resolve_unknowns))
     }
 
-    /// Does something at a new innermost level.
+    /// Runs `f` in a new innermost query level.
     pub(crate) fn in_level<T>(&mut self, f: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
         self.depth.reach(1)?;
         self.depth.now += 1;
@@ -39,7 +39,7 @@ impl Analyzer<'_> {
         result
     }
 
-    /// A query at the level that has just been opened.
+    /// Analyzes a query in the level that was just opened.
     pub(crate) fn query(&mut self, query: &ast::Query, resolve_unknowns: bool) -> PgResult<Query> {
         if let Some(with) = &query.with {
             self.with_clause(with)?;
@@ -47,7 +47,7 @@ impl Analyzer<'_> {
         self.query_without_with(query, resolve_unknowns, false)
     }
 
-    /// The same after its WITH clause; `lenient` leaves locking clauses to a later check.
+    /// Analyzes a query whose WITH clause is already processed. `lenient` defers the check of locking clauses.
     pub(crate) fn query_without_with(
         &mut self,
         query: &ast::Query,
@@ -77,7 +77,7 @@ impl Analyzer<'_> {
         self.mark_origins(&mut targets);
         let quals = self.condition(select.where_clause.as_ref(), Place::Where, "WHERE")?;
         let having = self.condition(select.having.as_ref(), Place::Having, "HAVING")?;
-        // ORDER BY first: grouping and DISTINCT take over its operators.
+        // Analyze ORDER BY first, because grouping and DISTINCT reuse its operators.
         let mut sort = self.sort_clause(&query.order_by, &mut targets, Place::OrderBy)?;
         let (group_by, grouping_sets, written_groups) = self.group_clause(select, &mut targets, &sort)?;
         let distinct = match &select.distinct {
@@ -119,7 +119,7 @@ impl Analyzer<'_> {
         Ok((offset, count))
     }
 
-    /// VALUES by itself: every column has the common type of its values.
+    /// Analyzes a standalone VALUES. Each column gets the common type of its values.
     fn values(&mut self, query: &ast::Query, rows: &[Vec<ast::Expr>], position: usize) -> PgResult<Query> {
         let mut analyzed: Vec<Vec<(Expr, usize)>> = Vec::with_capacity(rows.len());
         for raw in rows {
@@ -172,7 +172,7 @@ impl Analyzer<'_> {
         Ok(result)
     }
 
-    /// A query with what the level has gathered: range table, WITH queries, windows and flags.
+    /// Builds a query from the level's accumulated state: range table, CTEs, windows and flags.
     pub(crate) fn finish_level(&mut self, command: CommandType, targets: Targets) -> Query {
         let level = self.level();
         Query {
@@ -208,7 +208,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// References to all columns of an entry, in order, as an outer list of expressions.
+    /// Builds a `Var` for each column of a range-table entry, in order.
     pub(crate) fn entry_vars(&mut self, rt: usize) -> Vec<Expr> {
         let entry = &self.level().rtable[rt];
         let columns = entry.columns.iter().enumerate();
@@ -216,7 +216,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Rows of VALUES must have one length.
+/// The error for VALUES rows of different lengths.
 pub(crate) fn uneven_values(position: usize) -> PgError {
     PgError::new(code::SYNTAX_ERROR, "VALUES lists must all be the same length").at(Some(position))
 }

@@ -1,8 +1,7 @@
 //! UNION, INTERSECT and EXCEPT (PostgreSQL's transformSetOperationStmt).
 //!
-//! All leaves of a tree have the types of its result: where a leaf's own differ, the cast is in the
-//! leaf, around it, or around a whole inner operation, so that whoever executes the tree casts
-//! nothing.
+//! All leaves of a tree have the result's column types. Where a leaf's types differ, the cast is put in the leaf,
+//! around it, or around a whole inner operation, so that the executor never has to cast.
 
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::Coercion;
@@ -21,7 +20,7 @@ use std::sync::Arc;
 /// One analyzed input of a set operation.
 struct Input {
     tree: SetOperation,
-    /// Output columns: types, and where each was written.
+    /// The output columns' types and source positions.
     columns: Vec<(ColumnType, usize)>,
 }
 
@@ -121,7 +120,7 @@ impl Analyzer<'_> {
                 self.check_agreement(&sides)?;
             }
             ty.typmod = Self::common_typmod(&[l, r], common);
-            // The more telling of both sides is where later messages point.
+            // Later errors point at the side that determined the common type.
             let at = if left_type.type_oid == common || right_type.type_oid != common {
                 left_at
             } else {
@@ -152,7 +151,7 @@ impl Analyzer<'_> {
         Ok(Input { tree, columns })
     }
 
-    /// What an input computes for a column, if the input is a leaf.
+    /// The expression of an input's column, if the input is a leaf.
     fn leaf_column(&self, tree: &SetOperation, index: usize) -> Option<&Expr> {
         let SetOperation::Leaf(rt) = tree else { return None };
         let RteKind::Subquery(leaf) = &self.level_up(0).rtable[*rt].kind else { return None };
@@ -175,7 +174,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// A side of a set operation: another operation, or a query of its own.
+    /// Analyzes one input of a set operation: a nested set operation or a leaf query.
     fn set_input(&mut self, query: &ast::Query) -> PgResult<Input> {
         if let ast::QueryBody::Select(select) = &query.body
             && let Some(into) = &select.into
@@ -209,7 +208,7 @@ impl Analyzer<'_> {
         Ok(item.rt)
     }
 
-    /// Gives an input the result's types.
+    /// Coerces an input to the result's column types.
     fn coerce_input(
         &mut self,
         tree: SetOperation,
@@ -236,8 +235,8 @@ impl Analyzer<'_> {
             {
                 Ok(self.with_columns(tree, columns))
             }
-            // A cast of a concatenation is a concatenation of casts; and equal rows that a cast
-            // makes are dropped further up anyway when that is a UNION, too.
+            // The cast can be pushed down into both sides of a UNION ALL. It can for a plain UNION too if the parent is
+            // also a UNION, which removes any duplicates that the cast creates.
             SetOperation::Node { op: SetOp::Union, all, left, right, .. }
                 if all || union_of_sets && same_equality =>
             {
@@ -272,7 +271,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The same operation with the result's type modifiers.
+    /// Returns the operation with the result's type modifiers.
     fn with_columns(&self, tree: SetOperation, columns: &[(ColumnType, usize)]) -> SetOperation {
         match tree {
             SetOperation::Node { op, all, left, right, keys, .. } => {
@@ -283,8 +282,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Casts the output columns of a leaf. A leaf in which the uncast values are sorted, grouped or
-    /// told apart is wrapped.
+    /// Casts the output columns of a leaf. A leaf that sorts, groups or deduplicates the uncast values is wrapped in a
+    /// subquery first.
     fn coerce_leaf(
         &mut self,
         rt: usize,
@@ -339,7 +338,7 @@ fn locking_refused(locking: &ast::Locking) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }
 
-/// An operation that has no clauses of its own is part of the tree above it.
+/// The query's set operation, if it has no clauses of its own and so can be merged into the enclosing tree.
 pub(crate) fn inner_operation(query: &ast::Query) -> Option<&ast::SetOperation> {
     match &query.body {
         ast::QueryBody::SetOp(operation)
@@ -358,7 +357,7 @@ fn leftmost(tree: &SetOperation) -> usize {
     }
 }
 
-/// Where an output column was written; for columns of `*`, where the query starts.
+/// Source position of an output column. For columns from `*`, this is the start of the query.
 pub(crate) fn target_position(query: &ast::Query, value: &Expr, index: usize) -> usize {
     if let Expr::Var(var) = value
         && let Some(offset) = var.position.offset()
@@ -381,7 +380,7 @@ pub(crate) fn target_position(query: &ast::Query, value: &Expr, index: usize) ->
     }
 }
 
-/// `SELECT * FROM (query)`.
+/// Wraps a query as `SELECT * FROM (query)`.
 pub(crate) fn wrap(query: Query) -> Query {
     let shown: Vec<(Arc<str>, ColumnType)> = query
         .target_list
@@ -423,13 +422,13 @@ pub(crate) fn wrap(query: Query) -> Query {
     outer
 }
 
-/// The query moved one level further down: references to what is around it go one level further up.
+/// Adjusts a query that moves one level deeper, by incrementing its references to outer levels.
 fn raise_levels(mut query: Query) -> Query {
     crate::visit::shift_outer_levels(&mut query, 1);
     query
 }
 
-/// A query without anything.
+/// An empty SELECT query.
 pub(crate) fn placeholder() -> Query {
     Query {
         command: CommandType::Select,

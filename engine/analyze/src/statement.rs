@@ -1,4 +1,4 @@
-//! The way in: a whole statement.
+//! Entry points for analyzing a whole statement.
 
 use crate::analyzer::Analyzer;
 use crate::params::Params;
@@ -10,20 +10,20 @@ use redoubt_functions::{Env, Oid};
 use redoubt_sql::tree::DmlStatement;
 use std::sync::Arc;
 
-/// What a statement is analyzed against.
+/// The catalogs, session, search path and parameters used to analyze a statement.
 pub struct AnalyzeContext<'a> {
     /// The catalogs at the statement's snapshot.
     pub catalog: CatalogView<'a>,
     /// The session, for literals' input functions and for names in messages.
     pub env: &'a dyn Env,
-    /// Schemas searched for unqualified names, `pg_catalog` included at its place.
+    /// Schemas searched for unqualified names, with `pg_catalog` at its effective position.
     pub path: &'a [Oid],
-    /// The types of `$1`, `$2`, ...: fixed, or to be found out.
+    /// The types of `$1`, `$2`, ..., either fixed or to be inferred.
     pub params: Params,
 }
 
 impl<'a> AnalyzeContext<'a> {
-    /// An analyzer outside of any query.
+    /// Creates an analyzer with no open query level.
     pub(crate) fn analyzer(self) -> Analyzer<'a> {
         Analyzer {
             catalog: self.catalog,
@@ -40,10 +40,10 @@ impl<'a> AnalyzeContext<'a> {
     }
 }
 
-/// Analyzes a statement, and says which types its parameters have.
+/// Analyzes and rewrites a statement. Also returns its parameter types.
 ///
 /// # Errors
-/// PostgreSQL's, with positions in the statement's text; `0A000` names what is not built.
+/// Returns PostgreSQL's errors, with positions in the statement's text, or `0A000` for an unimplemented feature.
 pub fn analyze_statement(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<(Query, Params)> {
     let mut analyzer = context.analyzer();
     let written = analyzer.as_written(stmt)?;
@@ -53,7 +53,7 @@ pub fn analyze_statement(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> Pg
     Ok((query, analyzer.params))
 }
 
-/// Analyzes the INSERT that stands for a row of COPY FROM. Rules do not apply to it.
+/// Analyzes the INSERT that represents a row of COPY FROM. Rules do not apply to it.
 ///
 /// # Errors
 /// As for [`analyze_statement`].
@@ -68,8 +68,8 @@ pub fn analyze_copied_row(
     Ok(query)
 }
 
-/// The INSERT by which REFRESH adds a row to a materialized view. Each column takes its parameter as it is, and no
-/// privilege is needed.
+/// Builds the INSERT with which REFRESH adds a row to a materialized view. Each column takes its parameter unchanged,
+/// and no privilege is required.
 ///
 /// # Errors
 /// As for [`analyze_statement`].
@@ -78,7 +78,7 @@ pub fn analyze_refreshed_row(view: &Relation, context: AnalyzeContext<'_>) -> Pg
 }
 
 impl Analyzer<'_> {
-    /// A statement before the rewriter has seen it.
+    /// Analyzes a statement without rewriting it.
     pub(crate) fn as_written(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
         self.with_either_merge_rules(|analyzer| analyzer.statement(stmt))
     }
@@ -98,7 +98,7 @@ impl Analyzer<'_> {
 /// The type that a statement names, and its modifier (-1 if none).
 ///
 /// # Errors
-/// `42704` when there is no such type; those of its modifier.
+/// `42704` if there is no such type, and any error from its modifier.
 pub fn resolve_type_name(
     name: &redoubt_sql::tree::TypeName,
     context: AnalyzeContext<'_>,
@@ -106,10 +106,10 @@ pub fn resolve_type_name(
     context.analyzer().resolve_type_name(name)
 }
 
-/// The operator of this name that compares two values of a type as they are (`compatible_oper_opid`).
+/// Finds the operator of this name that compares two values of a type without a run-time cast (`compatible_oper_opid`).
 ///
 /// # Errors
-/// `42883` when there is none, or none without casts.
+/// `42883` if there is no such operator, or it would need a cast.
 pub fn resolve_operator(
     name: &redoubt_sql::tree::OpName,
     type_oid: Oid,
@@ -134,21 +134,21 @@ pub fn resolve_collation(name: &redoubt_sql::tree::ObjectName, context: AnalyzeC
     context.analyzer().resolve_collation(name, name.pos())
 }
 
-/// A function as another object is to call it.
+/// A function resolved for use by another catalog object.
 #[derive(Debug)]
 pub struct CalledFunction {
-    /// Which.
+    /// The function's `pg_proc` row.
     pub proc: std::sync::Arc<redoubt_catalog::rows::PgProc>,
-    /// Its parameters' types; polymorphic ones are made actual where the arguments' types say so.
+    /// The parameter types. Polymorphic ones are resolved where the argument types allow it.
     pub parameters: Vec<Oid>,
-    /// Its result's type, made actual likewise.
+    /// The result type, resolved in the same way if it is polymorphic.
     pub result: Oid,
 }
 
-/// The function that a call with arguments of these types means.
+/// Resolves the function that a call with arguments of these types would invoke.
 ///
 /// # Errors
-/// Those of reading the catalogs; `3F000` for a schema that does not exist.
+/// Fails if a catalog lookup fails; `3F000` for a schema that does not exist.
 pub fn resolve_function(
     name: &redoubt_sql::tree::ObjectName,
     arguments: &[Oid],
@@ -157,10 +157,11 @@ pub fn resolve_function(
     context.analyzer().function_for(name, arguments)
 }
 
-/// Analyzes a query only for what it names, to print it or to lock its tables. Its views may refer to each other.
+/// Analyzes a query only to resolve the objects that it references, for deparsing or for locking its tables. Cyclic
+/// views are allowed.
 ///
 /// # Errors
-/// Those of analysis.
+/// Returns any error from parse analysis.
 pub fn analyze_for_names(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<Query> {
     Analyzer { allows_circles: true, ..context.analyzer() }.as_written(stmt)
 }

@@ -1,5 +1,5 @@
-//! Assignments to a part of a column: an element, a slice, a field, or any of these of another
-//! (PostgreSQL's transformAssignmentIndirection, and the merging in its rewriter).
+//! Assignment to part of a column: an element, a slice or a field, possibly nested (PostgreSQL's
+//! transformAssignmentIndirection, and the merging in its rewriter).
 
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::Coercion;
@@ -10,21 +10,21 @@ use redoubt_functions::{Attribute, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-/// One step from a column towards the part that is assigned to.
+/// One subscript or field selection in an assignment target.
 #[derive(Clone, Debug)]
 pub(crate) struct Step {
-    /// What is subscripted or has the field, a domain perhaps.
+    /// The type being subscripted or whose field is selected. May be a domain.
     container: ColumnType,
     part: StorePart,
     /// The part's type.
     ty: ColumnType,
 }
 
-/// The way from a column to what is assigned to; empty for the column itself.
+/// The path from a column to the part being assigned; empty for the whole column.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Path {
     steps: Vec<Step>,
-    /// The last field on the way, or the column.
+    /// The name of the last field in the path, or of the column.
     name: Arc<str>,
 }
 
@@ -34,12 +34,12 @@ impl Path {
         self.steps.is_empty()
     }
 
-    /// The type of what is assigned to, if it is a part.
+    /// The type of the part being assigned, or `None` for the whole column.
     pub(crate) fn target(&self) -> Option<ColumnType> {
         self.steps.last().map(|step| step.ty)
     }
 
-    /// A part has no default of its own.
+    /// The error for assigning DEFAULT to part of a column.
     pub(crate) fn no_default(&self, position: usize) -> PgError {
         let message = match self.steps.first().map(|step| &step.part) {
             Some(StorePart::Subscript { .. }) => "cannot set an array element to DEFAULT",
@@ -50,7 +50,8 @@ impl Path {
 }
 
 impl Analyzer<'_> {
-    /// Resolves what stands behind a column's name in a list of targets. `place` is where subscripts are.
+    /// Resolves the subscripts and field selections after a target column's name. `place` is the context for analyzing
+    /// subscripts.
     pub(crate) fn target_path(
         &mut self,
         attribute: &Attribute,
@@ -133,7 +134,7 @@ impl Analyzer<'_> {
         Ok((StorePart::Field(at as i16 + 1), crate::assign::column_type(&desc.attrs[at])))
     }
 
-    /// The error for a value that cannot become what a part needs.
+    /// The error for a value that cannot be cast to the type of the assigned part.
     pub(crate) fn part_mismatch(&self, path: &Path, source: redoubt_functions::Oid) -> PgResult<PgError> {
         let step = path.steps.last().ok_or_else(|| PgError::internal("a whole column is no part"))?;
         let (wanted, given) = (self.type_name(step.ty.type_oid)?, self.type_name(source)?);
@@ -150,7 +151,7 @@ impl Analyzer<'_> {
             .hint("You will need to rewrite or cast the expression."))
     }
 
-    /// The column's new value, made of its old one and a part's new one.
+    /// Builds the column's new value from its old value and the new value of a part.
     pub(crate) fn store(&mut self, old: Expr, path: &Path, new: Expr) -> PgResult<Expr> {
         self.store_from(old, &path.steps, new)
     }
@@ -165,7 +166,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Whether a value is made by a store into a part of what a column or a larger part held before.
+/// Whether the expression is an assignment to part of a column's or larger part's previous value.
 fn is_store(expr: &Expr) -> bool {
     match expr {
         Expr::Store(_) => true,
@@ -174,7 +175,7 @@ fn is_store(expr: &Expr) -> bool {
     }
 }
 
-/// Makes one assignment of all that are about parts of the same column, each over what the one before has made.
+/// Merges all assignments to parts of the same column into one, each applied to the result of the previous one.
 pub(crate) fn merge(assignments: Vec<TargetEntry>, relation: &Relation) -> PgResult<Vec<TargetEntry>> {
     let mut merged: Vec<TargetEntry> = Vec::with_capacity(assignments.len());
     for entry in assignments {
@@ -194,7 +195,7 @@ pub(crate) fn merge(assignments: Vec<TargetEntry>, relation: &Relation) -> PgRes
     Ok(merged)
 }
 
-/// `outer` with `inner`'s result for its old value. A domain around both is checked once, at the end.
+/// Makes `inner`'s result the old value of `outer`. A domain around both is checked only once, at the end.
 fn over(inner: Expr, outer: Expr) -> Expr {
     match (inner, outer) {
         (Expr::Relabel { arg: inner, .. }, Expr::Relabel { arg, ty, explicit }) => {

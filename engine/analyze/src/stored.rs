@@ -1,7 +1,8 @@
-//! Definitions as the catalogs keep them: the analyzed tree, in which objects and columns are numbers.
+//! The catalog format of definitions: the analyzed tree, with objects and columns referenced by number.
 //!
-//! What a name meant is stored. What an object is like (its name, a table's columns, a view's query, a function's
-//! defaults) is looked up when the tree is read. See docs/decisions/0010-definitions-are-stored-as-trees.md.
+//! The result of name resolution is stored. An object's current properties (its name, a table's columns, a view's
+//! query, a function's defaults) are looked up when the tree is read. See
+//! docs/decisions/0010-definitions-are-stored-as-trees.md.
 
 mod codec;
 mod envelope;
@@ -24,31 +25,33 @@ use std::sync::Arc;
 pub(crate) use codec::{Kind, write};
 pub use envelope::in_envelope;
 
-/// An expression in its stored form. [`redoubt_sql::parse_expression`] and the analyzer read it.
+/// Serializes an expression. [`redoubt_sql::parse_expression`] and the analyzer read it back.
 ///
 /// # Errors
-/// A constant cannot be stored.
+/// Fails if a constant cannot be serialized.
 pub fn store_expression(expr: &Expr, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
     write(Kind::Expression, expr, catalog)
 }
 
-/// A statement as it was written, in its stored form. [`redoubt_sql::parse_stored_query`] and the analyzer read it.
+/// Serializes a statement that has not been rewritten. [`redoubt_sql::parse_stored_query`] and the analyzer read it
+/// back.
 ///
 /// # Errors
-/// A constant cannot be stored.
+/// Fails if a constant cannot be serialized.
 pub fn store_query(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
     write(Kind::Query, query, catalog)
 }
 
-/// The same for a view's query, with the origins of its columns.
+/// Serializes a view's query, with the origins of its columns.
 ///
 /// # Errors
-/// A constant cannot be stored.
+/// Fails if a constant cannot be serialized.
 pub fn store_view(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
     Ok(in_envelope(&store_query(query, catalog)?, &query.target_list))
 }
 
-/// The relations, types and functions that a stored text names, found without the catalogs. An alias may pass for one.
+/// The relations, types and functions that a stored text references, found without the catalogs. An alias may cause a
+/// false positive.
 pub fn objects_in(text: &str) -> impl Iterator<Item = ObjectAddress> {
     text.split(['(', ')', ' ']).filter_map(|field| {
         let (name, value) = field.split_once(':')?;
@@ -69,7 +72,7 @@ pub enum StoredBound {
     Default,
     /// The modulus and the remainder.
     Hash(i32, i32),
-    /// Constants.
+    /// The constants of a list partition.
     List(Vec<Expr>),
     /// FROM and TO.
     Range(Vec<BoundEnd>, Vec<BoundEnd>),
@@ -87,25 +90,25 @@ pub enum BoundEnd {
 }
 
 impl StoredBound {
-    /// Its stored form.
+    /// Serializes the bound.
     ///
     /// # Errors
-    /// A constant cannot be stored.
+    /// Fails if a constant cannot be serialized.
     pub fn store(&self, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
         write(Kind::Bound, self, catalog)
     }
 
-    /// The bound that a stored text holds, if it holds one.
+    /// Deserializes a bound, or returns `None` if the text does not hold one.
     ///
     /// # Errors
-    /// The text is damaged.
+    /// Fails if the stored text is corrupt.
     pub fn read(text: &str, context: AnalyzeContext<'_>) -> PgResult<Option<Self>> {
         Kind::Bound.content(text).map(|_| context.analyzer().read_stored(Kind::Bound, text)).transpose()
     }
 }
 
 impl Analyzer<'_> {
-    /// A stored expression, over the range table of the current level.
+    /// Deserializes a stored expression against the range table of the current level.
     pub(crate) fn stored_expression(&mut self, stored: &ast::StoredExpr) -> PgResult<Expr> {
         let mut expr: Expr = self.read_stored(Kind::Expression, &stored.text)?;
         if let Some(sql) = self.sql_for_namesake(stored, &expr)? {
@@ -124,7 +127,8 @@ impl Analyzer<'_> {
         result.map(|()| expr)
     }
 
-    /// Unlike in PostgreSQL, a table inherits a condition over the whole row of a parent with the same name.
+    /// Deparses an inherited whole-row condition for reanalysis, if the parent table has the same name as this one.
+    /// PostgreSQL does not allow inheriting such a condition.
     fn sql_for_namesake(&mut self, stored: &ast::StoredExpr, expr: &Expr) -> PgResult<Option<String>> {
         let Some(source) = stored.copied_from else { return Ok(None) };
         let source = self.relation_must(source)?;
@@ -140,9 +144,10 @@ impl Analyzer<'_> {
         printer.stored_expression(&stored.text, Some(&*source)).map(Some)
     }
 
-    /// A column of an expression that is copied from another table becomes this table's of the same name.
+    /// Binds a column of a stored expression to this table. If the expression was copied from another table, the column
+    /// is matched by name.
     fn place_column(&mut self, var: &mut Var, copied_from: Option<Oid>) -> PgResult<()> {
-        // `pg_get_expr` takes any table, or none.
+        // `pg_get_expr` may be called with any table, or none.
         let misfit = || PgError::new(code::INVALID_PARAMETER_VALUE, "expression contains variables");
         let source = copied_from.map(|oid| self.relation_must(oid)).transpose()?;
         let entry = self.level().rtable.get(var.rt).ok_or_else(misfit)?;

@@ -1,4 +1,5 @@
-//! `pg_column_compression`. Values are expanded as they are read, so the function is also told where its argument is stored.
+//! Support for `pg_column_compression`. Values are decompressed when read, so the function gets extra arguments that
+//! locate the stored value.
 
 use crate::analyzer::{Analyzer, Place};
 use crate::query::{Call, Expr, Query, RteKind, Var};
@@ -14,7 +15,7 @@ impl Call {
 }
 
 impl Analyzer<'_> {
-    /// Adds `tableoid`, `ctid` and the column's name.
+    /// Appends `tableoid`, `ctid` and the column's name to the arguments of `pg_column_compression`.
     pub(crate) fn add_stored_place(&self, function: Oid, args: &mut Vec<Expr>) {
         if let (COLUMN_COMPRESSION, &[Expr::Var(var @ Var { attno: 1.., .. })]) = (function, &args[..])
             && matches!(self.place(), Place::SelectTarget | Place::Where | Place::GroupBy | Place::OrderBy)
@@ -32,7 +33,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Gives the calls in a stored query the present names of their columns.
+/// Updates the column names in a stored query's `pg_column_compression` calls to the current ones.
 pub(crate) fn rename_columns(query: &mut Query) {
     let Query { rtable, target_list, jointree, .. } = query;
     for expr in target_list.iter_mut().map(|target| &mut target.expr).chain(&mut jointree.quals) {

@@ -7,19 +7,19 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// Names further apart than this are never suggested.
+/// Maximum edit distance for a name to be suggested.
 const MAX_DISTANCE: usize = 3;
 
 /// The best candidates so far for a column that was not found.
 struct Fuzzy {
-    /// Distance of the best.
+    /// Edit distance of the best candidate.
     distance: usize,
     first: Option<(Arc<str>, Arc<str>)>,
     second: Option<(Arc<str>, Arc<str>)>,
 }
 
 impl Analyzer<'_> {
-    /// No such column (`errorMissingColumn`).
+    /// Builds the error for a missing column (`errorMissingColumn`).
     pub(crate) fn missing_column(&self, relation: Option<&str>, name: &str, position: usize) -> PgError {
         let message = match relation {
             Some(relation) => format!("column {relation}.{name} does not exist"),
@@ -30,7 +30,7 @@ impl Analyzer<'_> {
         let mut exact = Vec::new();
         for up in 0..self.levels.len() {
             for (rt, entry) in self.level_up(up).rtable.iter().enumerate() {
-                // What is under a view is nobody's business.
+                // Do not reveal the tables underlying a view.
                 let is_hidden = matches!(entry.kind, RteKind::Relation { .. }) && !entry.in_from_clause;
                 if is_hidden || matches!(entry.kind, RteKind::Join | RteKind::Returned(_)) {
                     continue;
@@ -60,7 +60,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Explains that these entries, by level and index, have the column but are out of reach.
+    /// Adds to the error that `entries`, given by level and index, have the column but cannot be referenced here.
     fn unreachable_column(
         &self,
         error: PgError,
@@ -105,7 +105,7 @@ impl Analyzer<'_> {
                 .any(|item| item.rt == rt && item.lateral_only && item.lateral_ok)
     }
 
-    /// No such table in FROM (`errorMissingRTE`).
+    /// Builds the error for a missing FROM entry (`errorMissingRTE`).
     pub(crate) fn missing_entry(
         &self,
         schema: Option<&str>,
@@ -119,7 +119,7 @@ impl Analyzer<'_> {
         let alias = self.level_up(up).rtable[rt].alias.clone();
         let message = format!("invalid reference to FROM-clause entry for table \"{name}\"");
         let error = PgError::new(code::UNDEFINED_TABLE, message).at(Some(position));
-        // It may have been called by its own name although it has an alias, and the alias can be seen.
+        // The table may have been referenced by its real name although it has a visible alias.
         if &*alias != name
             && let Some((found_up, item)) = self.find_relation_name(None, &alias, position)?
             && found_up == up
@@ -169,14 +169,14 @@ impl Analyzer<'_> {
 }
 
 impl Fuzzy {
-    /// Weighs one column against the name that was not found (`updateFuzzyAttrMatchState`).
+    /// Scores one column against the missing name (`updateFuzzyAttrMatchState`).
     fn consider(&mut self, penalty: usize, table: &Arc<str>, column: &Arc<str>, name: &str) {
         // Dropped columns have empty names.
         if penalty > self.distance || column.is_empty() {
             return;
         }
         let distance = levenshtein(column, name);
-        // With more than half of the letters different it would be a ridiculous suggestion.
+        // Do not suggest a name if more than half of its characters differ.
         if distance > name.len() / 2 {
             return;
         }
@@ -186,7 +186,7 @@ impl Fuzzy {
             *self = Fuzzy { distance, first: candidate, second: None };
         } else if distance == self.distance {
             if self.second.is_some() {
-                // Too many equally good ones: none of them, nor any that is as far away.
+                // Too many ties: suggest none of them, nor any later candidate at this distance.
                 *self = Fuzzy { distance: distance.saturating_sub(1), first: None, second: None };
             } else if self.first.is_some() {
                 self.second = candidate;

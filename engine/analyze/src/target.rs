@@ -13,14 +13,14 @@ use std::sync::Arc;
 /// The most columns that a result can have.
 const MAX_COLUMNS: usize = 1664;
 
-/// The name of a column that nothing gives a name to.
+/// The default name of an output column.
 const NAMELESS: &str = "?column?";
 
-/// A target list, with where each entry was written.
+/// A target list, with the source position of each entry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Targets {
     pub entries: Vec<TargetEntry>,
-    /// Byte offsets, in step with the entries.
+    /// Byte offsets, parallel to `entries`.
     pub positions: Vec<usize>,
 }
 
@@ -104,7 +104,7 @@ impl Analyzer<'_> {
             let inner = ast::Expr::Indirection { arg: Box::new(arg.clone()), path: before.to_vec() };
             self.expr(&inner, place)?
         };
-        // The whole row of a FROM item: its columns themselves.
+        // The whole row of a FROM item expands directly to its columns.
         if let Expr::Var(var) = &value
             && var.attno == 0
         {
@@ -117,7 +117,7 @@ impl Analyzer<'_> {
         self.expand_value(value)
     }
 
-    /// The fields of a composite value that is no row of a FROM item.
+    /// Expands a composite value that is not the whole row of a FROM item into its fields.
     fn expand_value(&mut self, value: Expr) -> PgResult<Vec<(Arc<str>, Expr)>> {
         let ty = value.ty();
         if ty.type_oid == types::RECORD {
@@ -150,8 +150,8 @@ impl Analyzer<'_> {
         Ok(fields)
     }
 
-    /// A row of expressions: `*` is expanded, and DEFAULT is let through where it is allowed
-    /// (`transformExpressionList`). Each comes with where it was written.
+    /// Analyzes a list of expressions, expanding `*` and accepting DEFAULT if allowed (`transformExpressionList`). Each
+    /// result is paired with its source position.
     pub(crate) fn expression_row(
         &mut self,
         raw: &[ast::Expr],
@@ -187,7 +187,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Notes which output columns are plain columns of tables (`markTargetListOrigins`).
+    /// Records which output columns are plain table columns (`markTargetListOrigins`).
     pub(crate) fn mark_origins(&self, targets: &mut Targets) {
         for entry in &mut targets.entries {
             if let Expr::Var(var) = &entry.expr {
@@ -207,7 +207,7 @@ impl Analyzer<'_> {
             RteKind::Returned(Returned::Old | Returned::New) => {
                 self.level_up(up).scope.target.map_or((0, 0), |target| self.origin_of(target, attno, up))
             }
-            // A view's columns are its own, whatever they come from.
+            // A view's column has the view as its origin, regardless of the underlying table.
             RteKind::Subquery(_) if entry.perms_relid != 0 => (entry.perms_relid, attno),
             RteKind::Subquery(query) if attno > 0 => of_query(query),
             RteKind::Cte { levels_up, index, self_reference: false, .. } if attno > 0 => {
@@ -242,7 +242,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Whether a path behind an expression ends in `.*`.
+/// Whether an indirection path ends in `.*`.
 fn ends_in_star(path: &[ast::Indirection]) -> bool {
     matches!(path.last(), Some(ast::Indirection::Star))
 }
@@ -255,13 +255,12 @@ pub(crate) fn column_name(raw: &ast::Expr, value: &Expr) -> Arc<str> {
     }
 }
 
-/// What a column of an index over an expression is called, if the expression suggests a name
-/// (`FigureIndexColname`).
+/// The name of an index column computed by an expression, if the expression suggests one (`FigureIndexColname`).
 pub fn index_column_name(raw: &ast::Expr, value: &Expr) -> Option<Arc<str>> {
     figure_name(raw, value).map(|(name, _)| name)
 }
 
-/// A name, and whether it is a good one: a weak one gives way to what stands around it.
+/// Derives a column name, and whether it is strong. A weak name is overridden by one from an enclosing expression.
 fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
     let strong = |name: &str| Some((Arc::from(name), true));
     match raw {
@@ -340,7 +339,7 @@ fn subquery_column(value: &Expr) -> Option<Arc<str>> {
     }
 }
 
-/// The position of the first reference in an expression that has one.
+/// Source position of the first node in `expr` that satisfies `test`.
 pub(crate) fn first_position(expr: &Expr, test: &dyn Fn(&Expr, usize) -> bool) -> Option<usize> {
     let mut found: Option<Position> = None;
     crate::visit::visit(expr, 0, &mut |node, depth| {

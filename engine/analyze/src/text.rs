@@ -1,4 +1,4 @@
-//! The defaults of parameters, read from the catalog.
+//! Default values of function parameters, read from the catalog.
 
 use crate::query::Expr;
 use crate::{AnalyzeContext, Analyzer, Coercion, Place, is_polymorphic};
@@ -6,10 +6,10 @@ use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult};
 use redoubt_sql::tree as ast;
 
-/// The defaults of a function's last parameters.
+/// Analyzes the defaults of a function's trailing parameters.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog lookup fails.
 pub fn analyze_parameter_defaults(proc: &PgProc, context: AnalyzeContext<'_>) -> PgResult<Vec<Expr>> {
     context.analyzer().parameter_defaults(proc)
 }
@@ -20,19 +20,19 @@ impl Analyzer<'_> {
         let raw = parse_expressions(text)?;
         let declared = &proc.proargtypes[proc.proargtypes.len().saturating_sub(raw.len())..];
         let typed = raw.iter().zip(declared).map(|(raw, &target)| {
-            // The level bounds a default that calls its own function.
+            // Opening a level limits the recursion of a default that calls its own function.
             let expr = self.in_level(|analyzer| analyzer.expr(raw, Place::Other))?;
             if is_polymorphic(target) {
                 return Ok(expr);
             }
-            // SQL leaves out an assignment cast, which an argument would not get.
+            // SQL text omits an assignment cast, which an argument would not otherwise get.
             self.coerce(expr, target, -1, Coercion::Assignment, false, None)
         });
         typed.collect()
     }
 }
 
-/// Stored trees, or SQL with commas between the expressions.
+/// Parses a list of stored trees, or of comma-separated SQL expressions.
 fn parse_expressions(text: &str) -> PgResult<Vec<ast::Expr>> {
     if redoubt_sql::is_stored_tree(text) {
         return redoubt_catalog::split_expressions(text)

@@ -12,14 +12,15 @@ type Truth = Option<bool>;
 /// A condition as a function of its operand.
 #[derive(Clone, Copy, Debug)]
 pub struct TruthTable<'e> {
-    /// What is left below all tests and comparisons with constants. Proofs assume that it is not volatile.
+    /// The expression that remains after removing all tests and comparisons with constants. Proofs assume that it is
+    /// not volatile.
     pub operand: &'e Expr,
-    /// For an operand that is false, true and NULL.
+    /// The condition's results when the operand is false, true and NULL.
     results: [Truth; 3],
 }
 
 impl<'e> TruthTable<'e> {
-    /// The table of a boolean expression. One of any other form is its own operand.
+    /// Builds the truth table of a boolean expression. An expression of no recognized form is its own operand.
     pub fn of(condition: &'e Expr) -> Self {
         let found = match condition {
             Expr::Not(arg) => Some(Self::of(arg).map(|truth| truth.map(|truth| !truth))),
@@ -30,7 +31,7 @@ impl<'e> TruthTable<'e> {
                 Some(Self::of(arg).map(|truth| Some(truth.is_none() != *negated)))
             }
             Expr::Relabel { arg, ty, .. } if ty.type_oid == types::BOOL => Some(Self::of(arg)),
-            // To a domain.
+            // A cast to a domain over boolean.
             Expr::Relabel { arg, ty, .. }
                 if arg.ty().type_oid == types::BOOL && !is_built_in(ty.type_oid) =>
             {
@@ -42,13 +43,13 @@ impl<'e> TruthTable<'e> {
         found.unwrap_or(TruthTable { operand: condition, results: [Some(false), Some(true), None] })
     }
 
-    /// Whether `other` is true wherever this is, and false only where this is. So it also holds for CHECK constraints,
-    /// which NULL passes.
+    /// Whether `other` is true wherever this condition is true, and false only where it is false. The implication
+    /// therefore also holds for CHECK constraints, which accept NULL.
     pub fn implies(self, other: TruthTable<'_>) -> bool {
         self.always(other, |own, other| own == other || own == Some(false) || other == Some(true))
     }
 
-    /// Whether `other` is false wherever this is true; or NULL, if `null_fails`.
+    /// Whether `other` is false wherever this condition is true. If `null_fails`, NULL counts as false.
     pub fn refutes(self, other: TruthTable<'_>, null_fails: bool) -> bool {
         self.always(other, |own, other| own != Some(true) || other.map_or(null_fails, |truth| !truth))
     }
@@ -89,7 +90,7 @@ impl<'e> TruthTable<'e> {
     }
 }
 
-/// `booleq` and its kin.
+/// The Rust equivalent of a boolean comparison function such as `booleq`.
 fn comparison(function: Oid) -> Option<fn(&bool, &bool) -> bool> {
     Some(match function {
         60 => bool::eq,

@@ -1,5 +1,4 @@
-//! Type names: from what was written to a type and its modifier
-//! (PostgreSQL's src/backend/parser/parse_type.c).
+//! Resolves type names to a type and its modifier (PostgreSQL's src/backend/parser/parse_type.c).
 
 use crate::analyzer::Analyzer;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -8,22 +7,22 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    /// Whether a schema holds temporary objects: functions and operators in it must be asked for with its name, so that
-    /// nobody slips them to others.
+    /// Whether a schema is a temporary one. Functions and operators in it must be schema-qualified, so that they cannot
+    /// hijack other users' calls.
     pub(crate) fn is_temporary(&self, schema: Oid) -> PgResult<bool> {
         let found =
             if schema == crate::view::PG_CATALOG { None } else { self.catalog.namespace_by_oid(schema)? };
         Ok(found.is_some_and(|row| row.nspname.starts_with("pg_temp_")))
     }
 
-    /// The schema in the name of an object that is no relation. Its database must be this one.
+    /// The schema qualifier in the name of a non-relation object. A database qualifier must be the current database.
     pub(crate) fn schema_in<'n>(&self, name: &'n ast::ObjectName) -> PgResult<Option<&'n ast::Ident>> {
         let parts = name.parts.iter().map(ast::Ident::as_str);
         self.catalog.check_database_of(parts, false).map_err(|error| error.at(Some(name.pos())))?;
         Ok(name.schema())
     }
 
-    /// The schema that was named, which must exist.
+    /// Looks up an explicitly named schema, which must exist.
     pub(crate) fn explicit_namespace(&self, name: &str, position: usize) -> PgResult<Oid> {
         match self.namespace_named(name)? {
             Some(namespace) => Ok(namespace),
@@ -73,7 +72,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// `table.column%TYPE`: what it is now, which is what is kept.
+    /// Resolves `table.column%TYPE` to the column's current type. Only the resulting type is stored.
     fn type_of_column(&mut self, name: &ast::TypeName) -> PgResult<(Oid, i32)> {
         let dotted = name.name.dotted();
         let [table @ .., column] = name.name.parts.as_slice() else {
@@ -96,7 +95,7 @@ impl Analyzer<'_> {
         Ok((attribute.type_oid, attribute.typmod))
     }
 
-    /// Runs the type's modifier input function over what stands in parentheses.
+    /// Runs the type's modifier input function on the modifiers in parentheses.
     fn type_modifier(&mut self, name: &ast::TypeName, type_oid: Oid, modin: Oid) -> PgResult<i32> {
         if name.typmods.is_empty() {
             return Ok(-1);

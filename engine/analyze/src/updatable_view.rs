@@ -1,5 +1,5 @@
-//! Changing a view: INSERT, UPDATE, DELETE and MERGE go to the table under it
-//! (PostgreSQL's rewriteTargetView and view_query_is_auto_updatable).
+//! Automatically updatable views: redirects INSERT, UPDATE, DELETE and MERGE to the base table (PostgreSQL's
+//! rewriteTargetView and view_query_is_auto_updatable).
 
 use crate::analyzer::Analyzer;
 use crate::assign::{Column, assignment};
@@ -18,9 +18,9 @@ use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
 use std::sync::Arc;
 
-/// A view, over the relation that it selects from.
+/// A view's columns and condition, expressed over its base relation.
 struct Step {
-    /// That relation, and its range-table index.
+    /// The base relation. `rt` is its range-table index.
     base: Arc<Relation>,
     rt: usize,
     /// The view's columns.
@@ -31,8 +31,8 @@ struct Step {
 }
 
 impl Analyzer<'_> {
-    /// Puts the relation under a view in the view's place throughout a query. Says whether new rows have to satisfy
-    /// the views further down, as `cascades` says of this one.
+    /// Replaces a view with its base relation throughout a query. Returns whether new rows must also satisfy the
+    /// underlying views; `cascades` is the same flag for this view.
     pub(crate) fn pass_through_view(
         &mut self,
         query: &mut Query,
@@ -67,7 +67,7 @@ impl Analyzer<'_> {
         let cascades = cascades || option.is_some_and(|word| word.eq_ignore_ascii_case("cascaded"));
         let Some(quals) = step.quals else { return Ok(cascades) };
         if (cascades || option.is_some()) && command != CommandType::Delete {
-            // The views below check first.
+            // The checks of underlying views run first.
             query.view_checks.insert(0, ViewCheck { view: view.name.clone(), condition: quals.clone() });
         }
         match command {
@@ -77,7 +77,7 @@ impl Analyzer<'_> {
                 [FromItem::Join { kind: JoinKind::Inner | JoinKind::Left, quals: Some(on), .. }] => {
                     *on = Expr::And(vec![on.clone(), quals]);
                 }
-                // The join keeps the target's rows, so its scan has to leave out those that are not the view's.
+                // The outer join keeps all target rows, so the scan must filter out those that are not in the view.
                 _ => query.rtable[step.rt].security_quals.insert(0, quals),
             },
             _ => restrict(query, quals),
@@ -85,7 +85,7 @@ impl Analyzer<'_> {
         Ok(cascades)
     }
 
-    /// Adds the relation under a view to the range table.
+    /// Adds a view's base relation to the range table.
     fn view_step(
         &mut self,
         view: &Relation,
@@ -127,8 +127,7 @@ impl Analyzer<'_> {
         Ok(step)
     }
 
-    /// A view's columns can have defaults of their own. Where they have none, INSERT leaves the matter to what is under
-    /// the view.
+    /// Applies a view's own column defaults. For columns without one, INSERT defers to the base relation.
     pub(crate) fn view_defaults(
         &mut self,
         view: &Relation,
@@ -157,8 +156,8 @@ impl Analyzer<'_> {
         Ok(assignments)
     }
 
-    /// A change for INSTEAD OF triggers: the view's query gives the rows, each whole in a last junk column, and
-    /// a new entry stands for what the triggers return.
+    /// Prepares a query for INSTEAD OF triggers. The view's query supplies the rows, each as a whole-row value in a
+    /// trailing junk column, and a new entry represents the rows that the triggers return.
     pub(crate) fn leave_to_triggers(&mut self, query: &mut Query, view: &Relation) -> PgResult<()> {
         let result = query.rtable.len();
         let rt =
@@ -171,7 +170,7 @@ impl Analyzer<'_> {
         let fields =
             columns.map(|(ty, attno)| Expr::Var(var(rt, attno, *ty, 0, Position::default()))).collect();
         let expr = match query.command {
-            // NULL where nothing has matched.
+            // The whole row is NULL where there is no match.
             CommandType::Merge => Expr::Var(var(rt, 0, row_type(view), 0, Position::default())),
             _ => Expr::Row { fields, ty: row_type(view), names: Vec::new() },
         };
@@ -185,7 +184,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Makes the entry of a view that was to be changed one that reads it, behind the barriers of the views above.
+    /// Expands a target view's entry into a subquery that reads the view, under the security barriers of the views
+    /// above it.
     pub(crate) fn expand_target(
         &mut self,
         entry: &mut RangeTblEntry,
@@ -205,7 +205,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Whether a command gets through to something that carries it out, for at least one of these columns.
+    /// Whether a table, rule or trigger can carry out the command for at least one of these columns.
     fn can_change(
         &mut self,
         relation: &Relation,
@@ -279,7 +279,7 @@ impl Step {
         (query.rtable[excluded].column_names, query.rtable[excluded].columns) = (names, columns);
     }
 
-    /// Which column of what is under the view one of its columns is; or why it is none.
+    /// The base relation's column that a view column maps to, or the reason why it is not updatable.
     fn below(&self, attno: i16) -> Result<i16, &'static str> {
         match &self.columns[attno as usize - 1] {
             Expr::Var(var) if var.attno > 0 => Ok(var.attno),
@@ -292,7 +292,8 @@ impl Step {
     }
 }
 
-/// The view's owner needs on what is under it what the statement needs on the view, and may read what the view reads.
+/// Sets the privileges that the view's owner needs on the base relation: those that the statement needs on the view,
+/// plus read access to the columns that the view reads.
 fn move_privileges(query: &mut Query, view_rt: usize, step: &Step) {
     let view = &query.rtable[view_rt];
     let changed = [&view.modified_columns, &view.also_updated]
@@ -304,7 +305,7 @@ fn move_privileges(query: &mut Query, view_rt: usize, step: &Step) {
     [below.modified_columns, below.also_updated] = changed;
 }
 
-/// If a node is a column of a view, or its whole row, puts in what that is.
+/// Replaces a reference to a view's column or whole row with its defining expression.
 pub(crate) fn put(node: &mut Expr, depth: usize, rt: usize, columns: &[Expr], row_type: ColumnType) -> bool {
     let Expr::Var(var) = node else { return true };
     if var.rt != rt || var.levels_up != depth {
@@ -329,8 +330,8 @@ pub(crate) fn put(node: &mut Expr, depth: usize, rt: usize, columns: &[Expr], ro
     false
 }
 
-/// Gives references to one entry of the range table another number. Where they stood was in the view's text, which
-/// means nothing in the statement's.
+/// Redirects references from one range-table entry to another. Their positions are cleared, because they refer to the
+/// view's text and not the statement's.
 pub(crate) fn renumber(expr: &mut Expr, from: usize, to: usize) {
     visit::rewrite(expr, 0, &mut |node, depth| {
         if let Expr::Var(var) = node
@@ -344,7 +345,8 @@ pub(crate) fn renumber(expr: &mut Expr, from: usize, to: usize) {
     });
 }
 
-/// Whether UPDATE, INSERT and DELETE can be done to a relation, or to one column of it; with `triggers`, by those too.
+/// Whether a relation, or one of its columns, supports UPDATE, INSERT and DELETE. With `triggers`, INSTEAD OF triggers
+/// count too.
 pub fn possible_changes(
     relation: &Relation,
     column: Option<i16>,
@@ -357,7 +359,7 @@ pub fn possible_changes(
         .map(|command| analyzer.can_change(relation, command, triggers, columns.clone().collect()))
 }
 
-/// Whether the user's privileges count under a view, not its owner's.
+/// Whether a view has `security_invoker`, so that the user's privileges apply instead of the owner's.
 pub(crate) fn is_invoker(view: &Relation) -> bool {
     view.boolean_option("security_invoker") == Some(true)
 }
@@ -379,7 +381,7 @@ pub(crate) fn has_instead_trigger(view: &Relation, command: CommandType) -> bool
     view.triggers.iter().any(|trigger| trigger.timing() == TriggerTiming::InsteadOf && trigger.is_for(event))
 }
 
-/// Why a view cannot be changed, if so.
+/// The reason why a view is not automatically updatable, if any.
 pub fn not_updatable(query: &Query) -> Option<&'static str> {
     let single = matches!(query.jointree.items.as_slice(), [FromItem::Rte(rt)]
     if match &query.rtable[*rt].kind {

@@ -35,7 +35,7 @@ impl Analyzer<'_> {
         Ok(query)
     }
 
-    /// FROM or USING beside the target, whose columns only later clauses see.
+    /// Analyzes the FROM or USING list together with the target, whose columns are visible only to later clauses.
     pub(crate) fn range_beside_target(
         &mut self,
         mut target: crate::scope::NsItem,
@@ -49,7 +49,7 @@ impl Analyzer<'_> {
         Ok(items)
     }
 
-    /// Analyzes SET; the assignments stay as they are written.
+    /// Analyzes SET. The assignments are not yet merged or reordered.
     pub(crate) fn update_targets(
         &mut self,
         set: &[ast::Assignment],
@@ -129,7 +129,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// `(a, b) = (SELECT x, y ...)`: the subquery gives a row, of which each column takes its field.
+    /// Analyzes `(a, b) = (SELECT x, y ...)`: the subquery returns a row, and each column takes one field.
     fn subquery_values(
         &mut self,
         link: &ast::SubLink,
@@ -173,7 +173,7 @@ impl Analyzer<'_> {
         Ok(columns.iter().enumerate().map(field).collect())
     }
 
-    /// What PostgreSQL's rewriter does: one assignment per column, in order, DEFAULT replaced.
+    /// Rewrites assignments as PostgreSQL's rewriter does: one per column, in column order, with DEFAULT replaced.
     pub(crate) fn finish_assignments(
         &mut self,
         assignments: Vec<TargetEntry>,
@@ -199,7 +199,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// If a value is a column of the subquery in `(a, b) = (SELECT ...)`: that subquery, and how many columns it has.
+/// If `value` is a column of the subquery in `(a, b) = (SELECT ...)`, returns that subquery and its number of columns.
 pub(crate) fn shared_subquery(value: &Expr) -> Option<(&Query, usize)> {
     match value {
         Expr::Relabel { arg, .. } | Expr::CoerceViaIo { arg, .. } | Expr::ArrayCoerce { arg, .. } => {

@@ -9,48 +9,48 @@ use redoubt_functions::{Datum, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-/// What `$1`, `$2`, ... are called.
+/// The names of `$1`, `$2`, ...
 #[derive(Clone, Debug, Default)]
 pub struct VariableNames {
-    /// One per parameter; an empty name is none. Of two of the same name the later is meant.
+    /// One entry per parameter; an empty name means unnamed. If two have the same name, the later one wins.
     pub names: Vec<VariableName>,
-    /// What to do about a name that is a column's too.
+    /// How to resolve a name that also matches a column.
     pub conflict: NameConflict,
-    /// Parameters that FROM can name as tables: arrays of rows, with their numbers.
+    /// The names and numbers of the parameters that FROM can reference as tables. Each is an array of rows.
     pub tables: Vec<(Arc<str>, u32)>,
 }
 
-/// What a name means that is a variable's and a column's (`plpgsql.variable_conflict`).
+/// How to resolve a name that matches both a variable and a column (`plpgsql.variable_conflict`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NameConflict {
-    /// Nothing: it is ambiguous.
+    /// Report the name as ambiguous.
     #[default]
     Error,
-    /// The column.
+    /// Use the column.
     UseColumn,
-    /// The variable.
+    /// Use the variable.
     UseVariable,
 }
 
 /// The name of one parameter.
 #[derive(Clone, Debug, Default)]
 pub struct VariableName {
-    /// What may stand before it: the function, the block, or the record that it is a field of.
+    /// The name that may qualify this one: the function, the block, or the record that it is a field of.
     pub qualifier: Arc<str>,
-    /// It must stand there: a record's field.
+    /// Whether the qualifier is required, as it is for a record's field.
     pub qualified_only: bool,
-    /// Its own name.
+    /// The unqualified name.
     pub name: Arc<str>,
-    /// Of a variable of type `record`: the fields that it has now.
+    /// For a variable of type `record`, its current fields.
     pub fields: RecordFields,
-    /// Its collation; 0 for that of its type.
+    /// The variable's collation, or 0 to use its type's collation.
     pub collation: redoubt_functions::Oid,
-    /// The modifier of its type, if it was declared with one.
+    /// The type modifier, if the variable was declared with one.
     pub typmod: Option<i32>,
 }
 
 impl VariableName {
-    /// A record with the system columns of a trigger's row, in the order of [`SYSTEM_COLUMNS`]. It has no name of its own.
+    /// An unnamed record that holds the system columns of a trigger's row, in the order of [`SYSTEM_COLUMNS`].
     pub fn system_columns_of(row: &str) -> VariableName {
         VariableName { qualifier: row.into(), qualified_only: true, ..VariableName::default() }
     }
@@ -63,22 +63,22 @@ impl VariableName {
 /// The fields of a variable of type `record`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum RecordFields {
-    /// It is of another type, which tells.
+    /// The variable is not of type `record`, so its type determines any fields.
     #[default]
     Typed,
-    /// It has been assigned nothing.
+    /// The record has not been assigned yet.
     Unassigned,
-    /// These, by name.
+    /// The names and types of the record's fields.
     Known(Vec<(Arc<str>, ColumnType)>),
-    /// It is a row of a table, and messages speak of columns.
+    /// The variable is a table row, so error messages refer to columns instead of fields.
     Row,
 }
 
-/// What the call is named that stands for a transition table. No function can have this name.
+/// The name of the call that represents a transition table. No real function can have this name.
 const TRANSITION_TABLE: &str = "";
 
 impl Expr {
-    /// The parameter with the rows, if this is the call that stands for a transition table in FROM.
+    /// The parameter that holds the rows, if this call represents a transition table in FROM.
     pub fn transition_rows(&self) -> Option<&Expr> {
         match self {
             Expr::Call(call) if call.returns_set && &*call.name == TRANSITION_TABLE => call.args.first(),
@@ -86,7 +86,7 @@ impl Expr {
         }
     }
 
-    /// If this is such a call, gives it the table's number of rows as a second argument, for the planner.
+    /// If this call represents a transition table, adds the table's row count as a second argument for the planner.
     pub(crate) fn note_transition_count(&mut self, values: &[Datum]) {
         let Some(Expr::Param { number, .. }) = self.transition_rows() else { return };
         let (Some(Datum::Table(table)), Expr::Call(call)) = (values.get(*number - 1), self) else { return };
@@ -96,9 +96,9 @@ impl Expr {
 }
 
 impl Analyzer<'_> {
-    /// A transition table has the columns and the estimates of `unnest`, and a scan of its own.
+    /// Adds a transition table to FROM. It is analyzed and estimated like `unnest`, but has its own scan.
     pub(crate) fn range_transition_table(&mut self, rows: &ast::TableFunction) -> PgResult<NsItem> {
-        // Without their names, the table's parameter is one like any other, and may be referred to by number.
+        // Hide the variable names, so that the table's parameter can be referenced by number like any other.
         let names = self.params.names.take();
         let item = self.range_function(rows);
         self.params.names = names;
@@ -111,7 +111,7 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// The parameter that FROM names as a table, as a function in FROM that gives its rows.
+    /// If `name` is a transition table parameter, returns a FROM function that yields its rows.
     pub(crate) fn table_variable(
         &self,
         name: &ast::Ident,
@@ -133,7 +133,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// A column reference where variables have names.
+    /// Resolves a column reference that may also name a variable.
     pub(crate) fn column_or_variable(
         &mut self,
         column: &ast::ColumnRef,
@@ -147,7 +147,7 @@ impl Analyzer<'_> {
         let as_column = self.plain_column(column);
         let value = match self.variable(column, variables) {
             Ok(Some(value)) => value,
-            // What is wrong with a variable matters only where no column is meant.
+            // An error in resolving the variable matters only if the name is not a column.
             Err(error) if as_column.as_ref().is_err_and(is_missing) => return Err(error),
             _ => return as_column,
         };
@@ -234,20 +234,20 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The variable that `name.*` is about, if there is one.
+    /// The variable that `name.*` refers to, if there is one.
     pub(crate) fn variable_of_star(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
         let Some(variables) = self.params.names() else { return Ok(None) };
         self.variable(column, &variables)
     }
 }
 
-/// The error of using a record's fields before it has any.
+/// The error for accessing a field of a record that has not been assigned.
 pub fn unassigned(record: &str) -> PgError {
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("record \"{record}\" is not assigned yet"))
         .detail("The tuple structure of a not-yet-assigned record is indeterminate.")
 }
 
-/// There is no such column, or nothing that could have it.
+/// Whether the error reports a missing column or table.
 fn is_missing(error: &PgError) -> bool {
     [code::UNDEFINED_COLUMN, code::UNDEFINED_TABLE].contains(&error.code())
 }

@@ -1,4 +1,4 @@
-//! Views in FROM: the view's query, in place of the view.
+//! Expansion of views in FROM into their queries.
 
 use crate::analyzer::Analyzer;
 use crate::query::Expr;
@@ -16,14 +16,15 @@ use redoubt_sql::tree as ast;
 pub(crate) const PG_CATALOG: Oid = 11;
 
 impl Analyzer<'_> {
-    /// Adds a view to the range table as a subquery. Privileges on the view are the user's
-    /// business, those on what it reads its owner's (unless it says `security_invoker`).
+    /// Adds a view to the range table as a subquery. The user's privileges are checked on the view, and the owner's on
+    /// what it reads (unless it has `security_invoker`).
     pub(crate) fn range_view(&mut self, view: &Relation, alias: Option<&ast::Alias>) -> PgResult<NsItem> {
         let query = self.view_query(view)?;
         self.add_view(view, query, alias)
     }
 
-    // Views within views recurse through `range_view` and `view_query`. What holds a query is kept out of their frames.
+    // Nested views recurse through `range_view` and `view_query`. Code that holds a `Query` by value is kept out of
+    // their stack frames.
     #[inline(never)]
     #[allow(clippy::boxed_local)] // The box keeps the query out of the caller's frame.
     fn add_view(
@@ -47,10 +48,11 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// A view's query. The built-in ones are SQL, whose names are found in `pg_catalog` or else in the view's own schema.
+    /// Loads a view's query. Built-in views are SQL text, whose names resolve in `pg_catalog` or else in the view's own
+    /// schema.
     ///
     /// # Errors
-    /// `42P17` for a view that reads itself, which CREATE OR REPLACE VIEW can make.
+    /// `42P17` for a view that references itself, which CREATE OR REPLACE VIEW can produce.
     pub(crate) fn view_query(&mut self, view: &Relation) -> PgResult<Box<Query>> {
         let text = view.view_definition().unwrap_or_default();
         if self.views.contains(&view.oid) {
@@ -73,12 +75,12 @@ impl Analyzer<'_> {
 
     #[inline(never)]
     fn query_in_sql(&mut self, text: &str) -> PgResult<Box<Query>> {
-        // Positions in the view's text mean nothing in the statement's.
+        // Positions in the view's text are meaningless in the client's statement.
         self.as_written(&redoubt_sql::parse_stored_query(text)?).map(Box::new).map_err(without_position)
     }
 }
 
-/// What a view reads, it reads with its owner's privileges, unless it says otherwise.
+/// Makes a view's query use the owner's privileges, unless the view has `security_invoker`.
 pub(crate) fn read_as_owner(view: &Relation, query: &mut Query) {
     if !is_invoker(view) {
         return read_as(view.owner, query);
@@ -88,7 +90,7 @@ pub(crate) fn read_as_owner(view: &Relation, query: &mut Query) {
     });
 }
 
-/// Lets a role's privileges count for all that a query reads outside of views.
+/// Makes a query use `role`'s privileges for everything that it reads outside of views.
 pub(crate) fn read_as(role: Oid, query: &mut Query) {
     visit::each_query(query, 0, &mut |query, _| {
         for entry in &mut query.rtable {
@@ -99,7 +101,7 @@ pub(crate) fn read_as(role: Oid, query: &mut Query) {
     });
 }
 
-/// The same error without its position, which is one in another text than the client's statement.
+/// Returns the error without its position, for when that refers to a text other than the client's statement.
 pub fn without_position(error: PgError) -> PgError {
     let fields = error.fields().clone();
     let mut plain = PgError::report(fields.severity, fields.code, fields.message);
@@ -112,7 +114,7 @@ pub fn without_position(error: PgError) -> PgError {
     plain
 }
 
-/// What stands for a view within itself.
+/// A query of NULL columns, which replaces a view's reference to itself.
 #[inline(never)]
 fn nulls_for(view: &Relation) -> Box<Query> {
     let nulls = view.desc.attrs.iter().map(|column| TargetEntry {

@@ -1,4 +1,4 @@
-//! Virtual generated columns. Rows hold NULL for them, so whatever reads one reads its expression instead.
+//! Virtual generated columns. Rows store NULL for them, so references to them are replaced by their expressions.
 
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
@@ -18,18 +18,18 @@ pub struct VirtualColumns {
 }
 
 impl VirtualColumns {
-    /// Reads them from the catalogs.
+    /// Loads the expressions of a table's virtual columns from the catalogs.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn of(table: &Relation, context: AnalyzeContext<'_>) -> PgResult<VirtualColumns> {
         VirtualColumns::among(table, context, Attribute::is_virtual)
     }
 
-    /// The same for a new row whose stored generated columns have not been computed yet.
+    /// Loads the expressions of all generated columns, for a new row whose stored ones are not computed yet.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn of_new_row(table: &Relation, context: AnalyzeContext<'_>) -> PgResult<VirtualColumns> {
         VirtualColumns::among(table, context, |column| column.generated != 0)
     }
@@ -50,12 +50,13 @@ impl VirtualColumns {
         Ok(VirtualColumns { desc: table.desc.clone(), exprs })
     }
 
-    /// Each with its column's number.
+    /// The expressions, each with its column's attribute number.
     pub fn expressions(&self) -> impl Iterator<Item = &(i16, Expr)> {
         self.exprs.iter()
     }
 
-    /// What to read for a column, or with `attno` 0 for the whole row, if not what is stored. `stored` reads any other column.
+    /// The expression to read for a column, or for the whole row if `attno` is 0. Returns `None` if the stored value
+    /// should be used. `stored` builds a reference to any other column.
     pub fn value(
         &self,
         attno: i16,
@@ -92,7 +93,8 @@ fn replace_columns(expr: &mut Expr, value: &dyn Fn(i16, ColumnType) -> Option<Ex
     });
 }
 
-/// The expression runs as whoever reads the table, so it must not reach code that the table's owner controls.
+/// Checks that a virtual column uses only built-in types and functions. Its expression runs as the user who reads the
+/// table, so it must not reach code that the table's owner controls.
 pub(crate) fn check_built_in(
     column: &Attribute,
     expr: &Expr,

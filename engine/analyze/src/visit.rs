@@ -1,8 +1,8 @@
 //! Walking and rewriting whole query trees, subqueries included.
 //!
-//! Walkers carry the query depth: 0 for the expression they were started on, one more inside each
-//! subquery, so that references with `levels_up` can be told apart. The callback sees a node before
-//! its children and says whether to go into them.
+//! Walkers track the query depth: 0 for the starting expression, plus one inside each subquery, so that references with
+//! `levels_up` can be resolved. The callback is called on a node before its children, and returns whether to descend
+//! into them.
 
 use crate::query::*;
 
@@ -10,7 +10,7 @@ use crate::query::*;
 /// cannot disagree about what the children of a node are.
 macro_rules! walkers {
     ($expr:ident, $query:ident, $from_item:ident, $calls:ident, $bound:ident, $iter:ident, $as_option:ident, [$($r:tt)+]) => {
-        /// Calls `f` on the expression and, where `f` returns true, on all it is made of.
+        /// Calls `f` on the expression, and recursively on the children of each node for which `f` returns true.
         pub fn $expr(expr: $($r)+ Expr, depth: usize, f: &mut dyn FnMut($($r)+ Expr, usize) -> bool) {
             if !f(expr, depth) {
                 return;
@@ -208,7 +208,7 @@ pub fn any(expr: &Expr, test: &mut dyn FnMut(&Expr, usize) -> bool) -> bool {
     found
 }
 
-/// Whether some expression of the query answers the test.
+/// Whether any expression of the query satisfies the test.
 pub fn any_in_query(query: &Query, test: &mut dyn FnMut(&Expr, usize) -> bool) -> bool {
     let mut found = false;
     visit_query(query, 0, &mut |node, depth| {
@@ -218,7 +218,7 @@ pub fn any_in_query(query: &Query, test: &mut dyn FnMut(&Expr, usize) -> bool) -
     found
 }
 
-/// Calls `f` on the expressions that stand directly in this one, subqueries left out.
+/// Calls `f` on the direct children of an expression, excluding subqueries.
 pub fn children_mut(expr: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
     let mut at_root = true;
     rewrite(expr, 0, &mut |node, depth| {
@@ -232,7 +232,8 @@ pub fn children_mut(expr: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
     });
 }
 
-/// The calls that this node makes itself. Most are not nodes of their own, so a walk shows only their arguments.
+/// The calls that this node makes directly. Most are not `Expr` nodes themselves, so a walk visits only their
+/// arguments.
 pub fn own_calls(node: &Expr) -> impl Iterator<Item = &Call> {
     let (calls, equalities, tests): (&[Call], &[Call], &[SubLinkTest]) = match node {
         Expr::Call(call)
@@ -246,8 +247,8 @@ pub fn own_calls(node: &Expr) -> impl Iterator<Item = &Call> {
     calls.iter().chain(equalities).chain(tests.iter().map(|test| &test.call))
 }
 
-/// Moves a query some levels further down: whatever in it refers to levels around it refers that
-/// many levels further up. References within the query stay.
+/// Adjusts a query that moves `by` levels deeper: its references to outer levels are increased by `by`. References
+/// within the query are unchanged.
 pub fn shift_outer_levels(query: &mut Query, by: usize) {
     rewrite_query(query, 0, &mut |node, depth| {
         match node {
@@ -274,7 +275,7 @@ pub fn shift_outer_levels(query: &mut Query, by: usize) {
 /// Calls `f` on a query and every query inside it, with its depth.
 pub fn each_query(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query, usize)) {
     each_in_tables(query, depth, f);
-    // What is inside expressions, at any depth; the walk itself goes into those queries.
+    // Handle subqueries inside expressions at any depth; the walk itself descends into them.
     rewrite_query(query, depth, &mut |node, depth| {
         if let Expr::SubLink(link) = node {
             each_in_tables(&mut link.query, depth + 1, f);
@@ -283,7 +284,7 @@ pub fn each_query(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query,
     });
 }
 
-/// The query itself, and those that are reached through range tables and WITH alone.
+/// Calls `f` on the query and on the queries reachable from it through range tables and WITH only.
 fn each_in_tables(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query, usize)) {
     f(query, depth);
     for entry in &mut query.rtable {
@@ -299,7 +300,7 @@ fn each_in_tables(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query,
     }
 }
 
-/// Turns parameters into the columns of one row, as expressions over a row have them: `$1` is its first.
+/// Replaces parameters with the columns of a single row, so that `$1` becomes the first column.
 pub fn params_to_columns(expr: &mut Expr) {
     rewrite(expr, 0, &mut |node, _| {
         if let Expr::Param { number, ty } = node {
@@ -317,7 +318,7 @@ pub fn params_to_columns(expr: &mut Expr) {
     });
 }
 
-/// Puts their values in the places of parameters. A transition table stays a parameter, and gets its number of rows.
+/// Replaces parameters with their values. A transition table stays a parameter, and is annotated with its row count.
 pub fn params_to_constants(query: &mut Query, values: &[redoubt_functions::Datum]) {
     rewrite_query(query, 0, &mut |node, _| {
         node.note_transition_count(values);
@@ -331,7 +332,8 @@ pub fn params_to_constants(query: &mut Query, values: &[redoubt_functions::Datum
     });
 }
 
-/// For a rewrite of a function's body: puts the caller's argument in the place of a parameter, `depth` levels down.
+/// Rewrite callback for inlining a function body: replaces a parameter, `depth` levels down, with the caller's
+/// argument.
 pub fn put_argument(node: &mut Expr, depth: usize, args: &[Expr]) -> bool {
     let Expr::Param { number, ty } = node else { return true };
     let mut arg = args[*number - 1].clone();
@@ -344,6 +346,6 @@ pub fn put_argument(node: &mut Expr, depth: usize, args: &[Expr]) -> bool {
         true
     });
     *node = if arg.ty().collation == ty.collation { arg } else { arg.labelled(*ty) };
-    // What has been put in is the caller's: a parameter in it is another one.
+    // Do not descend: parameters in the substituted argument belong to the caller.
     false
 }

@@ -15,8 +15,8 @@ use redoubt_sql::tree as ast;
 const IN_RANGE: i16 = 3;
 
 impl Analyzer<'_> {
-    /// The number of the window that OVER means; definitions in place are added to the WINDOW
-    /// clause's. Equal ones are merged when all are known.
+    /// Returns the index of the window that an OVER clause refers to. Inline definitions are appended to those of the
+    /// WINDOW clause; equal ones are merged once all are known.
     pub(crate) fn register_window_func(
         &mut self,
         spec: &ast::WindowSpec,
@@ -46,8 +46,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Points the keys of ORDER BY that repeat a window call of the select list to that column, as DISTINCT demands.
-    /// Only analyzed definitions can be compared.
+    /// Redirects ORDER BY keys that repeat a window call in the select list to that output column, as DISTINCT
+    /// requires. Window definitions can be compared only after they are analyzed.
     pub(crate) fn sort_by_shown_windows(
         &mut self,
         sort: &mut [SortGroup],
@@ -244,7 +244,7 @@ impl Analyzer<'_> {
         position: usize,
     ) -> PgResult<u32> {
         let column = targets.entries[key.target].expr.ty().type_oid;
-        // The operator that sorts says by which family, and for which type.
+        // The sort operator determines the operator family and the input type.
         let families = self.catalog.families_of_operator(key.sort_operator)?;
         let ordering = families.iter().find(|row| row.amopmethod == redoubt_catalog::BTREE);
         let (family, input) = ordering.map_or((0, column), |row| (row.amopfamily, row.amoplefttype));
@@ -285,8 +285,8 @@ impl Analyzer<'_> {
         Ok(chosen)
     }
 
-    /// Merges definitions that are written alike, so that their functions share one pass, and checks that
-    /// window functions are not nested.
+    /// Merges identical window definitions, so that their functions share one pass, and checks that window functions
+    /// are not nested.
     pub(crate) fn merge_windows(&mut self, query: &mut Query) -> PgResult<()> {
         if !self.level().has_window_funcs {
             return Ok(());
@@ -297,7 +297,7 @@ impl Analyzer<'_> {
         let mut kept: Vec<WindowClause> = Vec::new();
         let mut numbers = Vec::with_capacity(query.windows.len());
         for window in std::mem::take(&mut query.windows) {
-            // A named window stays itself; an unnamed one may turn out to be any before it.
+            // A named window is always kept; an unnamed one may be merged into any earlier one.
             let same = if window.name.is_some() {
                 None
             } else {
@@ -328,7 +328,7 @@ fn missing(name: &ast::Ident, position: usize) -> PgError {
         .at(Some(position))
 }
 
-/// A window function's arguments may aggregate, but not look through another window.
+/// Rejects nested window calls. A window function's arguments may contain aggregates, but not other window functions.
 fn check_nesting(expr: &Expr) -> PgResult<()> {
     let mut error = None;
     visit::visit(expr, 0, &mut |node, depth| {

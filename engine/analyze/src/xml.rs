@@ -1,4 +1,5 @@
-//! The forms of SQL/XML, as calls of functions that no catalog has. Names and key words are constants among the arguments.
+//! SQL/XML constructs, represented as calls of functions that have no catalog entry. Names and keywords are passed as
+//! constant arguments.
 
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::{Coercion, constant};
@@ -15,17 +16,17 @@ use redoubt_sql::tree as ast;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Programs count arguments in 16 bits.
+/// Maximum number of arguments. Compiled expressions store the argument count in 16 bits.
 const MAX_ARGS: usize = 10_000;
 
-/// Which form a call is, if any.
+/// The name of the SQL/XML construct that a call represents, if any.
 pub(crate) fn form_of(call: &ast::FuncCall) -> Option<&str> {
     Some(call.name.last().as_str())
         .filter(|name| call.sql_syntax && name.starts_with("xml") && *name != "xmlexists")
 }
 
 impl Expr {
-    /// Whether it is the call that XMLTABLE or JSON_TABLE makes.
+    /// Whether this is the call that represents XMLTABLE or JSON_TABLE.
     pub fn is_table_form(&self) -> bool {
         matches!(self, Expr::Call(call) if call.is_form("xmltable") || call.is_form(redoubt_functions::sql_json::TABLE))
     }
@@ -83,7 +84,7 @@ impl Analyzer<'_> {
         self.add_table_form(raw, "xmltable", value, names, columns)
     }
 
-    /// Puts XMLTABLE or JSON_TABLE into the range table.
+    /// Adds XMLTABLE or JSON_TABLE to the range table.
     pub(crate) fn add_table_form(
         &mut self,
         raw: &ast::TableFunction,
@@ -115,7 +116,7 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// It is computed once for each document.
+    /// Analyzes the DEFAULT of an XMLTABLE column, which is evaluated once per document.
     fn xml_default(&mut self, raw: &ast::Expr, ty: ColumnType) -> PgResult<Expr> {
         let value = self.expr(raw, self.place())?;
         if matches!(value, Expr::Const { value: Datum::Null, .. }) {
@@ -134,7 +135,7 @@ impl Analyzer<'_> {
         let mut args = self.xml_args(&call.args[..2], &[XML, BOOL], "XMLSERIALIZE")?;
         let ty = self.xml_type(&call.args[2])?;
         args.extend([constant(Datum::Oid(ty.type_oid), OID), constant(Datum::Int4(ty.typmod), INT4)]);
-        // A further argument stands for INDENT.
+        // An extra argument represents INDENT.
         args.extend(call.args.get(3).map(|_| constant(Datum::Bool(true), BOOL)));
         let text = self.xml_call(call, args, TEXT)?;
         let message = format!("cannot cast XMLSERIALIZE result to {}", self.type_name(ty.type_oid)?);
@@ -150,7 +151,7 @@ impl Analyzer<'_> {
         Ok(ColumnType { typmod, ..self.plain_type(oid)? })
     }
 
-    /// An array of the names, and the values.
+    /// Analyzes named XML values into an array of the names, followed by the values.
     fn xml_named(&mut self, raw: &[ast::FuncArg], what: &str) -> PgResult<Vec<Expr>> {
         let (mut names, mut args) = (Vec::new(), Vec::new());
         for arg in raw {
@@ -185,7 +186,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// `types` is repeated as often as needed.
+    /// Analyzes arguments and coerces them to `types`, which is cycled as needed.
     fn xml_args(&mut self, raw: &[ast::FuncArg], types: &[Oid], form: &str) -> PgResult<Vec<Expr>> {
         let each = raw.iter().zip(types.iter().cycle()).map(|(arg, wanted)| {
             let value = self.expr(&arg.value, self.place())?;

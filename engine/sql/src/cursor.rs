@@ -1,4 +1,4 @@
-//! A place in the token stream, with the small questions that every grammar rule asks of it.
+//! A cursor over the token stream, with the lookahead and token-consuming helpers that all grammar rules use.
 
 use crate::keywords::{self, Category};
 use crate::lexer::{Lexed, bare_word, byte_range, is_interruptible, lex_to_parse};
@@ -8,18 +8,18 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 use std::cell::Cell;
 use std::ops::Range;
 
-/// How deeply expressions, parentheses and subqueries may nest. PostgreSQL's limit is its stack;
-/// ours is a count, chosen so that parsing, analysis and planning fit a session's stack.
+/// Maximum nesting depth of expressions, parentheses and subqueries. PostgreSQL is limited by its stack size; this
+/// fixed count is chosen so that parsing, analysis and planning fit in a session's stack.
 pub const MAX_NESTING: usize = 1_000;
 
-/// How high an expression's tree may be. A chain of operators (`1 + 1 + ...`) is a tree as high as
-/// the chain is long; AND, OR, IN and VALUES lists are flat and do not count.
+/// Maximum height of an expression tree. A chain of operators (`1 + 1 + ...`) adds one level per operator; AND, OR, IN
+/// and VALUES lists are flat and do not count.
 pub const MAX_EXPRESSION_HEIGHT: usize = 2_500;
 
-/// How long a chain of set operations or joins may be, for the same reason.
+/// Maximum length of a chain of set operations or joins, since each link adds a level to the tree.
 pub const MAX_QUERY_CHAIN: usize = 1_000;
 
-/// PostgreSQL's error for what does not fit its stack.
+/// PostgreSQL's "stack depth limit exceeded" error.
 pub fn too_deep() -> PgError {
     PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(
         "Increase the configuration parameter \"max_stack_depth\" (currently 2048kB), \
@@ -27,25 +27,25 @@ pub fn too_deep() -> PgError {
     )
 }
 
-/// The token stream and the text behind it.
+/// The token stream and its source text.
 pub(crate) struct Cursor<'t> {
     pub(crate) text: &'t str,
     tokens: Vec<TokenWithSpan>,
-    /// How many have been taken.
+    /// Number of tokens consumed.
     index: usize,
     depth: usize,
-    /// The greatest height of the expressions read since the one being read began.
+    /// Maximum height of the subexpressions parsed so far within the current expression.
     pub(crate) height: usize,
-    /// The last run of parentheses that was measured, as token indexes.
+    /// Token index range of the most recently measured run of opening parentheses.
     paren_run: Cell<(usize, usize)>,
-    /// The last byte whose line was asked for, and that line.
+    /// Byte offset and line number of the most recent `line_of` call.
     last_line: Cell<(usize, u32)>,
-    /// What stopped the scanner; it stands at the end of the tokens.
+    /// The error that stopped the lexer. It is reported when the parser reaches the end of the tokens.
     lexical_error: Option<PgError>,
 }
 
 impl<'t> Cursor<'t> {
-    /// Lexes the text and stands before its first token.
+    /// Lexes the text and positions the cursor before the first token.
     pub(crate) fn new(text: &'t str) -> Self {
         Self::from_lexed(text, lex_to_parse(text))
     }
@@ -64,13 +64,13 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// The end of the text must be next, and the scanner must have reached it.
+    /// Fails unless all tokens are consumed and the lexer reached the end of the text without error.
     pub(crate) fn expect_end(&self) -> PgResult<()> {
         if self.at_end() && self.lexical_error.is_none() { Ok(()) } else { self.unexpected() }
     }
 
-    /// Runs one level deeper; an error when that is too deep. Every recursion of the grammar goes
-    /// through here, and the stack grows here when it is short.
+    /// Runs `f` one nesting level deeper, or fails at the depth limit. All recursion in the grammar goes through here,
+    /// and the stack is grown here when it runs low.
     #[recursive::recursive]
     pub(crate) fn nested<T>(&mut self, f: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
         if self.depth >= MAX_NESTING {
@@ -88,9 +88,9 @@ impl<'t> Cursor<'t> {
         if is_interruptible(self.text) { redoubt_interrupts::check() } else { Ok(()) }
     }
 
-    // Looking.
+    // Lookahead.
 
-    /// The line of a byte, from 1. It is counted from the last one that was asked for.
+    /// The 1-based line number of a byte offset, counted incrementally from the previous call.
     pub(crate) fn line_of(&self, at: usize) -> u32 {
         let ((from, line), at) = (self.last_line.get(), at.min(self.text.len()));
         let between = &self.text.as_bytes()[from.min(at)..from.max(at)];
@@ -103,13 +103,12 @@ impl<'t> Cursor<'t> {
         self.peek_nth(0)
     }
 
-    /// The stream holds no white space, so that the n-th token is found without a walk.
+    /// The token `n` positions ahead. The stream contains no whitespace, so this is a direct index.
     pub(crate) fn peek_nth(&self, n: usize) -> &Token {
         self.tokens.get(self.index + n).map_or(&Token::EOF, |token| &token.token)
     }
 
-    /// How many opening parentheses come next. A run is measured once, however often it is asked
-    /// about from inside.
+    /// Number of consecutive opening parentheses at the cursor. The result is cached, so each run is scanned only once.
     pub(crate) fn leading_parens(&self) -> usize {
         let at = self.index;
         let (start, end) = self.paren_run.get();
@@ -125,7 +124,7 @@ impl<'t> Cursor<'t> {
         matches!(self.peek(), Token::EOF)
     }
 
-    /// Bytes of the next token; an empty range at the end of the text.
+    /// Byte range of the next token; an empty range at the end of the text.
     pub(crate) fn range(&self) -> Range<usize> {
         self.range_nth(0)
     }
@@ -137,12 +136,12 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Where the next token starts.
+    /// Byte offset of the start of the next token.
     pub(crate) fn pos(&self) -> usize {
         self.range().start
     }
 
-    /// Where the last consumed token ends.
+    /// Byte offset of the end of the last consumed token.
     pub(crate) fn end_of_last(&self) -> usize {
         self.tokens.get(self.index.wrapping_sub(1)).map_or(0, |token| byte_range(token.span).end)
     }
@@ -174,13 +173,13 @@ impl<'t> Cursor<'t> {
         keywords.iter().enumerate().all(|(i, k)| self.at_nth(i, k))
     }
 
-    // Taking.
+    // Consuming tokens.
 
     pub(crate) fn advance(&mut self) {
         self.index += 1;
     }
 
-    /// Takes the keyword if it is next.
+    /// Consumes the keyword if it is next.
     pub(crate) fn eat(&mut self, keyword: &str) -> bool {
         let found = self.at(keyword);
         if found {
@@ -189,7 +188,7 @@ impl<'t> Cursor<'t> {
         found
     }
 
-    /// Takes all the keywords or none.
+    /// Consumes the keywords if all of them come next, and otherwise consumes nothing.
     pub(crate) fn eat_seq(&mut self, keywords: &[&str]) -> bool {
         let found = self.at_seq(keywords);
         if found {
@@ -198,7 +197,7 @@ impl<'t> Cursor<'t> {
         found
     }
 
-    /// Takes a phrase that its first word decides: the others must follow.
+    /// Consumes a phrase if its first keyword is next. The remaining keywords are then required.
     pub(crate) fn eat_phrase(&mut self, keywords: &[&str]) -> PgResult<bool> {
         if !self.at(keywords[0]) {
             return Ok(false);
@@ -235,7 +234,7 @@ impl<'t> Cursor<'t> {
         self.expect_token(&Token::RParen)
     }
 
-    /// Takes one of the keywords.
+    /// Consumes and returns one of the keywords, or fails with a syntax error.
     pub(crate) fn expect_one(&mut self, keywords: &[&'static str]) -> PgResult<&'static str> {
         match keywords.iter().find(|k| self.at(k)) {
             Some(k) => {
@@ -258,7 +257,7 @@ impl<'t> Cursor<'t> {
         Err(self.syntax_error_nth(0))
     }
 
-    /// The same at a token further on.
+    /// Returns a syntax error at the token `n` positions ahead.
     pub(crate) fn unexpected_nth<T>(&self, n: usize) -> PgResult<T> {
         Err(self.syntax_error_nth(n))
     }
@@ -270,7 +269,7 @@ impl<'t> Cursor<'t> {
         self.error_at_token(n, "syntax error")
     }
 
-    /// A message of the grammar's own that names the next token.
+    /// Builds a syntax error with a custom message that quotes the next token.
     pub(crate) fn error_near(&self, message: &str) -> PgError {
         self.error_at_token(0, message)
     }
@@ -328,7 +327,7 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Any word at all (ColLabel).
+    /// Parses an identifier or any keyword (gram.y's ColLabel).
     pub(crate) fn col_label(&mut self) -> PgResult<Ident> {
         self.ident_where(|_| true)
     }
@@ -338,7 +337,7 @@ impl<'t> Cursor<'t> {
         self.ident_where(|c| matches!(c, Category::Unreserved | Category::TypeOrFunction))
     }
 
-    /// NonReservedWord.
+    /// Parses an identifier or a non-reserved keyword (gram.y's NonReservedWord).
     pub(crate) fn non_reserved_word(&mut self) -> PgResult<Ident> {
         self.ident_where(|c| c != Category::Reserved)
     }
@@ -376,7 +375,7 @@ impl<'t> Cursor<'t> {
         Ok(name)
     }
 
-    /// One or more items with commas between them.
+    /// Parses one or more comma-separated items.
     pub(crate) fn comma_list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> PgResult<T>,
@@ -388,7 +387,7 @@ impl<'t> Cursor<'t> {
         Ok(items)
     }
 
-    /// `(a, b, c)` of column names.
+    /// Parses a parenthesized list of column names: `(a, b, c)`.
     pub(crate) fn column_list(&mut self) -> PgResult<Vec<Ident>> {
         self.expect_lparen()?;
         let list = self.comma_list(Self::col_id)?;
@@ -396,7 +395,7 @@ impl<'t> Cursor<'t> {
         Ok(list)
     }
 
-    /// `(a, b)` if a parenthesis is next, else nothing.
+    /// Parses a column list if a parenthesis is next, and otherwise returns an empty list.
     pub(crate) fn optional_column_list(&mut self) -> PgResult<Vec<Ident>> {
         if *self.peek() == Token::LParen { self.column_list() } else { Ok(Vec::new()) }
     }

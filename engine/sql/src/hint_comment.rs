@@ -1,4 +1,4 @@
-//! Comments that begin with `/*+`. The planner reads what they say (`engine/plan/src/hints.rs`).
+//! Hint comments, which begin with `/*+`. The planner interprets their contents (`engine/plan/src/hints.rs`).
 
 use crate::lexer::{bare_word, lex};
 use crate::tree::{
@@ -11,14 +11,14 @@ use std::sync::Arc;
 /// A statement's first hint comment.
 #[derive(Debug, PartialEq, Eq)]
 pub struct HintComment {
-    /// What stands between `/*+` and `*/`.
+    /// The text between `/*+` and `*/`.
     pub text: String,
     /// Whether only words, digits, commas and parentheses come before it in its statement.
     pub is_leading: bool,
 }
 
 impl HintComment {
-    /// The comment at these bytes of the text, in a statement that begins at `start`.
+    /// Builds the hint from the byte range `comment` of `text`, in a statement that begins at `start`.
     pub(crate) fn new(text: &str, start: usize, comment: &Range<usize>) -> HintComment {
         let is_plain = |token: &Token| match token {
             Token::Number(digits, _) => digits.bytes().all(|byte| byte.is_ascii_digit()),
@@ -34,7 +34,8 @@ impl HintComment {
     }
 }
 
-/// Gives each statement its first hint comment, or else the one that leads the whole text. The statements begin at `from`.
+/// Attaches to each statement its first hint comment, falling back to the leading hint of the whole text. The
+/// statements begin at byte `from`.
 #[cold]
 pub(crate) fn attach(statements: &mut [Statement], text: &str, from: usize, comments: &[Range<usize>]) {
     let (mut start, mut shared) = (from, None);
@@ -67,7 +68,7 @@ impl StatementKind {
         }
     }
 
-    /// Where the part that is planned keeps its comment.
+    /// The hint field of the plannable part of the statement.
     fn place_of_hints(&mut self) -> Option<&mut Option<Arc<HintComment>>> {
         match self {
             StatementKind::Query(query) => Some(&mut query.hints),
@@ -94,7 +95,7 @@ impl StatementKind {
 }
 
 impl Statement {
-    /// The bytes of the part that is planned: all of a query, or the query in EXPLAIN, PREPARE and their like.
+    /// Byte range of the plannable part: a whole query, or the query inside EXPLAIN, PREPARE and similar statements.
     pub fn planned_range(&self) -> Option<Range<usize>> {
         let StatementKind::Utility(utility) = &self.kind else { return Some(self.text_range.clone()) };
         match &**utility {
@@ -114,7 +115,7 @@ impl Statement {
 }
 
 impl DmlStatement {
-    /// Its hint comment.
+    /// The statement's hint comment.
     pub fn hints(&self) -> Option<&Arc<HintComment>> {
         match self {
             DmlStatement::Select(query) => query.hints.as_ref(),

@@ -1,9 +1,8 @@
-//! Text to tokens, by the rules of PostgreSQL's scanner (src/backend/parser/scan.l).
+//! The lexer. It follows the rules of PostgreSQL's scanner (src/backend/parser/scan.l).
 //!
-//! The tokens are sqlparser's; their segmentation is PostgreSQL's, which
-//! differs from sqlparser's own tokenizer in operators (`@-`, `|&`), numbers, dollar quotes,
-//! continued strings and escapes. Every span's columns are byte offsets plus one, all on line 1,
-//! so that a span is a range of the text without any table of lines.
+//! Token types come from sqlparser, but token boundaries follow PostgreSQL, which differs from sqlparser's tokenizer
+//! for operators (`@-`, `|&`), numbers, dollar quotes, continued strings and escapes. Every span is on line 1 with
+//! columns equal to byte offsets plus one, so it converts to a byte range without a line table.
 
 mod backslashes;
 mod strings;
@@ -19,17 +18,17 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Word};
 /// The longest identifier, in bytes (NAMEDATALEN - 1).
 pub const MAX_IDENTIFIER_BYTES: usize = 63;
 
-/// What lexing yields.
+/// The lexer's output.
 #[derive(Debug)]
 pub struct Lexed {
     /// The tokens, without white space and comments.
     pub tokens: Vec<TokenWithSpan>,
     /// Notices about truncated identifiers.
     pub notices: Vec<PgError>,
-    /// The bytes of the comments that begin with `/*+`.
+    /// Byte ranges of the hint comments, which begin with `/*+`.
     pub hints: Vec<std::ops::Range<usize>>,
-    /// What stopped the scanner. It counts only if the grammar gets as far as here: an earlier
-    /// syntax error comes first.
+    /// The error that stopped the lexer. It is reported only if the parser gets that far: an earlier syntax error takes
+    /// precedence.
     pub error: Option<PgError>,
 }
 
@@ -43,7 +42,7 @@ fn span(start: usize, end: usize) -> Span {
     Span { start: at(start), end: at(end) }
 }
 
-/// A token that stands for no text.
+/// Builds a synthetic token with an empty span.
 pub(crate) fn nothing_at(at: usize, token: Token) -> TokenWithSpan {
     TokenWithSpan { token, span: span(at, at) }
 }
@@ -53,17 +52,18 @@ pub fn lex(text: &str) -> Lexed {
     lex_with(text, false)
 }
 
-/// The same for the grammar. An interrupt stops it as an error of the scanner does.
+/// Splits a query string into tokens for the parser. An interrupt stops lexing and is reported like a lexical error.
 pub(crate) fn lex_to_parse(text: &str) -> Lexed {
     let mut lexed = lex_with(text, is_interruptible(text));
-    // No syntax error may come before it.
+    // Drop the tokens, so that no syntax error takes precedence over the interrupt.
     if lexed.error.as_ref().is_some_and(PgError::is_transient) {
         lexed.tokens = Vec::new();
     }
     lexed
 }
 
-/// Whether parsing a text looks for interrupts. A shorter one takes milliseconds and a few megabytes.
+/// Whether `text` is long enough for parsing to check for interrupts. Shorter texts take only milliseconds and a few
+/// megabytes.
 pub(crate) fn is_interruptible(text: &str) -> bool {
     text.len() > 64 << 10
 }
@@ -128,7 +128,7 @@ impl Lexer<'_> {
         self.tokens.push(TokenWithSpan { token, span: span(start, self.at) });
     }
 
-    /// A scanner error that names the text from `start` to where the scanner stands.
+    /// Builds a lexical error that quotes the text from `start` to the current position.
     fn error_from(&self, start: usize, message: &str) -> PgError {
         let near = &self.text[start..self.at.max(start)];
         let text = if near.is_empty() {
@@ -139,7 +139,7 @@ impl Lexer<'_> {
         PgError::new(code::SYNTAX_ERROR, text).at(Some(start))
     }
 
-    /// Moves over white space and comments; false at the end of the text.
+    /// Skips whitespace and comments. Returns false at the end of the text.
     fn skip_blank(&mut self) -> PgResult<bool> {
         loop {
             match self.bytes.get(self.at) {
@@ -158,7 +158,7 @@ impl Lexer<'_> {
         }
     }
 
-    /// Block comments nest.
+    /// Skips a block comment, including nested ones.
     fn skip_block_comment(&mut self) -> PgResult<()> {
         let start = self.at;
         let mut depth = 0usize;
@@ -248,7 +248,7 @@ impl Lexer<'_> {
         self.push(word(value, None), start);
     }
 
-    /// Cuts an identifier to the longest that the catalogs hold, with a notice.
+    /// Truncates an identifier to [`MAX_IDENTIFIER_BYTES`], with a notice.
     fn truncate(&mut self, mut name: String) -> String {
         if name.len() <= MAX_IDENTIFIER_BYTES {
             return name;
@@ -271,7 +271,7 @@ impl Lexer<'_> {
         Ok(())
     }
 
-    /// Reads from the opening quote to behind the closing one.
+    /// Reads from the opening quote up to and including the closing quote.
     fn quoted_identifier_body(&mut self, start: usize) -> PgResult<String> {
         let mut name = String::new();
         self.at += 1;
@@ -336,7 +336,7 @@ impl Lexer<'_> {
         self.text[self.at..].chars().next().map_or(0, char::len_utf8)
     }
 
-    /// Steps over digits and the single underscores between them.
+    /// Skips digits and the single underscores between them.
     fn digits(&mut self, radix: u32) {
         let is_digit = |byte: u8| char::from(byte).is_digit(radix);
         while is_digit(self.peek(0)) {
@@ -347,7 +347,8 @@ impl Lexer<'_> {
         }
     }
 
-    /// An integer after `0x`, `0o` or `0b`. Its token is decimal, unless only `numeric` can hold it.
+    /// Lexes an integer with a `0x`, `0o` or `0b` prefix. The token holds its decimal form, unless the value overflows
+    /// `u128`.
     fn prefixed_integer(&mut self, start: usize, radix: u32, name: &str) -> PgResult<()> {
         self.at += 2 + usize::from(self.peek(2) == b'_');
         let first = self.at;
@@ -400,8 +401,8 @@ impl Lexer<'_> {
         Ok(())
     }
 
-    /// The longest run of operator characters, cut before a comment, and without trailing signs
-    /// unless a character is in it that no standard operator has.
+    /// Lexes the longest run of operator characters, stopping before a comment. Trailing `+` and `-` are excluded
+    /// unless the run contains a character that no standard operator has.
     fn operator(&mut self, start: usize) -> PgResult<()> {
         let run = self.bytes[start..].iter().take_while(|b| is_operator_char(**b)).count();
         let mut op = &self.text[start..start + run];
@@ -438,12 +439,12 @@ impl Lexer<'_> {
     }
 }
 
-/// Keywords are told by our own list.
+/// Builds a word token. sqlparser's keyword field is left unset, because this crate has its own keyword list.
 pub(crate) fn word(value: String, quote_style: Option<char>) -> Token {
     Token::Word(Word { value, quote_style, keyword: Keyword::NoKeyword })
 }
 
-/// The word of a token, if it is one that was not quoted.
+/// The text of a token, if it is an unquoted word.
 pub(crate) fn bare_word(token: &Token) -> Option<&str> {
     match token {
         Token::Word(Word { value, quote_style: None, .. }) => Some(value),

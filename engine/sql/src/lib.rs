@@ -1,8 +1,7 @@
-//! The statement layer: text to statements. It knows no catalog and imports no other engine
-//! crate but the error type.
+//! The SQL parser. It uses no catalog, and imports no other engine crate except for the error type.
 //!
-//! [`parse`] gives the statements of a query string as raw trees; see [`tree`] for what they
-//! hold. [`parse_expression`] and [`parse_stored_query`] read what the catalogs store.
+//! [`parse`] turns a query string into raw parse trees, whose nodes are defined in [`tree`]. [`parse_expression`] and
+//! [`parse_stored_query`] read definitions stored in the catalogs.
 
 pub mod lexer;
 pub mod plpgsql;
@@ -28,13 +27,13 @@ use cursor::Cursor;
 use redoubt_error::{PgError, PgResult};
 use sqlparser::tokenizer::Token;
 
-/// The longest query string, in bytes, as PostgreSQL's memory limit has it (1 GB).
+/// Maximum length of a query string in bytes, matching PostgreSQL's allocation limit (1 GB).
 pub const MAX_TEXT_BYTES: usize = 1 << 30;
 
-/// Parses a query string: any number of statements with semicolons between them.
+/// Parses a query string: any number of statements separated by semicolons.
 ///
-/// Nothing is executed before all of it has been parsed, so a syntax error in the last statement
-/// is reported alone. Errors are PostgreSQL's (42601 and others), with byte positions.
+/// The whole string is parsed before anything is executed, so a syntax error in the last statement prevents all of them
+/// from running. Errors are PostgreSQL's (42601 and others), with byte positions.
 pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
     let mut lexed = lexer::lex_to_parse(text);
     let mut notices = std::mem::take(&mut lexed.notices);
@@ -62,12 +61,13 @@ pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
     Ok(statements)
 }
 
-/// Whether a definition in the catalogs is an analyzed tree. Built-in ones, and those of older formats, are SQL.
+/// Whether a definition in the catalogs is a serialized analyzed tree. Built-in definitions and those written by older
+/// formats are SQL text.
 pub fn is_stored_tree(text: &str) -> bool {
     text.starts_with('{') || text.starts_with("({")
 }
 
-/// A view's query from the catalogs, for the analyzer. Not for a client's text: a stored tree is trusted.
+/// Parses a view's query from the catalogs, for the analyzer. Never pass client input: a stored tree is trusted.
 pub fn parse_stored_query(text: &str) -> PgResult<tree::DmlStatement> {
     if is_stored_tree(text) {
         return Ok(tree::DmlStatement::Stored(text.into()));
@@ -76,7 +76,7 @@ pub fn parse_stored_query(text: &str) -> PgResult<tree::DmlStatement> {
     query.ok_or_else(|| PgError::internal("a view has no query"))
 }
 
-/// An expression from the catalogs, for the analyzer. Not for a client's text: a stored tree is trusted.
+/// Parses an expression from the catalogs, for the analyzer. Never pass client input: a stored tree is trusted.
 pub fn parse_expression(text: &str) -> PgResult<tree::Expr> {
     if is_stored_tree(text) {
         let stored = tree::StoredExpr { text: text.into(), copied_from: None, column_name: None };
@@ -87,7 +87,7 @@ pub fn parse_expression(text: &str) -> PgResult<tree::Expr> {
     cursor.expect_end().map(|()| expr)
 }
 
-/// Parses a type's name, as `regtype` input and `format_type`'s output have it.
+/// Parses a type name in the syntax of `regtype` input and `format_type` output.
 pub fn parse_type_name(text: &str) -> PgResult<tree::TypeName> {
     let mut cursor = Cursor::new(text);
     let type_name = cursor.type_name()?;

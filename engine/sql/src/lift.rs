@@ -1,34 +1,36 @@
-//! Turns those literals of a parse tree into parameters that are only values: compared in WHERE, assigned in SET,
-//! inserted by VALUES, counted by LIMIT.
+//! Lifts literals out of a parse tree into parameters, where they serve only as values: comparisons in WHERE,
+//! assignments in SET, rows of INSERT ... VALUES, and LIMIT counts.
 //!
-//! What the walk does not reach stays a literal, which is always right. In GROUP BY and ORDER BY a number may be a
-//! column's position, and equal expressions must stay equal. Patterns and functions' arguments stay for the planner.
+//! A literal that the walk does not reach is left in place, which is always correct. In GROUP BY and ORDER BY a number
+//! may be a column position, and equal expressions must stay equal. Patterns and function arguments remain constants so
+//! that the planner can use them.
 
 use crate::normalise::{LiteralKind, LiteralToken};
 use crate::tree::*;
 
-/// Where a parameter's value comes from.
+/// The literal that supplies a parameter's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lifted {
     /// An index into the statement's literals.
     pub literal: usize,
-    /// The minus before it is its sign.
+    /// Whether the preceding minus sign is part of the value.
     pub is_negative: bool,
 }
 
-/// Replaces literals by parameters and returns these, `$1` first. `literals` are from the text of `statement`.
+/// Replaces literals with parameters and returns the lifted literals, `$1` first. `literals` must come from the text of
+/// `statement`.
 pub fn lift_literals(statement: &mut DmlStatement, literals: &[LiteralToken]) -> Vec<Lifted> {
     let mut lifter = Lifter { literals, lifted: Vec::new() };
     lifter.statement(statement);
     lifter.lifted
 }
 
-/// What may be lifted in a place. A subquery decides for itself.
+/// The kinds of literal that may be lifted in a given context. Subqueries do not inherit the mode.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Lift {
     Nothing,
     Numbers,
-    /// Strings too: the place gives them exactly one type.
+    /// Numbers and strings. Used where the context gives a string exactly one type.
     All,
 }
 
@@ -110,7 +112,8 @@ impl Lifter<'_> {
         }
     }
 
-    /// A constant condition stays: the planner drops what it guards, which might fail.
+    /// Lifts literals in conditions, except constant ones: the planner must be able to drop the expressions they guard,
+    /// which might fail if evaluated.
     fn conditions<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, lift: Lift) {
         self.each(exprs.into_iter().filter(|expr| !is_constant(expr)), lift);
     }
@@ -145,7 +148,8 @@ impl Lifter<'_> {
             Expr::Not { arg, .. } | Expr::IsNull { arg, .. } | Expr::BooleanTest { arg, .. } => {
                 self.conditions([&mut **arg], numbers)
             }
-            // The first operand of these two is compared several times, a string perhaps as several types.
+            // The first operand of IN and BETWEEN is compared several times, so a string there might be coerced to
+            // several types.
             Expr::In { arg, list, .. } => {
                 self.expr(arg, numbers);
                 self.each(list, compared);
@@ -177,7 +181,8 @@ impl Lifter<'_> {
         }
     }
 
-    /// None for what the grammar has made up or put together of more tokens, as in `-(5)`.
+    /// Finds the source token of a literal. Returns `None` if the parser synthesized the literal or folded it from more
+    /// tokens, as in `-(5)`.
     fn token_of(&self, value: &Literal, pos: usize) -> Option<Lifted> {
         let literal = self.literals.partition_point(|token| token.pos < pos);
         let token = self.literals.get(literal)?;
@@ -192,7 +197,7 @@ impl Lifter<'_> {
     }
 }
 
-/// Whether the planner may be able to compute it.
+/// Whether the planner may be able to fold the expression to a constant.
 fn is_constant(expr: &Expr) -> bool {
     match expr {
         Expr::Literal { .. } => true,

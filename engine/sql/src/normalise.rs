@@ -1,15 +1,18 @@
-//! A statement's tokens apart from its literals, so that a plan cache knows a statement it has seen with other values.
+//! Separates a statement's literals from its other tokens, so that the plan cache can recognize the same statement with
+//! different values.
 //!
-//! Nothing here knows what a literal means. Which of them are only values is for the parse tree to say (`lift.rs`).
+//! This module does not interpret literals. `lift.rs` uses the parse tree to decide which of them can become
+//! parameters.
 
 use crate::hint_comment::HintComment;
 use crate::lexer::{bare_word, byte_range, lex};
 use sqlparser::tokenizer::Token;
 
-/// A statement without its literals.
+/// A statement split into its shape and its literals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Normalised {
-    /// Its tokens, with only the kind of each literal, and its hints. Statements of one shape have one parse tree, but for its values.
+    /// The statement's tokens and hints, with each literal reduced to its kind. Statements with the same shape have the
+    /// same parse tree except for literal values.
     pub shape: String,
     /// The literals, in the order of the text.
     pub literals: Vec<LiteralToken>,
@@ -18,16 +21,16 @@ pub struct Normalised {
 /// A number without its sign, or a plain string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiteralToken {
-    /// What decides its type.
+    /// The literal's kind, which determines its type.
     pub kind: LiteralKind,
     /// The digits, or the string's value.
     pub text: String,
     pub(crate) pos: usize,
-    /// The position of a minus sign directly before it.
+    /// Position of a minus sign directly before the literal.
     pub(crate) minus_pos: Option<usize>,
 }
 
-/// The type that a literal has by itself.
+/// The type of a literal, regardless of context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LiteralKind {
     /// int4, with its value.
@@ -36,13 +39,13 @@ pub enum LiteralKind {
     Int8(i64),
     /// numeric.
     Numeric,
-    /// A string; use decides its type.
+    /// A string, whose type depends on the context.
     String,
 }
 
-/// Further literals stay in the shape.
+/// Maximum number of literals extracted. Any further literals remain part of the shape.
 const MAX_LITERALS: usize = u128::BITS as usize;
-/// Longer statements are not worth keeping.
+/// Maximum statement length. Longer statements are not worth caching.
 const MAX_TEXT_BYTES: usize = 64 * 1024;
 
 /// Takes the literals out of a single SELECT, INSERT, UPDATE or DELETE. `None` for anything else, and for
@@ -84,7 +87,7 @@ pub fn normalise(text: &str) -> Option<Normalised> {
         shape.push(' ');
     }
     if let Some(comment) = lexed.hints.first() {
-        // No statement contains a zero byte, and no token a comment.
+        // This encoding is unambiguous: no statement contains a zero byte, and no token contains a comment.
         let HintComment { text, is_leading } = HintComment::new(text, 0, comment);
         shape.extend([if is_leading { "\0/*+" } else { "\0 /*+" }, text.as_str(), "*/"]);
     }
@@ -98,7 +101,7 @@ fn kind_of(token: &Token) -> Option<LiteralKind> {
         _ => return None,
     };
     match digits.parse::<u64>() {
-        // A sign changes the type of these two.
+        // These two values change type when negated, so they stay in the shape.
         Ok(0x8000_0000 | 0x8000_0000_0000_0000) => None,
         Ok(value @ ..0x8000_0000) => Some(LiteralKind::Int4(value as i32)),
         Ok(value @ ..0x8000_0000_0000_0000) => Some(LiteralKind::Int8(value as i64)),

@@ -1,7 +1,8 @@
-//! Bodies of PL/pgSQL functions (PostgreSQL's src/pl/plpgsql/src/pl_gram.y), as far as they can be read without
-//! catalogs: which names are variables, and of which types, is found out by who runs them.
+//! Parser for PL/pgSQL function bodies (PostgreSQL's src/pl/plpgsql/src/pl_gram.y). It does not use the catalogs:
+//! variable names and types are resolved when the body is executed.
 //!
-//! SQL inside a body stays text ([`tree::Fragment`]): what it means depends on the variables of the moment.
+//! SQL inside a body is kept as text ([`tree::Fragment`]), because its meaning depends on the variables at the time of
+//! execution.
 
 mod block;
 mod cursors;
@@ -18,10 +19,10 @@ use crate::lexer::lex_to_parse;
 use redoubt_error::{PgError, PgResult};
 use tree::Body;
 
-/// Reads a function's body.
+/// Parses a function body.
 ///
 /// # Errors
-/// PostgreSQL's errors of syntax, with positions in the body, and the line that was being read.
+/// Returns PostgreSQL's syntax error, with a position in the body, and the line being parsed.
 pub fn parse_body(text: &str) -> Result<Body, (PgError, u32)> {
     let mut lexed = lex_to_parse(text);
     let notices = std::mem::take(&mut lexed.notices);

@@ -6,7 +6,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
-/// Names, each with or without a value.
+/// Option names, each with an optional value.
 pub type Options = Vec<(String, Option<String>)>;
 
 /// A command of logical replication.
@@ -18,10 +18,10 @@ pub enum Command {
     Start { slot: String, lsn: u64, options: Options },
 }
 
-/// The command that `text` is; nothing if it is SQL.
+/// Parses a replication command. Returns `None` if `text` is SQL.
 ///
 /// # Errors
-/// `42601`; `0A000` for physical replication.
+/// `42601` for a syntax error; `0A000` for physical replication.
 pub fn parse(text: &str) -> PgResult<Option<Command>> {
     let mut c = Cursor::new(text);
     let command = if c.eat("identify_system") {
@@ -39,7 +39,7 @@ pub fn parse(text: &str) -> PgResult<Option<Command>> {
     } else if c.eat("start_replication") {
         let slot = c.eat("slot").then(|| label(&mut c)).transpose()?;
         let Some(slot) = slot.filter(|_| c.eat("logical")) else { return Err(physical()) };
-        // A position is no token of SQL.
+        // An LSN is not an SQL token, so it is read directly from the text.
         let rest = text[c.end_of_last()..].trim_start();
         let after = rest.trim_start_matches(|c: char| c.is_ascii_hexdigit() || c == '/');
         let lsn = parse_lsn(&rest[..rest.len() - after.len()])
@@ -55,22 +55,22 @@ pub fn parse(text: &str) -> PgResult<Option<Command>> {
     c.expect_end().map(|()| Some(command))
 }
 
-/// A position as the protocol writes it.
+/// Formats an LSN in the protocol's `X/X` form.
 pub fn format_lsn(lsn: u64) -> String {
     format!("{:X}/{:X}", lsn >> 32, lsn as u32)
 }
 
-/// The reverse.
+/// Parses an LSN in the protocol's `X/X` form.
 pub fn parse_lsn(text: &str) -> Option<u64> {
     let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
     let (high, low) = text.split_once('/')?;
     Some(half(high)? << 32 | half(low)?)
 }
 
-/// Refuses what cannot be a slot's name.
+/// Validates a replication slot name.
 ///
 /// # Errors
-/// `42602`, `42622`.
+/// `42602` if the name is empty or has an invalid character; `42622` if it is too long.
 pub fn check_slot_name(name: &str) -> PgResult<()> {
     let wrong = |code, why| PgError::new(code, format!("replication slot name \"{name}\" {why}"));
     match name.len() {
@@ -82,10 +82,10 @@ pub fn check_slot_name(name: &str) -> PgResult<()> {
     }
 }
 
-/// Whether the option `origin` asks only for changes that were first made on the publisher.
+/// Whether the `origin` option requests only changes that originated on the publisher.
 ///
 /// # Errors
-/// `22023`.
+/// `22023` for an unrecognized value.
 pub fn origin_is_none(value: &str) -> PgResult<bool> {
     match &*value.to_ascii_lowercase() {
         "none" => Ok(true),
@@ -105,7 +105,7 @@ fn label(c: &mut Cursor<'_>) -> PgResult<String> {
     Ok(c.col_label()?.name.to_string())
 }
 
-/// In parentheses, or the key words of before PostgreSQL 15.
+/// Parses slot options: a parenthesized list, or the keyword syntax from before PostgreSQL 15.
 fn slot_options(c: &mut Cursor<'_>) -> PgResult<Options> {
     const WORDS: [(&str, &str, &str); 4] = [
         ("export_snapshot", "snapshot", "export"),

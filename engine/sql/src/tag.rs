@@ -1,4 +1,4 @@
-//! Command tags: what CommandComplete says a statement was.
+//! Command tags, which identify a statement in the CommandComplete message.
 
 use crate::tree::*;
 

@@ -1,8 +1,7 @@
-//! The raw parse tree: what the text says, before any name is looked up.
+//! The raw parse tree, before any name resolution.
 //!
-//! It has PostgreSQL's distinctions (parsenodes.h) rather than a dialect-neutral parser's, and
-//! every node that an error message may point at carries the byte offset PostgreSQL would point
-//! at. Fields bear the grammar's own names.
+//! The nodes follow PostgreSQL's (parsenodes.h), not a dialect-neutral parser's. Every node that an error may point at
+//! carries the byte offset that PostgreSQL would report. Fields are named after the grammar.
 
 pub mod catalog_object;
 pub mod expr;

@@ -1,4 +1,4 @@
-//! Parsers of the statements that are carried out, not planned.
+//! Parsers for utility statements, which are executed without planning.
 
 mod aggregate;
 mod alter;

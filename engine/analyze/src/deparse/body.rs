@@ -5,10 +5,10 @@ use crate::{RoutineBody, VariableNames};
 use redoubt_error::PgResult;
 
 impl DeparseContext<'_> {
-    /// The text of a body. Parameters go by their names if those are given, otherwise by number.
+    /// Prints a routine body. Parameters are printed by name if `parameters` is given, and otherwise by number.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn routine_body(&self, body: &RoutineBody, parameters: Option<&VariableNames>) -> PgResult<String> {
         let mut printer =
             Printer { parameters, prefix: true, is_one_line: !body.is_atomic, ..Printer::new(self.again()) };

@@ -6,14 +6,14 @@ use crate::stored::{BoundEnd, StoredBound};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, io, types};
 
-/// Whether a constant's type is printed behind it.
+/// When to print a `::type` label after a constant.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Label {
-    /// Never: a cast around it says the type.
+    /// Never, because an enclosing cast gives the type.
     Never,
-    /// Where the literal alone would be read as another type.
+    /// Only if the literal alone would be parsed as another type.
     Needed,
-    /// Always: a bare number would be read as a column's number.
+    /// Always, because a bare number would be parsed as a column number.
     Always,
 }
 
@@ -30,7 +30,7 @@ impl Printer<'_> {
         let text = io::output_string(value, ty.type_oid, self.context.env)?;
         let mut needs_label = true;
         match ty.type_oid {
-            // A sign would be an operator of its own.
+            // A minus sign would be parsed as a separate operator.
             types::INT4 if !text.starts_with('-') => {
                 self.text(&text);
                 needs_label = false;
@@ -90,7 +90,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// A collation other than the type's own must be said.
+    /// Prints COLLATE if the constant's collation differs from its type's.
     fn constant_collation(&mut self, ty: ColumnType, label: Label) -> PgResult<()> {
         if ty.collation == 0 || label == Label::Never {
             return Ok(());
@@ -103,7 +103,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// A string literal, as the session would have to write it.
+    /// Prints a string literal, escaped according to the session's settings.
     pub(super) fn quoted(&mut self, text: &str) {
         self.out.push('\'');
         let backslash = if self.context.env.settings().standard_strings { r"\" } else { r"\\" };

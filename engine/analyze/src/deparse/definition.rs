@@ -23,7 +23,7 @@ impl<'a> DeparseContext<'a> {
         DeparseContext { catalog: self.catalog, env: self.env, path: self.path, pretty: self.pretty }
     }
 
-    /// How what is stored about an object of a schema is to be read.
+    /// The context for analyzing a stored definition with the given search path.
     pub(super) fn reading<'b>(&self, path: &'b [Oid]) -> AnalyzeContext<'b>
     where
         'a: 'b,
@@ -34,7 +34,7 @@ impl<'a> DeparseContext<'a> {
     /// A view's query (`pg_get_viewdef`).
     ///
     /// # Errors
-    /// Those of reading the catalogs; `XX000` when the relation has no query.
+    /// Fails if a catalog lookup fails; `XX000` if the relation has no query.
     pub fn view_definition(&self, view: &Relation) -> PgResult<String> {
         let raw = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
         let path = [PG_CATALOG, view.namespace];
@@ -47,7 +47,7 @@ impl<'a> DeparseContext<'a> {
     /// A stored expression (`pg_get_expr`): a default, a condition, an index's expression, a partition's bound.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn stored_expression(&self, text: &str, table: Option<&Relation>) -> PgResult<String> {
         if let Some(bound) = StoredBound::read(text, self.reading(&[]))? {
             return Printer::new(self.again()).aside(|p| p.partition_bound(&bound));
@@ -56,7 +56,7 @@ impl<'a> DeparseContext<'a> {
             Ok(expr) => return self.print_expression(&expr, table),
             Err(error) => error,
         };
-        // A domain's VALUE is stored as a column, though of no table.
+        // A domain's VALUE is stored as a column that belongs to no table.
         let of_domains: Vec<PgConstraint> = self
             .catalog
             .probe(redoubt_catalog::index_oids::CONSTRAINT_CONRELID, &[redoubt_functions::Datum::Oid(0)])?;
@@ -86,10 +86,10 @@ impl<'a> DeparseContext<'a> {
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {oid}")))
     }
 
-    /// A constraint, as it would stand in CREATE TABLE (`pg_get_constraintdef`).
+    /// Prints a constraint in CREATE TABLE syntax (`pg_get_constraintdef`).
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn constraint_definition(&self, constraint: &PgConstraint) -> PgResult<String> {
         let mut out = match constraint.contype {
             'c' => self.check_definition(constraint)?,
@@ -196,10 +196,10 @@ impl<'a> DeparseContext<'a> {
         Ok(format!("EXCLUDE {body}"))
     }
 
-    /// CREATE INDEX as it would be written (`pg_get_indexdef`).
+    /// Prints an index as a CREATE INDEX statement (`pg_get_indexdef`).
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn index_definition(&self, index: &Index) -> PgResult<String> {
         let table = self.relation(index.table)?;
         let class = self.relation(index.oid)?;
@@ -216,7 +216,8 @@ impl<'a> DeparseContext<'a> {
         ))
     }
 
-    /// An index from its access method on; `operators` are those of an exclusion constraint.
+    /// Prints an index definition from the USING clause onward. `operators` are the operators of an exclusion
+    /// constraint.
     fn index_body(&self, index: &Index, operators: &[Oid]) -> PgResult<String> {
         let table = self.relation(index.table)?;
         let method = self.catalog.access_method_by_oid(
@@ -248,7 +249,7 @@ impl<'a> DeparseContext<'a> {
         }
         if let Some(predicate) = &index.predicate {
             let condition = self.stored_expression(predicate, Some(&table))?;
-            // The grammar wants the parentheses in a constraint.
+            // The grammar requires the parentheses in a constraint.
             out += &match operators {
                 [] => format!(" WHERE {condition}"),
                 _ => format!(" WHERE ({condition})"),
@@ -257,22 +258,22 @@ impl<'a> DeparseContext<'a> {
         Ok(out)
     }
 
-    /// What one column of an index is over (`pg_get_indexdef` with a column's number); `None` if there is
-    /// no such column.
+    /// Prints the table column or expression of one index column (`pg_get_indexdef` with a column number). Returns
+    /// `None` if there is no such column.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn index_column_definition(&self, index: &Index, number: usize) -> PgResult<Option<String>> {
         let table = self.relation(index.table)?;
         let column = number.checked_sub(1).and_then(|at| index.columns.get(at));
         column.map(|column| self.index_column(&table, column)).transpose()
     }
 
-    /// One column of a partition key (`pg_get_partkeydef`): what it is over, then collation and operator class as far as
-    /// they are not what would be assumed.
+    /// Prints one partition key column (`pg_get_partkeydef`): its column or expression, then any non-default collation
+    /// and operator class.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn partition_column(&self, table: &Relation, column: &IndexColumn) -> PgResult<String> {
         Ok(self.index_column(table, column)? + &self.index_order(table, column)?)
     }
@@ -287,17 +288,18 @@ impl<'a> DeparseContext<'a> {
     /// An expression as a key of an index or of a statistics object.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn key_expression(&self, text: &str, table: &Relation) -> PgResult<String> {
         let expr = self.read_expression(text, Some(table))?;
         let printed = self.print_expression(&expr, Some(table))?;
         Ok(if looks_like_a_call(&expr) { printed } else { format!("({printed})") })
     }
 
-    /// Collation, operator class and order, as far as they are not what would be assumed.
+    /// Prints an index column's collation, operator class and sort order, where they differ from the defaults.
     fn index_order(&self, table: &Relation, column: &IndexColumn) -> PgResult<String> {
         let mut out = String::new();
-        // The index may store something else than what it is over: a hash code, a key that its class makes.
+        // The index may store a different type than the indexed value, such as a hash code or a key built by the
+        // operator class.
         let (own_type, own_collation) = match &column.expression {
             None => usize::try_from(column.attnum - 1)
                 .ok()
@@ -348,16 +350,16 @@ fn columns(table: &Relation, numbers: Option<&[i16]>) -> String {
     numbers.unwrap_or_default().iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
-/// An index's expression as messages about its keys name it.
+/// Prints an index expression as it appears in error messages about the index's keys.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog lookup fails.
 pub fn deparse_key(expr: &Expr, table: &TableShape, context: super::DeparseContext<'_>) -> PgResult<String> {
     let text = super::deparse_expr(expr, Some(table), context)?;
     Ok(if looks_like_a_call(expr) { text } else { format!("({text})") })
 }
 
-/// Such an expression needs no parentheses around it in an index.
+/// Whether the expression has function-call syntax, and so needs no parentheses in an index definition.
 pub(super) fn looks_like_a_call(expr: &Expr) -> bool {
     match expr {
         Expr::Call(call) => {

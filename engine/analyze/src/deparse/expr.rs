@@ -7,7 +7,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::types;
 
 impl Printer<'_> {
-    /// Prints an expression; `show_implicit` prints casts that nobody wrote as well.
+    /// Prints an expression, including its implicit casts if `show_implicit` is set.
     pub(super) fn expr(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
         if let Some(column) = self.join_column(expr) {
@@ -17,7 +17,7 @@ impl Printer<'_> {
         self.spelled_out(expr, show_implicit || self.is_merged_cast(expr))
     }
 
-    /// Prints an expression as what it computes, even if it is a merged column that has a name.
+    /// Prints an expression in full, even if it is a merged column that could be printed by name.
     pub(super) fn spelled_out(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
             Expr::Const { value, ty } => self.constant(value, *ty, Label::Needed),
@@ -102,7 +102,7 @@ impl Printer<'_> {
     fn null_test(&mut self, arg: &Expr, negated: bool, tests_fields: bool, test: &Expr) -> PgResult<()> {
         self.open();
         self.paren(arg, true, test)?;
-        // For a composite value that is tested as a whole, IS NULL would ask something else.
+        // IS NULL on a composite value would test its fields, not the value as a whole.
         let whole = !tests_fields && self.is_composite(arg.ty().type_oid)?;
         self.text(match (whole, negated) {
             (false, false) => " IS NULL",
@@ -133,7 +133,7 @@ impl Printer<'_> {
         Ok(type_oid == types::RECORD || self.context.catalog.type_info_must(type_oid)?.typtype == 'c')
     }
 
-    /// A column. Says its name, if it has one that a result column would take; a whole row has none.
+    /// Prints a column reference. Returns the name that an output column would get from it, or `None` for a whole row.
     pub(super) fn variable(&mut self, var: &Var, top_level: bool) -> PgResult<Option<String>> {
         if let Some(column) = self.join_column(&Expr::Var(*var)) {
             self.print_join_column(&column);
@@ -168,7 +168,7 @@ impl Printer<'_> {
             Some(column) => self.ident(&column.clone()),
             None => {
                 self.text("*");
-                // In a result list a bare star would be all columns, not one row.
+                // In a target list, a bare star would expand to all columns instead of one row value.
                 if top_level {
                     self.text("::");
                     self.type_name(var.type_oid, var.typmod)?;
@@ -178,7 +178,7 @@ impl Printer<'_> {
         Ok(column)
     }
 
-    /// An operand, in parentheses if pretty printing needs them.
+    /// Prints an operand, in parentheses if pretty mode needs them.
     pub(super) fn paren(&mut self, expr: &Expr, show_implicit: bool, parent: &Expr) -> PgResult<()> {
         let needed = self.context.pretty && !self.is_simple(expr, parent);
         if needed {
@@ -202,7 +202,7 @@ impl Printer<'_> {
         if !explicit && !show_implicit {
             return self.paren(arg, false, parent);
         }
-        // A cast to a length implies one from another type before it. It does not imply one that only drops a length.
+        // A cast with a length implies a preceding cast from another type, but not one that only drops a length.
         let inner = match arg {
             Expr::Relabel { arg, .. } | Expr::CoerceViaIo { arg, .. } => Some(&**arg),
             Expr::Call(call) if matches!(call.form, CallForm::ExplicitCast | CallForm::ImplicitCast) => {
@@ -218,7 +218,7 @@ impl Printer<'_> {
         };
         let arg = inner.filter(is_implied).unwrap_or(arg);
         match arg {
-            // The cast says the type, the constant need not.
+            // The cast gives the type, so the constant needs no label.
             Expr::Const { value, ty: from } if from.type_oid == ty.type_oid && from.typmod == -1 => {
                 self.constant(value, *from, Label::Never)?;
             }
@@ -245,7 +245,7 @@ impl Printer<'_> {
     }
 
     fn distinct(&mut self, equality: &Call, negated: bool, parent: &Expr) -> PgResult<()> {
-        // NOT DISTINCT is the negation of a node of its own.
+        // IS NOT DISTINCT FROM is printed as NOT applied to IS DISTINCT FROM.
         if negated {
             self.open();
             self.text("NOT ");
@@ -271,7 +271,7 @@ impl Printer<'_> {
             self.blank_in_line();
             self.keyword("WHEN ", 0, 0, 0);
             match (arg, condition) {
-                // The comparison with the CASE's argument was made by the analyzer.
+                // Omit the comparison with the CASE argument, which the analyzer generated.
                 (Some(_), Expr::Call(call)) if call.args.len() == 2 => self.expr(&call.args[1], false)?,
                 _ => self.expr(condition, false)?,
             }
@@ -286,7 +286,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// CASE starts a line, and what belongs to it is indented.
+    /// Starts a new line with the CASE keyword, and indents the clauses that follow.
     fn keyword_in_place(&mut self, word: &str) {
         self.keyword(word, 0, INDENT_CASE, 0);
     }
@@ -305,7 +305,7 @@ impl Printer<'_> {
         self.paren(&call.args[0], true, parent)?;
         self.text(&format!(" {name} {} (", if any { "ANY" } else { "ALL" }));
         self.paren(&call.args[1], true, parent)?;
-        // A bare subquery would be taken for rows, not for an array.
+        // Without a cast, the subquery would be parsed as a set of rows instead of an array.
         if let Expr::SubLink(link) = &call.args[1]
             && link.kind == SubLinkKind::Expr
         {
@@ -321,7 +321,7 @@ impl Printer<'_> {
         self.text("ARRAY[");
         self.list(elements, |p, element| p.expr(element, true))?;
         self.text("]");
-        // Elements say the type by themselves, if there are any.
+        // Only an empty array needs a cast; otherwise the elements determine the type.
         if elements.is_empty() {
             self.text("::");
             self.type_name(ty.type_oid, -1)?;
@@ -346,7 +346,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// A field of a list in which a whole row must not be taken for its columns.
+    /// Prints a list item so that a whole-row reference is not expanded to its columns when parsed again.
     pub(super) fn top_level(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
             Expr::Var(var) => self.variable(var, true).map(|_| ()),
@@ -427,7 +427,7 @@ impl Printer<'_> {
         self.subscripts(indexes, slice)
     }
 
-    /// An assignment to a part, as EXPLAIN shows it: SQL has no expression for one.
+    /// Prints an assignment to a field or element as EXPLAIN shows it. SQL has no expression syntax for this.
     fn store(&mut self, mut store: &Store) -> PgResult<()> {
         if let StorePart::Field(_) = store.part {
             let mut values = vec![&store.new];
@@ -538,5 +538,5 @@ impl Printer<'_> {
     }
 }
 
-/// What the parts of a CASE are indented by.
+/// Indentation of the clauses of a CASE.
 const INDENT_CASE: i32 = super::INDENT_LIST;

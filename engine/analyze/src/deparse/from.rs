@@ -87,7 +87,8 @@ impl Printer<'_> {
         self.seeing_only(&[left, right], query, |p| p.join_condition(*kind, using, quals.as_ref()))
     }
 
-    /// A join on the right side, unless its alias brings parentheses along.
+    /// Whether the right side of a join needs parentheses: it does if it is a join without an alias, since an alias
+    /// already adds them.
     fn needs_parens(&self, item: &FromItem) -> bool {
         match item {
             FromItem::Rte(_) => false,
@@ -138,14 +139,14 @@ impl Printer<'_> {
                 entry.sample.as_ref().map_or(Ok(()), |sample| self.print_sample(sample))
             }
             RteKind::Subquery(_) if entry.perms_relid != 0 => {
-                // A view goes by its name, whatever its query is now.
+                // Print a view by name, regardless of its current query.
                 let view = self.context.catalog.relation_by_oid(entry.perms_relid)?;
                 let view = view.ok_or_else(|| PgError::internal("a view in FROM has gone"))?;
                 let live = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
                 let names = live.map(|attribute| attribute.name.clone()).collect();
                 self.print_relation(entry, view.oid, &name, &columns, names)
             }
-            // It is how the arm below reads back.
+            // This is how the output of the next match arm is analyzed when parsed again.
             RteKind::Subquery(inner) if name == "*VALUES*" => {
                 let printed = self.aside(|p| p.query(inner, None, true))?;
                 self.text(&format!("({}) \"{name}\"", printed.trim_start()));
@@ -195,7 +196,7 @@ impl Printer<'_> {
         }
     }
 
-    /// A relation, its alias if it has one, and the names that its columns have here if they are not their own.
+    /// Prints a relation, with its alias if it has one and with column aliases if they differ from the column names.
     fn print_relation(
         &mut self,
         entry: &RangeTblEntry,
@@ -215,7 +216,7 @@ impl Printer<'_> {
         self.column_aliases(names, &own_names)
     }
 
-    /// The column names of a subquery, VALUES or a WITH query, if they were written or are not the columns' own.
+    /// Prints the column aliases of a subquery, VALUES or CTE, if they were written or differ from the column names.
     fn entry_columns(&mut self, entry: &RangeTblEntry, names: &[Arc<str>], own: &[Arc<str>]) -> PgResult<()> {
         self.column_aliases(names, if entry.repeats_columns { &[] } else { own })
     }
@@ -235,7 +236,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// Column names behind an alias, if they are not the columns' own. Dropped columns have none.
+    /// Prints the column list after an alias, if it differs from the column names. Dropped columns are omitted.
     fn column_aliases(&mut self, names: &[Arc<str>], own: &[Arc<str>]) -> PgResult<()> {
         if own.len() == names.len() && names.iter().zip(own).all(|(name, own)| name.is_empty() || name == own)
         {
@@ -309,7 +310,7 @@ impl Printer<'_> {
         if single && defined[0] {
             return self.definitions(columns, &functions[0].columns);
         }
-        // What a function calls its columns may change with the function.
+        // Always print the column names, because they may change if the function is redefined.
         self.column_aliases(columns, &[])
     }
 
@@ -334,7 +335,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// A function that returns RECORD and does not say which needs its columns defined.
+    /// Whether the function needs a column definition list: it returns RECORD and has no output parameters.
     fn needs_definitions(&self, function: &RangeFunction) -> PgResult<bool> {
         let Expr::Call(call) = &function.call else { return Ok(false) };
         if call.ty.type_oid != types::RECORD {
@@ -361,7 +362,7 @@ impl Printer<'_> {
     }
 }
 
-/// Takes away what FOR UPDATE of a subquery has marked within it.
+/// Removes the row marks that an outer FOR UPDATE pushed down into a subquery.
 fn remove_marks(query: &mut Query, outer: RowMark) {
     query.row_marks.retain(|mark| (mark.strength, mark.wait) != (outer.strength, outer.wait));
     for entry in &mut query.rtable {

@@ -1,6 +1,7 @@
 //! How the columns of joins are named in the text.
 //!
-//! The tree refers only to the entries that a join is made of. The printer has three ways to write such a reference:
+//! The tree refers only to a join's underlying range-table entries. The printer writes such a reference in one of three
+//! ways:
 //!
 //! | the reference | is printed as |
 //! |---|---|
@@ -17,12 +18,12 @@ use crate::query::{Expr, FromItem, Query};
 use redoubt_error::PgResult;
 use std::sync::Arc;
 
-/// What the joins of one query level mean for names, at the place that is being printed.
+/// The join column names visible at the current print position, for one query level.
 #[derive(Default)]
 pub(super) struct JoinNames {
-    /// The columns of the joins with an alias that the place is not inside of.
+    /// The columns of each aliased join that does not enclose the current position.
     aliased: Vec<AliasedJoin>,
-    /// The columns that a name without a qualifier can mean. It is empty if the query merges no columns.
+    /// The columns that an unqualified name can refer to. Empty if the query has no merged columns.
     unqualified: JoinColumns,
     /// The merged columns of each join with USING.
     merged: Vec<Vec<JoinValue>>,
@@ -35,7 +36,7 @@ struct AliasedJoin {
     columns: JoinColumns,
 }
 
-/// The name by which an expression is printed.
+/// The join column name under which an expression is printed.
 pub(super) struct JoinColumn {
     /// The join's alias.
     pub relation: Option<String>,
@@ -48,7 +49,7 @@ pub(super) struct JoinColumn {
 type Entries = [(Option<String>, Vec<Arc<str>>)];
 
 impl JoinNames {
-    /// The names as the clauses outside of FROM see them.
+    /// Builds the names visible to the clauses outside FROM.
     pub(super) fn of(query: &Query, entries: &Entries) -> JoinNames {
         let mut names = JoinNames::default();
         for item in &query.jointree.items {
@@ -104,7 +105,7 @@ impl JoinNames {
 }
 
 impl Printer<'_> {
-    /// The column of a join by whose name an expression is printed, if there is one.
+    /// The join column under whose name an expression is printed, if any.
     pub(super) fn join_column(&self, expr: &Expr) -> Option<JoinColumn> {
         let is_computed = matches!(expr, Expr::Coalesce { .. }) || below_implicit_cast(expr).is_some();
         if !is_computed && !matches!(expr, Expr::Var(_)) {
@@ -120,7 +121,8 @@ impl Printer<'_> {
         })
     }
 
-    /// Whether an expression is the cast that gives a merged column its type. Nothing in the text would imply that cast.
+    /// Whether an expression is the cast that gives a merged column its type. Nothing in the text would imply that
+    /// cast, so it must be printed.
     pub(super) fn is_merged_cast(&self, expr: &Expr) -> bool {
         below_implicit_cast(expr).is_some()
             && self.scopes.iter().rev().enumerate().any(|(levels_up, scope)| {
@@ -133,7 +135,7 @@ impl Printer<'_> {
         below_implicit_cast(expr).filter(|_| !self.is_merged_cast(expr))
     }
 
-    /// Prints the whole row of a join with an alias, if the expression is one.
+    /// Prints the expression as the whole row of an aliased join, if it is one. Returns whether it did.
     pub(super) fn whole_join(&mut self, expr: &Expr, suffix: &str) -> bool {
         let Expr::Row { fields, names, .. } = expr else { return false };
         let alias = self.scopes.iter().rev().enumerate().find_map(|(levels_up, scope)| {
@@ -142,7 +144,8 @@ impl Printer<'_> {
                 let is_column = |field| join.columns.iter().any(|(_, value)| is_value(value, field));
                 !names.is_empty() && fields.iter().all(is_column)
             })?;
-            // A join may have gained columns since the row was stored. But the row of `USING (...) AS name` is narrower, too.
+            // A row narrower than the join may mean that the join gained columns after it was stored, or that it is the
+            // row of `USING (...) AS name`.
             let is_row_of_using = |merged: &Vec<JoinValue>| {
                 merged.len() == fields.len()
                     && merged.iter().zip(fields).all(|(value, field)| is_value(value, field))
@@ -165,7 +168,7 @@ impl Printer<'_> {
         self.ident(&column.name);
     }
 
-    /// Prints the inside of a join, where its own alias hides nothing.
+    /// Runs `print` for the inside of a join, where the join's alias does not hide its inputs.
     pub(super) fn inside_join(
         &mut self,
         item: &FromItem,
@@ -189,7 +192,7 @@ impl Printer<'_> {
         result
     }
 
-    /// Prints a part of FROM in which bare names find only the columns of these items.
+    /// Runs `print` with only the columns of `items` visible to unqualified names.
     pub(super) fn seeing_only(
         &mut self,
         items: &[&FromItem],
@@ -204,7 +207,7 @@ impl Printer<'_> {
         result
     }
 
-    /// Prints a part of FROM in which bare names also find the columns of these items.
+    /// Runs `print` with the columns of `items` also visible to unqualified names.
     pub(super) fn seeing_also(
         &mut self,
         items: &[&FromItem],

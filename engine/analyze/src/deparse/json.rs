@@ -1,4 +1,4 @@
-//! The forms of SQL/JSON.
+//! Deparsing of SQL/JSON expressions.
 
 use super::constant::Label;
 use super::xml::{datum, is_set};
@@ -11,7 +11,7 @@ use redoubt_functions::{Datum, types};
 use std::sync::Arc;
 
 impl Printer<'_> {
-    /// Prints the call if it is one of them.
+    /// Prints the call if it represents an SQL/JSON construct. Returns whether it did.
     pub(super) fn json_form(&mut self, call: &Call, whole: &Expr, show_implicit: bool) -> PgResult<bool> {
         match (&*call.name, call.args.as_slice()) {
             (sql_json::FORMAT, [value, clause]) => {
@@ -62,7 +62,7 @@ impl Printer<'_> {
                 (sql_json::ARRAY, [absent, args @ ..]) => (("JSON_ARRAY", is_true(absent), false), args),
                 (_, args) => (("JSON_SERIALIZE", true, false), args),
             },
-            // In a plan, what a lower node has computed.
+            // In a plan, this is a value computed by a lower node.
             _ => return self.expr(built, false),
         };
         let is_object = name.contains("OBJECT");
@@ -219,7 +219,7 @@ impl Printer<'_> {
     }
 }
 
-/// What JSON_TABLE itself calls its columns.
+/// The column names declared in a JSON_TABLE call.
 pub(super) fn column_names(call: &Call) -> PgResult<Vec<Arc<str>>> {
     let columns = arguments(call)?.clauses.into_iter().filter(|clause| word(clause.kind) != kind::ROWS);
     Ok(columns.map(|column| word(column.name).into()).collect())

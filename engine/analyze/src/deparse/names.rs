@@ -1,4 +1,4 @@
-//! Names: of relations in scope, and of objects, qualified where they must be.
+//! Prints the names of relations in scope and of catalog objects, qualified where necessary.
 
 use super::joins::JoinNames;
 use super::{DeparseContext, Printer};
@@ -12,9 +12,9 @@ use redoubt_functions::Oid;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// What the variables of one query level refer to.
+/// The range-table entries and clauses that the variables of one query level refer to.
 pub(super) struct Scope {
-    /// Per range-table entry: the name it goes by, if it has one, and its columns.
+    /// For each range-table entry, its printed name (if any) and its column names.
     pub entries: Vec<(Option<String>, Vec<Arc<str>>)>,
     /// WITH queries, which hide relations of the same name, and their columns.
     pub ctes: Vec<(Arc<str>, Vec<Arc<str>>)>,
@@ -22,15 +22,15 @@ pub(super) struct Scope {
     pub windows: Vec<WindowClause>,
     /// Grouping keys, for GROUPING.
     pub group_by: Vec<SortGroup>,
-    /// What windows and grouping keys refer to; empty if there are none.
+    /// The target list that windows and grouping keys refer to; empty if there are none.
     pub targets: Vec<TargetEntry>,
     /// The names that joins give to columns.
     pub joins: JoinNames,
-    /// The queries behind those entries that have columns of type `record`.
+    /// The subqueries of the range-table entries that have columns of type `record`.
     pub sources: Vec<(usize, Query)>,
-    /// The same for the WITH queries.
+    /// The queries of the CTEs that have columns of type `record`.
     pub cte_sources: Vec<(usize, Query)>,
-    /// The entry that stands for `MERGE_ACTION()`.
+    /// The range-table entry that represents `MERGE_ACTION()`.
     pub merge_action: Option<usize>,
 }
 
@@ -52,7 +52,7 @@ impl Scope {
 }
 
 impl Printer<'_> {
-    /// Gives every entry of a query a name that no other entry has, here or further out.
+    /// Builds a query's scope, giving every entry a name that is unique across this and all outer levels.
     pub(super) fn scope_of(&self, query: &Query) -> Scope {
         let mut taken: Vec<String> = self
             .scopes
@@ -109,7 +109,7 @@ impl Printer<'_> {
         }
     }
 
-    /// The name of a field of a value of type `record`, which only what makes the value knows.
+    /// The name of a field of a `record` value, found by tracing the value to its source.
     pub(super) fn record_field(&mut self, record: &Expr, index: usize) -> Option<Arc<str>> {
         match record {
             Expr::Call(call) => {
@@ -191,7 +191,7 @@ impl Printer<'_> {
     }
 }
 
-/// The names of an entry's columns. Those that are alike are numbered if `*` has referred to one of them.
+/// The column names of an entry. Duplicates get numeric suffixes if `*` has referred to one of them.
 fn column_names(query: &Query, rt: usize) -> Vec<Arc<str>> {
     let names = &query.rtable[rt].column_names;
     let mut seen = HashSet::new();
@@ -231,7 +231,7 @@ fn column_names(query: &Query, rt: usize) -> Vec<Arc<str>> {
     numbered.collect()
 }
 
-/// The name, with a number behind it if it is taken.
+/// Returns the name, with a numeric suffix if it is already taken.
 fn unique_name(name: &str, taken: &[String]) -> String {
     let is_free = |candidate: &str| !taken.iter().any(|other| other == candidate);
     if is_free(name) {
@@ -259,7 +259,7 @@ impl DeparseContext<'_> {
         })
     }
 
-    /// A name with its schema, unless that is the first of the path to have the name.
+    /// Quotes a name, and qualifies it unless `schema` is the first in the search path to contain that name.
     fn name_in_path(&self, schema: Oid, name: &str, has_name: impl Fn(Oid) -> bool) -> PgResult<String> {
         let first = self.path.iter().copied().find(|schema| has_name(*schema));
         self.catalog.quote_in_schema((first != Some(schema)).then_some(schema), name)

@@ -3,7 +3,7 @@
 use super::Printer;
 use crate::query::{CallForm, Expr};
 
-/// How much the parent holds its operands apart.
+/// The kind of parent node, which determines whether an operand needs parentheses.
 #[derive(PartialEq, Eq)]
 enum Parent {
     /// An operator.
@@ -106,7 +106,7 @@ fn test_is_simple(parent: &Expr) -> bool {
     matches!(parent_kind(parent), Parent::Boolean | Parent::Separating)
 }
 
-/// Only the arithmetic operators' precedence is relied upon.
+/// Whether an operator expression needs no parentheses. Only the precedence of the arithmetic operators is relied on.
 fn operator_is_simple(expr: &Expr, parent: &Expr) -> bool {
     if parent_kind(parent) != Parent::Operator {
         return test_is_simple(parent);
@@ -120,7 +120,7 @@ fn operator_is_simple(expr: &Expr, parent: &Expr) -> bool {
     match (high.contains(&own), high.contains(&outer)) {
         (true, false) => true,
         (false, true) => false,
-        // The same precedence: only on the left.
+        // At equal precedence, only the left operand needs no parentheses.
         _ => matches!(parent, Expr::Call(call) if std::ptr::eq(&call.args[0], expr)),
     }
 }

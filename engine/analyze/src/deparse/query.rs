@@ -8,8 +8,7 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Printer<'_> {
-    /// Prints a query. `columns` renames its output; `names_matter` says whether anyone refers to
-    /// the output columns by name.
+    /// Prints a query. `columns` renames its output columns. `names_matter` is whether they can be referenced by name.
     pub(super) fn query(
         &mut self,
         query: &Query,
@@ -19,7 +18,7 @@ impl Printer<'_> {
         redoubt_functions::interrupts::check_periodically()?;
         let scope = self.scope_of(query);
         let (indent, prefix, in_group_by) = (self.indent, self.prefix, self.in_group_by);
-        // The statements of rules and routines come here with a prefix: other names are in scope there.
+        // Statements of rules and routines arrive with `prefix` already set, because other names are in scope there.
         self.prefix |=
             !Behavior::RevisedDeparsing.is_on() || !self.scopes.is_empty() || query.rtable.len() != 1;
         self.in_group_by = false;
@@ -206,7 +205,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// A key of ORDER BY or DISTINCT ON, where a bare name means an output column if there is one.
+    /// Prints a key of ORDER BY or DISTINCT ON, where an unqualified name resolves to an output column first.
     fn output_key(&mut self, query: &Query, key: &SortGroup, columns: Option<&[Arc<str>]>) -> PgResult<()> {
         let (prefix, expr) = (self.prefix, &query.target_list[key.target].expr);
         let is_taken = |own: &str| {
@@ -227,7 +226,8 @@ impl Printer<'_> {
         printed
     }
 
-    /// A key of GROUP BY, where a bare name means an output column rather than a column of an outer query.
+    /// Prints a key of GROUP BY, where an unqualified name resolves to an output column rather than a column of an
+    /// outer query.
     fn group_key(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
         let expr = &query.target_list[key.target].expr;
         match self.join_column(expr) {
@@ -238,7 +238,8 @@ impl Printer<'_> {
         }
     }
 
-    /// A merged column as a key, where its name would mean something else and no table's name can qualify it.
+    /// Prints a key that is a merged column by number or as an expression, for when its name would resolve to something
+    /// else and cannot be qualified.
     fn key_without_name(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
         let target = &query.target_list[key.target];
         if target.junk {
@@ -265,7 +266,7 @@ impl Printer<'_> {
                     expr => {
                         p.top_level(expr, true)?;
                         let merged = p.join_column(expr).map(|column| column.name.to_string());
-                        // Nobody need see the name that an expression has for want of another.
+                        // The default name "?column?" is omitted where names do not matter.
                         merged.or_else(|| (!names_matter).then(|| "?column?".to_string()))
                     }
                 };
@@ -380,7 +381,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// An arm of a set operation without the casts to the common types, which reading it back adds again.
+    /// Returns an operand of a set operation without its casts to the common types, which analysis adds again.
     fn without_common_casts(&mut self, arm: &Query) -> Query {
         let mut arm = arm.clone();
         self.scopes.push(self.scope_of(&arm));
@@ -449,7 +450,7 @@ pub(super) fn own_names(query: &Query) -> Vec<Arc<str>> {
     shown.iter().filter(|target| !target.junk).map(|target| target.name.clone()).collect()
 }
 
-/// The lists of a query that is VALUES and nothing else.
+/// The rows of a query that consists only of VALUES.
 fn values_alone<'q>(query: &'q Query, columns: Option<&[Arc<str>]>) -> Option<&'q [Vec<Expr>]> {
     let [entry] = query.rtable.as_slice() else { return None };
     let RteKind::Values(rows) = &entry.kind else { return None };

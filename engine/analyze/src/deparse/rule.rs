@@ -1,4 +1,4 @@
-//! Rules, and INSERT, UPDATE and DELETE as they were written, which is how rules have them.
+//! Deparsing of rules, and of INSERT, UPDATE and DELETE before rewriting, which is the form that rules store.
 
 use super::names::Scope;
 use super::{DeparseContext, INDENT, Printer};
@@ -19,7 +19,7 @@ impl DeparseContext<'_> {
     /// CREATE RULE, as `pg_get_ruledef` shows it.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn rule_definition(&self, row: &PgRewrite, relation: &Relation) -> PgResult<String> {
         let table = match self.pretty {
             true => self.catalog.relation_name(relation, self.path)?,
@@ -43,12 +43,12 @@ impl DeparseContext<'_> {
         Ok(format!("{head}{condition} DO{instead}{gap}{actions};"))
     }
 
-    /// `ev_qual` and `ev_action`.
+    /// Serializes a rule into `ev_qual` and `ev_action`.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn rule_texts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Arc<str>, Arc<str>)> {
-        // What cannot be printed could not be dumped.
+        // Reject a rule that cannot be printed, because it could not be dumped.
         self.rule_parts(rule, relation)?;
         let condition =
             rule.condition.as_ref().map(|expr| stored::store_expression(expr, self.catalog)).transpose()?;
@@ -60,7 +60,7 @@ impl DeparseContext<'_> {
     /// The condition and the actions as SQL.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog lookup fails.
     pub fn rule_parts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Option<String>, Vec<String>)> {
         let mut rows = Scope::of_table(&super::definition::shape_of(relation));
         rows.entries = ["old", "new"].map(|name| (Some(name.to_string()), rows.entries[0].1.clone())).into();
@@ -268,7 +268,7 @@ impl Printer<'_> {
             self.text("(");
             self.list(together, |p, target| p.assigned_column(target, table))?;
             self.text(") = (");
-            // The level that makes one value of its columns is not shown.
+            // The query level that wraps the subquery's columns into one value is not printed.
             self.scopes.push(self.scope_of(&crate::setop::placeholder()));
             self.query(select, None, false)?;
             self.scopes.pop();

@@ -35,7 +35,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// Prints the call in its own syntax; false when it has none, or not with these arguments.
+    /// Prints the call in its special SQL syntax. Returns false if there is none for this function and these arguments.
     pub(super) fn special(&mut self, call: &Call, whole: &Expr) -> PgResult<bool> {
         match (&*call.name, call.args.as_slice()) {
             ("timezone", [zone @ .., time]) => self.at_time_zone(time, zone.first(), whole)?,
@@ -110,7 +110,7 @@ impl Printer<'_> {
         Ok(true)
     }
 
-    /// Arguments with words between them, and a length behind FOR.
+    /// Prints arguments separated by keywords, followed by an optional FOR length.
     fn phrase(&mut self, start: &str, args: &[(&Expr, &str)], length: &[Expr]) -> PgResult<()> {
         self.text(start);
         for (arg, word) in args {

@@ -1,4 +1,4 @@
-//! The forms of SQL/XML.
+//! Deparsing of SQL/XML expressions.
 
 use super::Printer;
 use crate::query::{Call, Expr};
@@ -9,7 +9,7 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Printer<'_> {
-    /// Prints the call if it is one of them.
+    /// Prints the call if it represents an SQL/XML construct. Returns whether it did.
     pub(super) fn xml_form(&mut self, call: &Call, whole: &Expr) -> PgResult<bool> {
         let option = |flag| if is_set(flag) == Some(true) { "DOCUMENT " } else { "CONTENT " };
         match (&*call.name, call.args.as_slice()) {
@@ -100,7 +100,7 @@ impl Printer<'_> {
             self.type_name(typed.ty().type_oid, typed.ty().typmod)?;
         }
         if !matches!(default, Expr::Const { value: Datum::Null, .. }) {
-            // An explicit cast would cut off what does not fit.
+            // An explicit cast would truncate a value that does not fit.
             self.text(" DEFAULT (");
             self.expr(default, false)?;
             self.text(")");
@@ -128,7 +128,7 @@ impl Printer<'_> {
         self.list(&Vec::from_iter(names(labels).iter().zip(values)), |p, (name, value)| {
             p.expr(value, true)?;
             let label = identifier_of(name.as_str()?);
-            // A column's own name is escaped further than a label would be.
+            // A name taken from a column is escaped more fully than an explicit label would be.
             if name_of(&label, false) == name.as_str()? || !matches!(value, Expr::Var(_)) {
                 p.text(" AS ");
                 p.ident(&label);
@@ -145,7 +145,7 @@ impl Printer<'_> {
     }
 }
 
-/// What XMLTABLE itself calls its columns.
+/// The column names declared in an XMLTABLE call.
 pub(super) fn column_names(call: &Call) -> PgResult<Vec<Arc<str>>> {
     columns(call).iter().map(|[name, ..]| datum(name).as_str().map(Arc::from)).collect()
 }

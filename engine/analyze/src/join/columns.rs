@@ -1,7 +1,7 @@
 //! The columns of the joins in a finished query tree.
 //!
-//! A tree has no references to a join. In the place of a column that USING merges, it has the column's value: one side,
-//! perhaps below a cast to the common type, or the COALESCE of both. This module works out those values again, so that the
+//! A query tree has no references to joins. In place of a column merged by USING, it contains the column's value: one
+//! side, possibly cast to the common type, or the COALESCE of both. This module reconstructs those values, so that the
 //! deparser can recognize them.
 
 use crate::default_expr::is_implicit;
@@ -9,7 +9,7 @@ use crate::query::{CallForm, ColumnType, Expr, FromItem, JoinKind, Query};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// What a column of a FROM item stands for.
+/// The definition of a FROM item's column.
 #[derive(Clone)]
 pub(crate) enum JoinValue {
     /// A column of a range-table entry that is not a join.
@@ -29,10 +29,10 @@ pub(crate) struct Merged {
 /// The names and values of a FROM item's columns, in order.
 pub(crate) type JoinColumns = Vec<(Arc<str>, JoinValue)>;
 
-/// How closely an expression has to agree with a merged column.
+/// How strictly an expression must match a merged column.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Agreement {
-    /// The analyzer makes this very expression of the column's name.
+    /// The expression must be exactly what the analyzer produces for the column's name.
     Exact,
     /// The expression may lack a cast, and may read either side of an inner join, as trees of earlier releases do.
     Loose,
@@ -48,7 +48,7 @@ pub(super) fn inner_join_takes_right(left: ColumnType, right: ColumnType, merged
     !needs_no_cast(left, merged) && needs_no_cast(right, merged)
 }
 
-/// The operand of a cast that nobody wrote.
+/// The operand of an implicit cast, or `None` if `expr` is not one.
 pub(crate) fn below_implicit_cast(expr: &Expr) -> Option<&Expr> {
     match expr {
         Expr::Relabel { arg, explicit: false, .. } | Expr::CoerceViaIo { arg, explicit: false, .. } => {
@@ -68,7 +68,7 @@ impl JoinValue {
         }
     }
 
-    /// The range-table index and attribute number of the column that the value is taken from first.
+    /// The range-table index and attribute number of the column that primarily supplies the value.
     pub(crate) fn origin(&self) -> (usize, i16) {
         match self {
             JoinValue::Column { rt, attno, .. } => (*rt, *attno),
@@ -84,7 +84,7 @@ impl JoinValue {
         }
     }
 
-    /// Whether an expression is this value. The expression stands `levels` subqueries below the join's query.
+    /// Whether `expr` matches this value. The expression is `levels` subquery levels below the join's query.
     pub(crate) fn is(&self, expr: &Expr, levels: usize, agreement: Agreement) -> bool {
         let merged = match self {
             JoinValue::Column { rt, attno, .. } => {
@@ -118,7 +118,7 @@ impl Merged {
         }
     }
 
-    /// Whether an expression is one of the two sides, cast to the common type if it needs that.
+    /// Whether `expr` matches the given side, cast to the common type if necessary.
     fn is_side(&self, side: &JoinValue, expr: &Expr, levels: usize, agreement: Agreement) -> bool {
         if needs_no_cast(side.ty(), self.ty) {
             return side.is(expr, levels, agreement);
@@ -137,7 +137,7 @@ impl Merged {
     }
 }
 
-/// The columns of a FROM item. Those of a join have the names that its sides give them, and the merged ones come first.
+/// The columns of a FROM item. A join's columns take their names from its sides, with the merged columns first.
 pub(crate) fn join_columns(item: &FromItem, query: &Query) -> JoinColumns {
     match item {
         FromItem::Rte(rt) => {

@@ -5,8 +5,8 @@
 //! - A key of GROUP BY, ORDER BY or DISTINCT ON that named one side meant the output column that was a cast of that side.
 //! - An inner join chose the side of a merged column by type alone, without the type's modifier.
 //!
-//! Every statement is analyzed by PostgreSQL's rules first. It is analyzed again by the earlier rules only if it is refused
-//! and the two sets of rules have disagreed about it.
+//! Every statement is analyzed by PostgreSQL's rules first. It is analyzed again by the earlier rules only if that
+//! fails and the two sets of rules made different choices for it.
 
 use crate::analyzer::Analyzer;
 use redoubt_error::{ErrorClass, PgError, PgResult};
@@ -27,7 +27,7 @@ pub(crate) enum MergeRules {
 }
 
 impl Analyzer<'_> {
-    /// Analyzes a statement or a subquery. If it is not inside another, it gets a second attempt by the earlier rules.
+    /// Analyzes a statement or a subquery. At the top level, a failure may be retried with the earlier rules.
     #[inline(never)] // The frames of nested subqueries must not hold two results.
     pub(crate) fn with_either_merge_rules<T>(
         &mut self,
@@ -56,7 +56,7 @@ impl Analyzer<'_> {
         result
     }
 
-    /// Takes the choice of the rules that apply, and notes whether the others would have chosen differently.
+    /// Returns the choice of the active rules, and records whether the other rules would have chosen differently.
     pub(crate) fn by_merge_rules<T: PartialEq>(&mut self, current: T, earlier: T) -> T {
         match self.merge_rules {
             MergeRules::Earlier => return earlier,
@@ -67,7 +67,8 @@ impl Analyzer<'_> {
     }
 }
 
-/// Whether the statement breaks a rule of syntax or access. A cancel or a lock timeout does not count.
+/// Whether the error is a syntax error or access rule violation, as opposed to a cancellation or lock timeout, for
+/// example.
 fn is_refusal(error: &PgError) -> bool {
     error.class() == ErrorClass::SyntaxOrAccessRule
 }

@@ -101,7 +101,8 @@ impl Analyzer<'_> {
         )
     }
 
-    /// A path's own columns come before those of its nested paths, wherever they are written.
+    /// Analyzes a row path of JSON_TABLE. Its own columns come before those of its nested paths, regardless of the
+    /// written order.
     fn json_rows(&mut self, raw: &ast::JsonSearch, depth: i32, table: &mut Table) -> PgResult<()> {
         let JsonSearchKind::Rows(columns) = &raw.kind else { return Ok(()) };
         let mut clause = self.json_clause(raw, depth)?;
@@ -219,7 +220,7 @@ impl Analyzer<'_> {
         Ok([word(raw.map_or(assumed, |raw| raw.words)), default])
     }
 
-    /// A `jsonb` is converted, and a domain's constraints are checked, only when the value is needed.
+    /// Analyzes a DEFAULT expression. Conversion from `jsonb` and domain checks are deferred until the value is needed.
     fn json_default(&mut self, raw: &ast::Expr, ty: ColumnType) -> PgResult<Expr> {
         let (value, pos) = (self.expr(raw, self.place())?, raw.location());
         if let Some(flaw) = flaw_of_default(&value) {
@@ -237,7 +238,7 @@ impl Analyzer<'_> {
         if from.type_oid == JSONB || matches!(value, Expr::Const { value: Datum::Null, .. }) {
             return Ok(value);
         }
-        // An explicit cast would cut off what does not fit.
+        // An explicit cast would truncate a value that does not fit.
         let has_length = matches!(self.type_info(ty.type_oid)?.category, 'S' | 'V');
         let context = if has_length { Coercion::Assignment } else { Coercion::Explicit };
         match self.coerce_to_target(value, ty.type_oid, ty.typmod, context, true, Some(pos))? {

@@ -1,4 +1,5 @@
-//! Casts by way of text. They call no function that declares a volatility, so the types decide.
+//! Volatility of casts through text I/O. They call no function with a declared volatility, so it is derived from the
+//! types.
 
 use super::is_immutable_given;
 use crate::query::{Call, Expr};
@@ -8,7 +9,7 @@ use redoubt_functions::types::*;
 use redoubt_functions::{Env, Oid};
 use redoubt_version::{Leniency, is_built_in};
 
-/// One half of such a cast.
+/// The output or input step of a cast through text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Half {
     Output,
@@ -20,19 +21,19 @@ pub fn is_immutable_cast(from: Oid, to: Oid) -> bool {
     has_immutable_text(from, Half::Output) && has_immutable_text(to, Half::Input)
 }
 
-/// Whether an index, a partition key or a generated column may have this expression. Unlike PostgreSQL, every release
-/// takes some for which [`has_varying_cast`] holds.
+/// Whether the expression is allowed in an index, a partition key or a generated column. Unlike PostgreSQL, every
+/// release accepts some expressions for which [`has_varying_cast`] holds.
 pub fn may_be_stored(expr: &Expr) -> bool {
     is_immutable_given(expr, &|type_oid, half| !is_refused(type_oid, half))
 }
 
-/// Whether a new index, partition key or generated column may have it.
+/// Whether the expression is allowed in a newly defined index, partition key or generated column.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog lookup fails.
 pub fn may_be_defined(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
     if env.refuses(Leniency::MutableTextCasts) {
-        // The types of a user's function do not prove that its body casts them.
+        // The signature of a user-defined function does not prove that its body casts those types.
         for (type_oid, half) in halves(expr, |call| is_built_in(call.proc_oid)) {
             if !is_declared_immutable(type_oid, half, env)? {
                 return Ok(false);
@@ -42,10 +43,10 @@ pub fn may_be_defined(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
     Ok(may_be_stored(expr) || env.is_immutable_when_inlined(expr)?)
 }
 
-/// Whether what an expression once gave for a stored row is what it gives now.
+/// Whether an expression still yields the value that it had when a row was stored.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog lookup fails.
 pub fn keeps_its_value(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
     Ok(may_be_stored(expr) && !has_varying_cast(expr, env)?)
 }
@@ -53,7 +54,7 @@ pub fn keeps_its_value(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
 /// Whether a stored expression depends on a text form that a setting or DDL can change.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog lookup fails.
 pub fn has_varying_cast(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
     halves(expr, |_| true)
         .into_iter()
@@ -78,13 +79,14 @@ fn halves(expr: &Expr, may_cast: fn(&Call) -> bool) -> Vec<(Oid, Half)> {
     halves
 }
 
-/// What a call may cast that was accepted for its body, and not for its declaration.
+/// The text I/O steps that a call may perform, if it was accepted as immutable because of its body rather than its
+/// declaration.
 fn casts_within(call: &Call) -> impl Iterator<Item = (Oid, Half)> {
     let args = call.args.iter().map(|arg| (arg.ty().type_oid, Half::Output));
     args.chain([(call.ty.type_oid, Half::Input)]).filter(|&(type_oid, half)| !is_refused(type_oid, half))
 }
 
-/// Whether it is a built-in type without parts, whose function for this half is declared immutable.
+/// Whether the type is a built-in scalar type whose I/O function in this direction is declared immutable.
 pub(super) fn has_immutable_text(type_oid: Oid, half: Half) -> bool {
     match type_oid {
         _ if is_refused(type_oid, half) => false,
@@ -106,18 +108,19 @@ fn is_declared_immutable(type_oid: Oid, half: Half, env: &dyn Env) -> PgResult<b
     }
 }
 
-/// The mutable halves that no stored expression has. The list cannot grow, because dumps must go on loading.
+/// Whether this I/O step is mutable and forbidden in stored expressions. The list cannot grow, because existing dumps
+/// must still load.
 fn is_refused(type_oid: Oid, half: Half) -> bool {
     match type_oid {
         DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | MONEY | RECORD | REGCLASS | REGPROC | REGTYPE => true,
-        // A time of day reads `now`, but prints alike under all settings.
+        // Time input accepts `now`, but time output does not depend on any setting.
         TIME | TIMETZ => half == Half::Input,
         _ => false,
     }
 }
 
 fn can_vary(type_oid: Oid, half: Half, env: &dyn Env) -> PgResult<bool> {
-    // `xmloption` only decides whether a text is refused.
+    // `xmloption` only decides whether input is rejected.
     if has_immutable_text(type_oid, half) || type_oid == XML {
         return Ok(false);
     }
@@ -126,7 +129,7 @@ fn can_vary(type_oid: Oid, half: Half, env: &dyn Env) -> PgResult<bool> {
         'd' => info.basetype,
         'r' | 'm' => env.range_type(type_oid)?.map_or(0, |range| range.subtype),
         'b' if info.category == 'A' && info.elem != 0 => {
-            // `array_nulls` decides whether NULL is a string.
+            // `array_nulls` decides whether NULL is read as a string.
             if half == Half::Input && env.type_info(info.elem)?.is_some_and(|element| element.category == 'S')
             {
                 return Ok(true);
@@ -134,9 +137,9 @@ fn can_vary(type_oid: Oid, half: Half, env: &dyn Env) -> PgResult<bool> {
             info.elem
         }
         'b' if info.alike != 0 => info.alike,
-        // The extensions' types read no setting.
+        // Extension types do not depend on any setting.
         'b' => return Ok(redoubt_functions::builtin_type(type_oid).is_some()),
-        // Labels are renamed, and fields come and go.
+        // Enum labels can be renamed, and composite fields added or dropped.
         _ => return Ok(true),
     };
     can_vary(part, half, env)

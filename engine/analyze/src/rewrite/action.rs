@@ -1,5 +1,5 @@
-//! Joining a rule's action to the statement that sets it off: the action gets the statement's tables and conditions,
-//! and OLD and NEW become expressions over them.
+//! Joins a rule's action to the triggering statement: the action receives the statement's tables and conditions, and
+//! OLD and NEW become expressions over them.
 
 use super::{refusal, restrict};
 use crate::analyzer::Analyzer;
@@ -18,23 +18,24 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_version::Behavior;
 
-/// What OLD and NEW stand for in one statement.
+/// The replacements for OLD and NEW in one statement.
 pub(super) struct Rows {
-    /// The statement's target, which OLD is a row of.
+    /// Range-table index of the statement's target, which supplies OLD.
     target: usize,
     new: Vec<Expr>,
     row_type: ColumnType,
 }
 
 impl Rows {
-    /// A rule's condition as one of the statement.
+    /// Rewrites a rule's condition in terms of the statement.
     pub(super) fn put_in_condition(&self, condition: &Expr) -> Expr {
         let mut condition = condition.clone();
         visit::rewrite(&mut condition, 0, &mut |node, depth| self.replace(node, depth, 0));
         condition
     }
 
-    /// OLD and NEW are `above` levels above the query that the walk began in, which has the statement's tables.
+    /// Replaces a reference to OLD or NEW. They are `above` levels above the walk's starting query, which holds the
+    /// statement's tables.
     fn replace(&self, node: &mut Expr, depth: usize, above: usize) -> bool {
         let Expr::Var(var) = node else { return true };
         if var.levels_up != depth + above {
@@ -125,7 +126,7 @@ impl Analyzer<'_> {
         Ok(action)
     }
 
-    /// The target of UPDATE or DELETE is read only if something asks about its rows.
+    /// Keeps the target of UPDATE or DELETE in the join tree only if the rule or the WHERE clause refers to its rows.
     fn keep_source(
         &mut self,
         statement: &mut Query,
@@ -152,7 +153,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// NOTIFY as a query.
+    /// Builds a query that performs NOTIFY.
     pub(super) fn notification(&mut self, channel: &str, payload: Option<String>) -> PgResult<Query> {
         const PG_NOTIFY: Oid = 3036;
         let args = [channel, payload.as_deref().unwrap_or_default()]
@@ -171,7 +172,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// The SELECT of INSERT ... SELECT as it was written.
+/// Range-table index of the SELECT in an INSERT ... SELECT that is not yet rewritten.
 pub(crate) fn source_of(query: &Query) -> Option<usize> {
     match (query.command, query.jointree.items.as_slice()) {
         (CommandType::Insert, [FromItem::Rte(rt)])
@@ -183,8 +184,8 @@ pub(crate) fn source_of(query: &Query) -> Option<usize> {
     }
 }
 
-/// Numbers the statement's tables and WITH queries as they will be behind the host's. DEFAULT that was left to a table
-/// under a view is NULL to the view's rules.
+/// Renumbers the statement's tables and CTEs to follow those of `host`. A DEFAULT that was left to a view's base table
+/// is NULL in the view's rules.
 fn make_room(statement: &mut Query, host: &Query) {
     fn shift(item: &mut FromItem, by: usize) {
         match item {
@@ -253,7 +254,7 @@ fn check_assignments(host: &Query, rows: &Rows, above: usize) -> PgResult<()> {
     if reads_part { Err(refusal(message)) } else { Ok(()) }
 }
 
-/// Items of FROM that spoke of OLD or NEW now read their neighbours.
+/// Marks as LATERAL the FROM items that referred to OLD or NEW, since they now refer to sibling items.
 fn mark_lateral(host: &mut Query) {
     let beside = |above| move |node: &Expr, depth: usize| matches!(node, Expr::Var(var) if var.levels_up == depth + above);
     for entry in &mut host.rtable {
@@ -268,8 +269,8 @@ fn mark_lateral(host: &mut Query) {
     }
 }
 
-/// The statement's RETURNING over the action's, which has a value for each column of the rule's relation.
-/// `versions` are the entries of its OLD and NEW, which become those of the action's target.
+/// Rewrites the statement's RETURNING list in terms of the action's, which has a value for each column of the rule's
+/// relation. `versions` are the statement's OLD and NEW entries, which are redirected to the action's target.
 fn returned(
     mut wanted: Vec<TargetEntry>,
     versions: Vec<(usize, RangeTblEntry)>,

@@ -4,9 +4,10 @@
 //! {1 expression Not(arg:Var(var:(attno:2 type_oid:16 typmod:-1)))}
 //! ```
 //!
-//! After the version and the kind stands one value: a number, a word, a `"string"` with `\xx` escapes, `_` for
-//! nothing, a `[list]`, or `(name:value ...)` with the variant's name before it. Fields stand in the order of `nodes.rs`.
-//! One that is zero, false or empty is left out, so a field of such a type can be added without a new version.
+//! The version and the kind are followed by one value: a number, a word, a `"string"` with `\xx` escapes, `_` for
+//! `None`, a `[list]`, or `(name:value ...)` preceded by the variant's name. Fields appear in the order given in
+//! `nodes.rs`. A field that is zero, false or empty is omitted, so a field of such a type can be added without a new
+//! version.
 
 use crate::analyzer::Analyzer;
 use redoubt_catalog::{CatalogView, stored_value};
@@ -15,10 +16,10 @@ use redoubt_functions::Datum;
 use std::fmt::{Display, Write};
 use std::sync::Arc;
 
-/// What every tree of this version starts with.
+/// The version prefix of every stored tree.
 const START: &str = "1 ";
 
-/// What a stored text holds.
+/// The kind of tree that a stored text holds.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     Expression,
@@ -62,7 +63,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// A part of a stored tree.
+/// A value that can be serialized as part of a stored tree.
 pub(crate) trait Node: Sized {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()>;
 
@@ -72,7 +73,7 @@ pub(crate) trait Node: Sized {
         Self::read(reader).map(Box::new)
     }
 
-    /// The value of a field that is left out.
+    /// The value to use when a field of this type is omitted.
     fn omitted() -> Option<Self> {
         None
     }
@@ -82,7 +83,7 @@ pub(crate) trait Node: Sized {
     }
 }
 
-/// The stored fields of a [`Node`] that has more to it.
+/// Serialization of the plain fields of a [`Node`] that needs extra processing on read or write.
 pub(super) trait Fields: Sized {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()>;
 
@@ -157,7 +158,7 @@ impl<'r> Reader<'r, '_> {
     }
 }
 
-/// For types whose default is left out.
+/// Implements `omitted` and `is_omitted` for types whose default value is not written.
 macro_rules! omit_default {
     () => {
         omit_default!(|value: &Self| *value == Self::default());
@@ -231,7 +232,7 @@ impl Node for Arc<str> {
     omit_default!();
 }
 
-/// A constant has the bytes that it has in a row, in hexadecimal: no setting and no name has a part in them.
+/// A constant is stored as its row encoding in hexadecimal, which depends on no setting or name.
 impl Node for Datum {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         if matches!(self, Datum::Void) {

@@ -1,11 +1,12 @@
-//! What stands around the trees in `pg_rewrite.ev_action`.
+//! The wrapper around the trees in `pg_rewrite.ev_action`.
 //!
 //! ```text
 //! ({QUERY :targetList ({TARGETENTRY :resno 1 :resorigtbl 16385 :resorigcol 2 :resjunk false}) :tree 1 query ...})
 //! ```
 //!
-//! No function tells which column of a table a view's column shows, so PostgREST and its like read that from PostgreSQL's
-//! node syntax. They take the text apart at its punctuation, for every rule of a view. To them our tree is one unknown field.
+//! No function reports which table column a view's column comes from, so tools such as PostgREST extract that from
+//! PostgreSQL's node syntax. They split the text at its punctuation, for every rule of a view. They see Redoubt's tree
+//! as one unknown field.
 
 use crate::query::TargetEntry;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ const START: &str = "({QUERY :targetList ";
 const TREE: &str = " :tree ";
 const END: &str = "})";
 
-/// Puts a stored tree into the envelope, unless it is in one. `targets` are a view's; other rules have none.
+/// Wraps a stored tree in the envelope, unless it is already wrapped. `targets` is a view's target list, and empty for
+/// other rules.
 pub fn in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
     let Some(tree) = without_braces(stored) else { return stored.into() };
     let entries =
@@ -34,7 +36,7 @@ pub fn in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
     (out + END).into()
 }
 
-/// The version, the kind and the value of a stored text of either form.
+/// Extracts the version, kind and value from a stored text, with or without an envelope.
 pub(super) fn tree_in(stored: &str) -> Option<&str> {
     without_braces(stored).or_else(|| stored.strip_prefix(START)?.split_once(TREE)?.1.strip_suffix(END))
 }

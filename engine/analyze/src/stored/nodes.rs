@@ -1,6 +1,8 @@
-//! Which fields of each node are stored. The names and their order are a format on disk: keep them when the tree's change.
+//! The stored fields of each node. Their names and order are an on-disk format: keep them even if the tree's fields are
+//! renamed or reordered.
 //!
-//! Fields behind a semicolon are not stored. They are positions, or are filled in by the reader, the rewriter or the planner.
+//! Fields after a semicolon are not stored. They are positions, or are filled in by the reader, the rewriter or the
+//! planner.
 
 use super::codec::{Fields, Node, Reader, Writer};
 use super::range_table::{Entry, Source};
@@ -49,7 +51,7 @@ macro_rules! enums {
             }
 
             fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-                // A function for each variant keeps the frames of a deep tree small.
+                // A separate function per variant keeps stack frames small when reading a deep tree.
                 let read: fn(&mut Reader<'_, '_>) -> PgResult<Self> = match reader.word() {
                     $(stringify!($variant) => |reader| {
                         reader.sign('(')?;

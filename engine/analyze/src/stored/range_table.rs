@@ -1,8 +1,8 @@
-//! Stored queries and their range tables. Relations get their present columns and names when a query is read, and views
-//! their present queries.
+//! Stored queries and their range tables. When a query is read, relations get their current columns and names, and
+//! views their current queries.
 //!
-//! A name that is the relation's or the column's own is stored empty, and so follows a renaming. An alias stays. So does
-//! a name by which USING joins: the printer then shows it as a column alias, as PostgreSQL does.
+//! A name equal to the relation's or column's own is stored empty, so that it follows a rename. An alias is preserved.
+//! So is a name used in USING, which the deparser then prints as a column alias, as PostgreSQL does.
 
 use super::codec::{Fields, Node, Reader, Writer};
 use crate::analyzer::Analyzer;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 const UNNAMED: &str = "unnamed_join";
 
-/// What is stored of a [`RangeTblEntry`].
+/// The stored form of a [`RangeTblEntry`].
 pub(super) struct Entry {
     pub source: Source,
     pub alias: Arc<str>,
@@ -32,17 +32,17 @@ pub(super) struct Entry {
     pub also_updated: Vec<i16>,
     pub sample: Option<Box<TableSample>>,
     pub only: bool,
-    /// Of a WITH query. A relation's alias is stored whenever it was written.
+    /// Used for CTE references only. A relation's alias is stored whenever it was written.
     pub repeats_name: bool,
     pub repeats_columns: bool,
 }
 
-/// What is stored of a [`RteKind`].
+/// The stored form of a [`RteKind`].
 pub(super) enum Source {
     /// A table or a view.
     Relation(Oid),
     Subquery(Box<Query>),
-    /// Under an alias: the entry and the column that each of its named columns comes from.
+    /// A join. If it has an alias, holds the source entry and column of each named column.
     Join(Vec<Origin>),
     Function {
         functions: Vec<RangeFunction>,
@@ -77,7 +77,7 @@ impl Node for Query {
         Self::read_boxed(reader).map(|query| *query)
     }
 
-    /// Views within views recurse through here, so no query lies on the stack.
+    /// Reads a query into a box. Nested views recurse through here, so no `Query` is kept on the stack.
     fn read_boxed(reader: &mut Reader<'_, '_>) -> PgResult<Box<Query>> {
         let mut rest = reader.rest;
         let query = reader.analyzer.in_level(|analyzer| {
@@ -106,7 +106,7 @@ impl Node for Cte {
         Fields::write(self, writer)
     }
 
-    /// Its levels count again wherever it is referred to.
+    /// Reads a CTE and records its nesting depth, which counts again at every reference.
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
         let (before, index) = (reader.analyzer.depth, reader.analyzer.level().cte_levels.len());
         reader.analyzer.depth.deepest = before.now;
@@ -121,7 +121,7 @@ impl Node for Cte {
 /// The joins of one query level.
 #[derive(Default)]
 struct Joins<'a> {
-    /// With their entries and how many columns they merge; inner ones first.
+    /// Each join with its range-table index and number of merged columns, innermost first.
     items: Vec<(&'a FromItem, usize, usize)>,
     /// The names of all merged columns.
     using: Vec<Arc<str>>,
@@ -150,7 +150,7 @@ impl<'a> Joins<'a> {
         }
     }
 
-    /// The reverse of `clear_own_names`. `others` are further names of the same entry.
+    /// Restores the names that `clear_own_names` cleared. `others` are the entry's other column names.
     fn present_names(&self, stored: &[Arc<str>], others: &[Arc<str>], desc: &TupleDesc) -> Vec<Arc<str>> {
         let all = stored.iter().chain(others).chain(&self.using);
         let mut taken: Vec<Arc<str>> = all.filter(|name| !name.is_empty()).cloned().collect();
@@ -257,7 +257,7 @@ impl Analyzer<'_> {
         for rt in 0..query.rtable.len() {
             let grown = self.restore_function_columns(&mut query.rtable[rt], &joins)?;
             for &(last, added) in &grown {
-                // The columns of later functions, and the ordinality, make room for new fields.
+                // Shift the columns of later functions, and the ordinality column, to follow the new fields.
                 let shift = |(of, attno): Origin| attno + if of == rt && attno > last { added } else { 0 };
                 visit::rewrite_query(query, 0, &mut |node, depth| {
                     if let Expr::Var(var) = node
@@ -269,7 +269,7 @@ impl Analyzer<'_> {
                 });
                 origins.iter_mut().flat_map(|(_, own)| own).for_each(|origin| origin.1 = shift(*origin));
             }
-            // A definition that is only shown stays as it was written.
+            // A definition that is only being printed stays as it was written.
             if !grown.is_empty() && !self.allows_circles {
                 keep_whole_rows(query, rt, &grown);
             }
@@ -283,13 +283,13 @@ impl Analyzer<'_> {
         {
             conflict.arbiter_indexes = vec![constraint.conindid];
         }
-        // FOR UPDATE of a view goes to the tables that it has now.
+        // FOR UPDATE on a view applies to the view's current tables.
         for RowMark { rt, strength, wait } in query.row_marks.clone() {
             let entry = &query.rtable[rt];
             if entry.perms_relid != 0 && matches!(entry.kind, RteKind::Subquery(_)) {
                 let clause = locking_of(&entry.alias, strength, wait);
                 let locked = self.locking_clause(query, &clause);
-                // Like a circle, a view that cannot be locked any more must still be shown and dumped.
+                // Like a cyclic view, a view that can no longer be locked must still be printable and dumpable.
                 if !self.allows_circles {
                     locked?;
                 }
@@ -355,7 +355,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Gives functions of composite types their present columns. Says behind which columns how many are new.
+    /// Gives functions that return composite types their current columns. For each function that gained columns,
+    /// returns the column they follow and their number.
     fn restore_function_columns(
         &self,
         entry: &mut RangeTblEntry,
@@ -394,7 +395,8 @@ fn result_desc(function: &RangeFunction, catalog: CatalogView<'_>) -> PgResult<O
     is_named.then(|| catalog.composite_desc(base)).transpose()
 }
 
-/// Joins have the columns that their sides have now. Under an alias the old ones keep their names, and all names differ.
+/// Gives joins the current columns of their sides. In an aliased join, existing columns keep their names and all names
+/// are made unique.
 fn restore_joins(query: &mut Query, origins: &[(usize, Vec<Origin>)]) {
     let from = std::mem::take(&mut query.jointree);
     let joins = Joins::of(&from);
@@ -421,7 +423,7 @@ fn restore_joins(query: &mut Query, origins: &[(usize, Vec<Origin>)]) {
 }
 
 fn unused(name: &Arc<str>, is_taken: impl Fn(&Arc<str>) -> bool) -> Arc<str> {
-    // The number must survive the cut to 63 bytes.
+    // The numeric suffix must survive truncation to 63 bytes.
     let stem: String = name.char_indices().take_while(|(at, _)| *at < 54).map(|(_, letter)| letter).collect();
     let numbered = (1..).map(|number| Arc::from(format!("{stem}_{number}")));
     std::iter::once(name.clone()).chain(numbered).find(|name| !is_taken(name)).expect("numbers do not end")
@@ -445,7 +447,8 @@ fn locking_of(alias: &Arc<str>, strength: LockStrength, wait: LockWait) -> ast::
     }
 }
 
-/// The whole row of ROWS FROM or WITH ORDINALITY is of no named type, and does not get the fields that a function gains.
+/// Keeps new function fields out of whole-row references to ROWS FROM or WITH ORDINALITY, whose rows have no named
+/// type.
 fn keep_whole_rows(query: &mut Query, rt: usize, grown: &[(i16, i16)]) {
     let entry = &query.rtable[rt];
     let is_new = |attno: i16| grown.iter().any(|(last, added)| (last + 1..=last + added).contains(&attno));

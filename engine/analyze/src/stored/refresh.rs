@@ -1,4 +1,4 @@
-//! Expressions that are read take on what their functions and composite types are like now.
+//! Updates deserialized expressions to match the current definitions of their functions and composite types.
 
 use super::codec::{Fields, Node, Reader, Writer};
 use crate::analyzer::Analyzer;
@@ -10,13 +10,13 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, types};
 
 impl Call {
-    /// The places of the arguments that defaults have supplied.
+    /// The indexes of the arguments that were supplied by defaults.
     fn defaulted(&self) -> Vec<usize> {
         let CallForm::Named(written) = &self.form else { return Vec::new() };
         (0..self.args.len()).filter(|at| written.iter().all(|(place, _)| place != at)).collect()
     }
 
-    /// Leaves only the types of those arguments: their values belong to the function, which may be replaced.
+    /// Replaces default arguments with typed NULLs. Their values belong to the function, which may be replaced.
     pub(crate) fn clear_defaults(&mut self) {
         for at in self.defaulted() {
             self.args[at] = Expr::Const { value: Datum::Null, ty: self.args[at].ty() };
@@ -64,7 +64,7 @@ impl Node for Expr {
 
 impl Analyzer<'_> {
     fn refresh_call(&mut self, call: &mut Call) -> PgResult<()> {
-        // The XML and JSON forms are no functions of the catalog.
+        // SQL/XML and SQL/JSON calls have no catalog entry.
         if call.proc_oid == 0 {
             call.function = crate::json::folded_function(&call.name);
             return Ok(());
@@ -132,7 +132,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Casts a value whose type, or the type of whose place, may have changed.
+    /// Applies an assignment cast to a value if its type or its destination's type has changed.
     fn assigned_as(&mut self, value: Expr, wanted: ColumnType) -> PgResult<Expr> {
         if value.ty().type_oid == wanted.type_oid {
             return Ok(value);
@@ -145,7 +145,7 @@ impl Analyzer<'_> {
             false,
             None,
         )?;
-        // Without a cast it may fail when it is computed, but the definition can still be shown and dumped.
+        // Without a cast, evaluation may fail, but the definition can still be printed and dumped.
         Ok(cast.unwrap_or_else(|| Expr::CoerceViaIo { arg: Box::new(value), ty: wanted, explicit: true }))
     }
 }

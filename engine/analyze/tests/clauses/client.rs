@@ -1,4 +1,4 @@
-//! The smallest PostgreSQL client that can prepare a statement and ask for its shape.
+//! A minimal PostgreSQL client that can prepare and describe a statement.
 
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
@@ -14,7 +14,7 @@ pub struct ServerError {
     pub hint: Option<String>,
 }
 
-/// A prepared statement's shape: parameter types, then column names with type and modifier.
+/// A prepared statement's description: parameter types, and column names with type and modifier.
 #[derive(Clone, Debug, Default)]
 pub struct Shape {
     pub params: Vec<u32>,
@@ -42,7 +42,7 @@ impl Client {
         client
     }
 
-    /// Runs a query for its rows of text.
+    /// Runs a query and returns its rows as text.
     pub fn query(&mut self, sql: &str) -> Result<Vec<Vec<String>>, ServerError> {
         let mut packet = Vec::new();
         message(&mut packet, b'Q', &[sql.as_bytes(), b"\0"]);

@@ -1,4 +1,4 @@
-//! A session's environment without a session: the catalogs answer what functions ask.
+//! A function environment backed by an in-memory catalog instead of a session.
 
 use redoubt_catalog::MemoryCatalog;
 use redoubt_error::{PgError, PgResult};

@@ -1,9 +1,9 @@
-//! Statements against a small schema: their columns, parameters and errors are those of PostgreSQL,
-//! and their trees are as expected.
+//! Analyzes statements against a small schema, and checks that their columns, parameters and errors match PostgreSQL's
+//! and that their trees are as expected.
 //!
-//! `cases/*.txt` holds statements with PostgreSQL's answers. With `REDOUBT_REFERENCE` set to a
-//! server's address (`host:port`, user `postgres`, trusted), the answers are asked for anew and the
-//! files rewritten; then they must agree all the same.
+//! `cases/*.txt` holds statements with PostgreSQL's results. If `REDOUBT_REFERENCE` is set to a server's address
+//! (`host:port`, user `postgres`, trusted), the results are recorded again and the files rewritten before the
+//! comparison.
 
 mod client;
 mod definitions;

@@ -1,4 +1,4 @@
-//! Query trees in few words.
+//! A compact printer for query trees.
 
 use redoubt_analyze::query::*;
 use std::fmt::Write;
@@ -165,7 +165,7 @@ fn list(exprs: &[Expr]) -> String {
     exprs.iter().map(expr).collect::<Vec<_>>().join(", ")
 }
 
-/// An expression as something like SQL.
+/// Prints an expression in SQL-like form.
 pub fn expr(e: &Expr) -> String {
     match e {
         Expr::Const { value, ty } => match value {

@@ -1,5 +1,5 @@
-//! Trees printed as SQL: `printed/*.txt` holds what PostgreSQL's `pg_get_viewdef` and `pg_get_expr` print.
-//! Lines that start with `|` are the plain text, with `~` the pretty one where it differs.
+//! Deparser tests. `printed/*.txt` holds the output of PostgreSQL's `pg_get_viewdef` and `pg_get_expr`. Lines that
+//! start with `|` are the plain form, and lines with `~` are the pretty form where it differs.
 
 use crate::client::Client;
 use crate::env::CatalogEnv;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 const USER_PATH: [Oid; 2] = [schema::PG_CATALOG, schema::PUBLIC];
 const SYSTEM_PATH: [Oid; 1] = [schema::PG_CATALOG];
 
-/// Checks a file's cases, after asking the reference server for its answers anew if there is one.
+/// Checks a file's cases. If a reference server is configured, its results are recorded again first.
 fn compare(file: &str, ask: impl Fn(&mut Client, &str) -> [String; 2], ours: impl Fn(&str) -> [String; 2]) {
     let path = PathBuf::from("tests/clauses/printed").join(file);
     let mut text = std::fs::read_to_string(&path).unwrap();
@@ -34,7 +34,7 @@ fn compare(file: &str, ask: impl Fn(&mut Client, &str) -> [String; 2], ours: imp
     assert!(wrong.is_empty() && text == printed, "first difference: {:?}\n{printed}", wrong.first());
 }
 
-/// A case as the file has it.
+/// Formats a case as it appears in the file.
 fn block(line: &str, answer: impl FnOnce(&str) -> [String; 2]) -> String {
     let mut out = format!("{line}\n");
     if line.is_empty() || line.starts_with('#') {
@@ -94,7 +94,7 @@ fn views_are_printed_as_postgresql_prints_them() {
     });
 }
 
-/// What is kept of a view is read back with `pg_catalog` alone in the path, and means the same.
+/// A view's deparsed text must mean the same when parsed with only `pg_catalog` in the search path.
 #[test]
 fn what_is_printed_for_keeping_can_be_read_back() {
     let catalog = schema::catalog();
@@ -128,13 +128,13 @@ fn analyze_in_table(catalog: &MemoryCatalog, sql: &str, shape: &TableShape, path
         .unwrap_or_else(|error| panic!("{sql}: {error}"))
 }
 
-/// The tables' columns stand without a qualifier. Each line is `table: expression`.
+/// Columns are printed without a qualifier. Each input line is `table: expression`.
 #[test]
 fn expressions_are_printed_as_postgresql_prints_them() {
     let catalog = schema::catalog();
     let ask = |client: &mut Client, line: &str| {
         let (table, expr) = line.split_once(": ").expect("table: expression");
-        // COALESCE makes a condition of any value.
+        // The COALESCE test turns any value into a boolean condition.
         let add =
             format!("alter table {table} add constraint _c check (coalesce({expr}, null) is null) not valid");
         client.query(&add).unwrap_or_else(|error| panic!("{line}: {error:?}"));

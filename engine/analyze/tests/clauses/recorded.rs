@@ -1,4 +1,4 @@
-//! Cases with PostgreSQL's recorded answers.
+//! Test cases with results recorded from PostgreSQL.
 
 use crate::client::{Client, ServerError, Shape};
 use crate::{analyze, schema};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-/// Answers are indented under their statement.
+/// Indentation of the result lines under each statement.
 const INDENT: &str = "    ";
 
 #[test]
@@ -127,7 +127,7 @@ fn show_error(error: &ServerError) -> String {
     out
 }
 
-/// A server with the schema in a database of its own.
+/// A reference server with the test schema in a dedicated database.
 struct Reference {
     client: Client,
     type_names: BTreeMap<(u32, i32), String>,

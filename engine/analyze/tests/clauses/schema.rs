@@ -1,4 +1,4 @@
-//! The tables that cases are about: as statements for the reference server, and as catalog rows.
+//! The test schema, both as statements for the reference server and as catalog rows.
 
 use redoubt_catalog::ddl::{
     Behavior, Ddl, NewColumn, NewConstraint, NewIndex, NewIndexColumn, NewRelation, NewSequence,
@@ -12,7 +12,7 @@ pub const PUBLIC: Oid = 2200;
 pub const PG_CATALOG: Oid = 11;
 const OWNER: Oid = 10;
 
-/// The same tables for the reference server.
+/// The statements that create the test schema on the reference server.
 pub const STATEMENTS: &str = "
 create schema s;
 create table t (a int primary key, b text, c bigint, d numeric(10,2), gone int);
@@ -36,7 +36,7 @@ create table onecol (v int);
 create table wide (a1 int, a2 int, a3 int, abc int, abd int);
 ";
 
-/// Makes the tables.
+/// Builds an in-memory catalog with the test schema.
 pub fn catalog() -> MemoryCatalog {
     let catalog = MemoryCatalog::new();
     let path = [PG_CATALOG, PUBLIC];

@@ -1,12 +1,12 @@
-//! Whole SQL scripts, statement by statement, beside a real PostgreSQL server: for every statement
-//! that is planned, the analyzer's columns, parameter types and errors are compared with the
-//! server's, over the catalogs that the server has at that moment.
+//! Runs whole SQL scripts statement by statement against a real PostgreSQL server. For every plannable statement, the
+//! analyzer's columns, parameter types and errors are compared with the server's, using the server's catalogs at that
+//! point.
 //!
-//! Runs only when `REDOUBT_REFERENCE` holds a server's address (`host:port`, user `postgres`,
-//! trusted) and `REDOUBT_SUITE` a directory of scripts, such as PostgreSQL's regression suite;
-//! `REDOUBT_SUITE_ONLY` limits it to files (names without `.sql`, separated by commas) and
-//! `REDOUBT_SUITE_FIRST` names files that are run first, uncompared. Differences are printed; a
-//! statement that the analyzer refuses as not built is no difference.
+//! Runs only when `REDOUBT_REFERENCE` holds a server's address (`host:port`, user `postgres`, trusted) and
+//! `REDOUBT_SUITE` a directory of scripts, such as PostgreSQL's regression suite. `REDOUBT_SUITE_ONLY` limits it to
+//! some files (names without `.sql`, separated by commas), and `REDOUBT_SUITE_FIRST` names files that are run first
+//! without comparison. Differences are printed. A statement that the analyzer rejects as unimplemented does not count
+//! as a difference.
 
 mod import;
 mod script;
@@ -66,7 +66,7 @@ fn scripts_are_analyzed_as_by_postgresql() {
     assert_eq!(report.different, 0);
 }
 
-/// What the analyzer is given.
+/// The catalogs, search path and settings imported from the server for the analyzer.
 struct Known {
     catalog: MemoryCatalog,
     path: Vec<Oid>,
@@ -75,7 +75,7 @@ struct Known {
 
 struct Session {
     client: Client,
-    /// The server's catalogs, until something may have changed them.
+    /// The cached server state, cleared whenever it may have changed.
     known: Option<Known>,
     report: Report,
 }
@@ -122,7 +122,7 @@ impl Session {
         };
         let mut answer = self.answer(sql, dml, &theirs);
         if matches!(&answer, Some(Answer::Different(..))) {
-            // A function may have made tables; what a transaction has not committed only it can see.
+            // A function may have created tables. Uncommitted changes are visible only within their own transaction.
             self.known = None;
             answer = self.answer(sql, dml, &theirs);
         }
@@ -167,11 +167,11 @@ impl Session {
     }
 }
 
-/// How a comparison came out.
+/// The result of comparing one statement.
 enum Answer {
     Same,
     NotBuilt(String),
-    /// The server's, ours.
+    /// The server's result and the analyzer's.
     Different(String, String),
 }
 
@@ -194,7 +194,7 @@ impl Known {
     fn shape(&self, query: &Query, params: &Params) -> String {
         let output = if query.command == CommandType::Select { &query.target_list } else { &query.returning };
         let column = |entry: &TargetEntry| {
-            // The protocol shows a domain as the type under it.
+            // The protocol reports a domain as its base type.
             let ty = entry.expr.ty();
             let (oid, typmod) = self.catalog.view().base_type(ty.type_oid, ty.typmod).unwrap();
             format!("{} {}", entry.name, self.type_name(oid, typmod))

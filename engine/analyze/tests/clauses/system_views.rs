@@ -1,10 +1,10 @@
-//! The system views' queries yield the columns that the catalogs say the views have.
+//! Checks that each system view's query yields the columns declared for the view in the catalogs.
 
 use crate::analyze_in;
 use redoubt_catalog::rows::PgClass;
 use redoubt_catalog::{CatalogView, MemoryCatalog, Relation};
 
-/// What is wrong with a view, if anything.
+/// Describes the mismatch in a view, if any.
 fn complaint(catalog: &MemoryCatalog, view: CatalogView<'_>, relation: &Relation) -> Option<String> {
     let text = relation.view_definition().expect("a view has a query");
     let query = match analyze_in(catalog, text, &[11, relation.namespace]) {

@@ -6,8 +6,8 @@ use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    /// The parentheses behind a function's name, and WITHIN GROUP, FILTER, OVER. A string behind
-    /// the parentheses makes it a type with modifiers: `numeric(3) '1.5'`.
+    /// Parses a function's argument list and any WITHIN GROUP, FILTER and OVER clauses. If a string follows the
+    /// parentheses, this is instead a typed literal with modifiers: `numeric(3) '1.5'`.
     pub(super) fn call(&mut self, name: ObjectName) -> PgResult<Expr> {
         let pos = name.pos();
         let mut call = self.application(name)?;
@@ -38,7 +38,7 @@ impl Cursor<'_> {
         let first = if *self.peek_nth(1) == Token::Period {
             self.col_id()?
         } else if self.at_col_id() && !self.at_type_function_name() {
-            // A word that can only be a column's name is refused at what makes it a call.
+            // For a keyword that can name a column but not a function, report the error at the following token.
             return self.unexpected_nth(1);
         } else {
             self.type_function_name()?
@@ -50,7 +50,7 @@ impl Cursor<'_> {
         Ok(ObjectName { parts })
     }
 
-    /// A call without what may follow its parentheses (func_application).
+    /// Parses a call's argument list, without the clauses that may follow it (func_application).
     pub(crate) fn application(&mut self, name: ObjectName) -> PgResult<FuncCall> {
         let pos = name.pos();
         let mut call = FuncCall { name, sql_syntax: false, ..FuncCall::system("", Vec::new(), pos) };
@@ -94,7 +94,7 @@ impl Cursor<'_> {
         Ok(FuncArg { name, value: self.expr()? })
     }
 
-    /// `typename(modifiers) 'string'`.
+    /// Reinterprets a parsed call as the typed literal `typename(modifiers) 'string'`.
     fn typed_by(&mut self, call: FuncCall) -> PgResult<Expr> {
         let pos = call.pos;
         let refuse = |message: &str| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(pos)));

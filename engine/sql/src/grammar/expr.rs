@@ -6,27 +6,27 @@ use crate::tree::*;
 use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
-/// Which expressions a place admits.
+/// The kind of expression allowed in the current context.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// a_expr: everything.
+    /// Any expression (gram.y's a_expr).
     Full,
     /// b_expr: no AND, OR, NOT, IN, LIKE, BETWEEN, IS NULL, COLLATE, AT TIME ZONE.
     Restricted,
 }
 
 impl Cursor<'_> {
-    /// a_expr.
+    /// Parses a general expression (gram.y's a_expr).
     pub(crate) fn expr(&mut self) -> PgResult<Expr> {
         self.expr_at(Level::Or, Mode::Full)
     }
 
-    /// b_expr.
+    /// Parses a restricted expression (gram.y's b_expr).
     pub(crate) fn restricted_expr(&mut self) -> PgResult<Expr> {
         self.expr_at(Level::Or, Mode::Restricted)
     }
 
-    /// `a, b, c`.
+    /// Parses a comma-separated list of expressions.
     pub(crate) fn expr_list(&mut self) -> PgResult<Vec<Expr>> {
         self.comma_list(Self::expr)
     }
@@ -43,11 +43,11 @@ impl Cursor<'_> {
         })
     }
 
-    /// Continues an expression whose first operand has been read; `height` is that operand's, and
-    /// then the whole's.
+    /// Continues an expression whose first operand has been parsed. `self.height` is the height of that operand on
+    /// entry, and of the whole expression on return.
     pub(crate) fn infix_from(&mut self, mut left: Expr, level: Level, mode: Mode) -> PgResult<Expr> {
-        // The level of the last operator that was open to the right: a second operator of the
-        // same non-associative level may not follow it.
+        // Precedence of the last operator that ended in an operand: a second operator of the same non-associative level
+        // may not follow it.
         let mut open: Option<Level> = None;
         while let Some(next) = infix_level(self, mode) {
             if next < level {
@@ -108,7 +108,8 @@ impl Cursor<'_> {
         }
     }
 
-    /// One operator behind `left`; also says whether it was open to the right.
+    /// Parses one operator after `left`. Also returns whether the construct ends in an operand, so that associativity
+    /// applies.
     fn infix(&mut self, left: Expr, level: Level, mode: Mode) -> PgResult<(Expr, bool)> {
         let pos = self.pos();
         match level {
@@ -151,7 +152,7 @@ impl Cursor<'_> {
         Ok((Expr::Op(Box::new(Op { name, left: Some(left), right, pos })), true))
     }
 
-    /// `ANY (...)` or `ALL (...)` behind `left op`.
+    /// Parses `ANY (...)` or `ALL (...)` after `left op`.
     pub(super) fn quantified(&mut self, left: Expr, name: OpName, pos: usize) -> PgResult<Expr> {
         let any = !self.at("all");
         self.advance();
@@ -220,7 +221,7 @@ impl Cursor<'_> {
         Ok((if negated { Expr::Not { arg: Box::new(call), pos } } else { call }, false))
     }
 
-    /// LIKE, ILIKE, SIMILAR TO, BETWEEN, IN, each perhaps behind NOT.
+    /// Parses LIKE, ILIKE, SIMILAR TO, BETWEEN or IN, each optionally preceded by NOT.
     fn pattern_or_range(&mut self, left: Expr, pos: usize) -> PgResult<(Expr, bool)> {
         let negated = self.eat("not");
         let keyword = self.expect_one(&["like", "ilike", "similar", "between", "in"])?;
@@ -281,11 +282,11 @@ impl Cursor<'_> {
     }
 }
 
-/// What stands between parentheses.
+/// The contents of a pair of parentheses.
 pub(crate) enum Paren {
     Query(Query),
     Expr(Expr),
-    /// Two or more.
+    /// A list of two or more expressions.
     Row(Vec<Expr>),
 }
 
@@ -305,7 +306,7 @@ fn conjoin(is_and: bool, left: Expr, right: Expr, pos: usize) -> Expr {
     }
 }
 
-/// A minus sign before a number literal belongs to the literal.
+/// Applies unary minus, folding it into the operand if that is a numeric literal.
 fn negate(arg: Expr, pos: usize) -> Expr {
     match arg {
         Expr::Literal { value: Literal::Integer(i), .. } if i != i32::MIN => {

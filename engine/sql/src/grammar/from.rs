@@ -5,7 +5,7 @@ use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
-/// What parentheses in FROM held.
+/// The contents of a pair of parentheses in FROM.
 enum TableParen {
     Query(Query),
     Table(TableRef),
@@ -16,14 +16,14 @@ impl Cursor<'_> {
         self.comma_list(Self::table_ref)
     }
 
-    /// A FROM item with the joins behind it.
+    /// Parses a FROM item and the joins that follow it.
     pub(super) fn table_ref(&mut self) -> PgResult<TableRef> {
         let first = self.table_primary()?;
         self.joins(first, false)
     }
 
-    /// Joins behind `left`. The right side of a join that still waits for its ON takes the joins
-    /// that come first (`until_condition`).
+    /// Parses the joins that follow `left`. `until_condition` is set for the right side of a join whose ON is still to
+    /// come: joins before that ON nest into the right side.
     fn joins(&mut self, mut left: TableRef, until_condition: bool) -> PgResult<TableRef> {
         for _ in 0..MAX_QUERY_CHAIN {
             let pos = self.pos();

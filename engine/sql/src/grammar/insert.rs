@@ -54,7 +54,7 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// A column with the subscripts and fields behind it.
+    /// Parses a target column with any subscripts and field selections.
     pub(super) fn assign_target(&mut self) -> PgResult<AssignTarget> {
         let column = self.col_id()?;
         let path = self.indirection()?;

@@ -7,7 +7,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
-/// Longer phrases come before their beginnings.
+/// The ON EMPTY and ON ERROR behaviors. Longer phrases are listed before their prefixes.
 const BEHAVIORS: [(&[&str], &str); 9] = [
     (&["default"], "DEFAULT"),
     (&["error"], "ERROR"),
@@ -21,7 +21,7 @@ const BEHAVIORS: [(&[&str], &str); 9] = [
 ];
 
 impl Cursor<'_> {
-    /// A form whose keyword and parenthesis are next, if any.
+    /// Parses an SQL/JSON construct if its keyword and opening parenthesis are next.
     pub(super) fn json_form(&mut self) -> PgResult<Option<Expr>> {
         let rule: fn(&mut Self, usize) -> PgResult<JsonForm> = match self.word().unwrap_or_default() {
             "json" => |c, _| Ok(JsonForm::Parse(c.json_value()?, c.unique_keys())),
@@ -50,7 +50,7 @@ impl Cursor<'_> {
         Ok(Some(named(name, form)))
     }
 
-    /// What follows IS \[NOT\].
+    /// Parses the JSON predicate after IS \[NOT\].
     pub(super) fn json_predicate(&mut self, arg: Expr, negated: bool) -> PgResult<Expr> {
         self.expect("json")?;
         let kind = ["value", "scalar", "array", "object"].into_iter().find(|word| self.eat(word));
@@ -78,12 +78,12 @@ impl Cursor<'_> {
         Ok(named(name, JsonForm::Query(Box::new(JsonQuery { document, passing, search }))))
     }
 
-    /// Before JSON, FORMAT is no alias.
+    /// Whether FORMAT JSON is next, in which case FORMAT is not an alias.
     pub(crate) fn at_json_format(&self) -> bool {
         self.at_seq(&["format", "json"]) && Behavior::SqlJson.is_on()
     }
 
-    /// The constructor, or a call of the older function of that name.
+    /// Parses the JSON_OBJECT constructor, or a call of the older `json_object` function.
     fn json_object(&mut self) -> PgResult<Expr> {
         let name = self.col_label()?;
         self.expect_lparen()?;
@@ -135,7 +135,7 @@ impl Cursor<'_> {
         self.json_constructor(is_object, members, Some(call))
     }
 
-    /// The rest of a member or element whose first expression has been read.
+    /// Parses the rest of an object member or array element after its first expression.
     fn json_member_from(&mut self, first: Expr, has_key: bool) -> PgResult<(Option<Expr>, JsonValue)> {
         if !has_key {
             return Ok((None, JsonValue { expr: first, format: self.json_format()? }));
@@ -146,7 +146,7 @@ impl Cursor<'_> {
         Ok((Some(first), self.json_value()?))
     }
 
-    /// What follows the first member.
+    /// Parses the rest of a JSON constructor after its first member.
     fn json_constructor(
         &mut self,
         is_object: bool,
@@ -228,7 +228,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// Either clause makes a column a formatted one.
+    /// Parses the WRAPPER and QUOTES clauses. Either one gives a JSON_TABLE column JSON_QUERY semantics.
     fn wrapper_and_quotes(&mut self, search: &mut JsonSearch) -> PgResult<()> {
         if self.eat("with") {
             search.wrapper = Some(self.eat("unconditional") || !self.eat("conditional"));
@@ -324,7 +324,7 @@ fn search(kind: JsonSearchKind, name: Option<Ident>, path: Option<Expr>, pos: us
     }
 }
 
-/// `(SELECT JSON_ARRAYAGG(a) FROM (query) q(a))`
+/// Rewrites `JSON_ARRAY(query)` as `(SELECT JSON_ARRAYAGG(a) FROM (query) q(a))`.
 fn array_of_query(
     query: Query,
     format: Option<JsonFormat>,

@@ -35,7 +35,7 @@ impl Cursor<'_> {
         Ok(Some(Expr::Literal { value, pos }))
     }
 
-    /// `type 'string'`, if that is what comes next.
+    /// Parses `type 'string'` if it comes next.
     pub(crate) fn typed_literal(&mut self) -> PgResult<Option<Expr>> {
         if !self.at_typed_literal() {
             return Ok(None);
@@ -47,7 +47,7 @@ impl Cursor<'_> {
         self.literal_of_type(type_name).map(Some)
     }
 
-    /// The string behind a type name.
+    /// Parses the string of a typed literal, after its type name.
     pub(super) fn literal_of_type(&mut self, type_name: TypeName) -> PgResult<Expr> {
         let pos = self.pos();
         let value = Literal::String(self.string()?.into());
@@ -56,7 +56,7 @@ impl Cursor<'_> {
         Ok(Expr::Cast { arg, type_name: Box::new(type_name), pos })
     }
 
-    /// `INTERVAL '...' fields` or `INTERVAL(p) '...'`: the fields stand behind the string.
+    /// Parses `INTERVAL '...' fields` or `INTERVAL(p) '...'`. The fields follow the string.
     fn interval_literal(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         self.expect("interval")?;
@@ -71,7 +71,7 @@ impl Cursor<'_> {
         Ok(Expr::Cast { arg, type_name: Box::new(type_name), pos })
     }
 
-    /// Whether a type name with a string behind it comes next.
+    /// Whether a type name followed by a string comes next.
     fn at_typed_literal(&self) -> bool {
         let Some(word) = self.word() else {
             return false;

@@ -1,4 +1,4 @@
-//! Operators: their names and how tightly they bind (gram.y's precedence declarations).
+//! Operator names and precedence (gram.y's precedence declarations).
 
 use super::expr::Mode;
 use crate::cursor::Cursor;
@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
-/// How tightly an operator binds, loosest first.
+/// Operator precedence, lowest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
     Or,
@@ -31,7 +31,7 @@ pub(crate) enum Level {
 }
 
 impl Level {
-    /// The next tighter level: what the right operand of a left-associative operator may be.
+    /// The next higher precedence, which is the minimum for the right operand of a left-associative operator.
     pub(crate) fn tighter(self) -> Level {
         use Level::*;
         match self {
@@ -57,7 +57,7 @@ impl Level {
     }
 }
 
-/// The level of the operator that comes next, if one does.
+/// Precedence of the next token, if it is an infix operator.
 pub(crate) fn infix_level(c: &Cursor<'_>, mode: Mode) -> Option<Level> {
     let full = mode == Mode::Full;
     Some(match c.peek() {

@@ -22,7 +22,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// `$n`, perhaps with fields and subscripts.
+    /// Parses a parameter `$n` with any field selections and subscripts.
     fn param(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         let Token::Placeholder(text) = self.peek() else { return self.unexpected() };
@@ -45,7 +45,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// A query in parentheses, and nothing else.
+    /// Parses a parenthesized query. Anything else is a syntax error.
     pub(super) fn query_in_parens(&mut self) -> PgResult<Query> {
         if *self.peek() != Token::LParen || !self.query_behind_parens() {
             return self.unexpected_nth(self.leading_parens());
@@ -61,7 +61,7 @@ impl Cursor<'_> {
         self.paren_of(true)
     }
 
-    /// The same; a list only where one may stand.
+    /// Parses a parenthesized query or expression, or a list of expressions if `list` is true.
     pub(super) fn paren_of(&mut self, list: bool) -> PgResult<Paren> {
         self.nested(|c| {
             c.expect_lparen()?;
@@ -91,7 +91,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// An expression that began with the parentheses just read at `pos`.
+    /// Continues an expression whose first operand is the parenthesized `inner`, which started at `pos`.
     fn continue_from(&mut self, inner: Paren, pos: usize) -> PgResult<Expr> {
         let operand = match inner {
             Paren::Query(query) => {
@@ -119,7 +119,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// Whether a query starts behind the run of parentheses that is next.
+    /// Whether a query starts after the upcoming run of opening parentheses.
     pub(super) fn query_behind_parens(&self) -> bool {
         self.at_query_start_nth(self.leading_parens())
     }
@@ -243,7 +243,7 @@ impl Cursor<'_> {
         if let Some(literal) = self.typed_literal()? {
             return Ok(literal);
         }
-        // `a.b.c(` is a call of a qualified function; anything else behind dots is a column.
+        // `a.b.c(` is a call of a qualified function; any other dotted name is a column reference.
         let mut n = 1;
         while *self.peek_nth(n) == Token::Period && matches!(self.peek_nth(n + 1), Token::Word(_)) {
             n += 2;
@@ -259,7 +259,7 @@ impl Cursor<'_> {
         self.column_ref(name)
     }
 
-    /// What may follow a function's name: arguments, or the string of a typed literal.
+    /// Parses what follows a function or type name: arguments, or the string of a typed literal.
     fn function_or_typed_literal(&mut self, name: ObjectName) -> PgResult<Expr> {
         if self.peek_string().is_some() {
             return self.literal_of_type(TypeName::plain(name, Vec::new()));
@@ -290,7 +290,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// Fields and subscripts behind an operand.
+    /// Parses any field selections and subscripts after the operand `arg`.
     pub(super) fn indirection_behind(&mut self, arg: Expr) -> PgResult<Expr> {
         let path = self.indirection()?;
         Ok(match path.is_empty() {

@@ -1,4 +1,4 @@
-//! SELECT, VALUES, TABLE, set operations, WITH, and what stands behind them.
+//! SELECT, VALUES, TABLE, set operations, WITH, and a query's trailing clauses.
 
 use super::operator::Level;
 use crate::cursor::{Cursor, MAX_QUERY_CHAIN, too_deep};
@@ -39,17 +39,17 @@ impl Cursor<'_> {
         }
     }
 
-    /// Whether a query starts here, perhaps in parentheses.
+    /// Whether a query starts here, possibly in parentheses.
     pub(crate) fn at_query(&self) -> bool {
         self.at_query_start() || (*self.peek() == Token::LParen && self.query_behind_parens())
     }
 
-    /// Whether what comes next goes on with a query that was in parentheses.
+    /// Whether the next token continues a parenthesized query, as UNION or ORDER BY does.
     pub(super) fn at_query_continuation(&self) -> bool {
         self.at_any(&["union", "intersect", "except", "order", "limit", "offset", "fetch", "for"])
     }
 
-    /// A query without parentheses around it, or with (SelectStmt).
+    /// Parses a query, with or without surrounding parentheses (SelectStmt).
     pub(crate) fn query(&mut self) -> PgResult<Query> {
         let pos = self.pos();
         let with = if self.at("with") { Some(self.with_clause()?) } else { None };
@@ -255,7 +255,7 @@ impl Cursor<'_> {
         Ok(GroupBy::Expr(self.expr()?))
     }
 
-    /// ORDER BY, LIMIT, OFFSET, FETCH and FOR behind a query.
+    /// Parses the ORDER BY, LIMIT, OFFSET, FETCH and FOR clauses after a query.
     fn query_options(&mut self, query: &mut Query) -> PgResult<()> {
         let pos = self.pos();
         let order_by = if self.at("order") { self.order_by()? } else { Vec::new() };
@@ -305,7 +305,7 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// ORDER BY ..., with its keywords.
+    /// Parses an ORDER BY clause, including the keywords.
     pub(crate) fn order_by(&mut self) -> PgResult<Vec<SortBy>> {
         self.expect_seq(&["order", "by"])?;
         self.comma_list(|c| {
@@ -335,7 +335,7 @@ impl Cursor<'_> {
         Ok(Some(self.expect_one(&["first", "last"])? == "first"))
     }
 
-    /// The clauses, and where WITH TIES stands.
+    /// Parses LIMIT, OFFSET and FETCH. Also returns the position of WITH TIES, if present.
     fn limit_clauses(&mut self) -> PgResult<(Limit, Option<usize>)> {
         let (mut limit, mut ties_pos) = (Limit::default(), None);
         loop {
@@ -371,7 +371,7 @@ impl Cursor<'_> {
         Ok(count)
     }
 
-    /// FIRST n ROWS ONLY | WITH TIES, behind FETCH.
+    /// Parses `FIRST n ROWS ONLY | WITH TIES` after FETCH.
     fn fetch_first(&mut self) -> PgResult<(Option<Expr>, Option<usize>)> {
         let pos = self.pos();
         self.expect_one(&["first", "next"])?;
@@ -424,7 +424,7 @@ impl Cursor<'_> {
         Ok(clauses)
     }
 
-    /// WITH ..., with its keyword.
+    /// Parses a WITH clause, including the keyword.
     pub(crate) fn with_clause(&mut self) -> PgResult<With> {
         let pos = self.pos();
         self.expect("with")?;
@@ -466,7 +466,7 @@ impl Cursor<'_> {
         Ok(CteSearch { breadth_first, columns, sequence, pos })
     }
 
-    /// A constant; stored views write it with a cast.
+    /// Parses a CYCLE mark value. It is a constant, but stored views write it with a cast.
     fn cycle_mark(&mut self) -> PgResult<Expr> {
         self.expr_at(Level::UnaryMinus, super::expr::Mode::Full)
     }
@@ -491,7 +491,7 @@ impl Cursor<'_> {
         Ok(CteCycle { columns, mark, values, path, pos })
     }
 
-    /// SELECT, INSERT, UPDATE, DELETE or MERGE, perhaps behind WITH (PreparableStmt).
+    /// Parses SELECT, INSERT, UPDATE, DELETE or MERGE, optionally preceded by WITH (PreparableStmt).
     pub(crate) fn dml_statement(&mut self) -> PgResult<DmlStatement> {
         if !self.at("with") {
             return match self.word() {

@@ -1,4 +1,4 @@
-//! Calls in SQL's own syntax: EXTRACT, OVERLAY, TRIM, COALESCE, CURRENT_DATE and their kin
+//! Functions with special SQL syntax: EXTRACT, OVERLAY, TRIM, COALESCE, CURRENT_DATE and so on
 //! (func_expr_common_subexpr).
 
 use crate::cursor::Cursor;
@@ -21,7 +21,7 @@ const SQL_VALUES: &[(&str, SqlValue, bool)] = &[
 ];
 
 impl Cursor<'_> {
-    /// CURRENT_DATE and its kin, if one is next.
+    /// Parses an SQL value function such as CURRENT_DATE, if one is next.
     pub(super) fn sql_value(&mut self) -> PgResult<Option<Expr>> {
         let pos = self.pos();
         if self.at_system_user() {
@@ -50,7 +50,7 @@ impl Cursor<'_> {
         Ok(system_call("pg_collation_for", vec![arg], pos))
     }
 
-    /// A keyword that has a syntax of its own, if one is next.
+    /// Parses a keyword function with special syntax, such as EXISTS or COALESCE, if one is next.
     pub(super) fn special_syntax(&mut self) -> PgResult<Option<Expr>> {
         if *self.peek_nth(1) != Token::LParen {
             return Ok(None);
@@ -186,7 +186,7 @@ impl Cursor<'_> {
                 let start = self.expr()?;
                 return Ok(system_call("substring", vec![source, start, length], pos));
             }
-            // The length is cast, as substring(text, text, text) is something else.
+            // Cast the length to int4, because substring(text, text, text) is a different function.
             let one = Expr::Literal { value: Literal::Integer(1), pos };
             let type_name = Box::new(TypeName::system("int4", Vec::new(), length.location()));
             let at = length.location();
@@ -250,7 +250,7 @@ pub(super) fn system_call(name: &str, args: Vec<Expr>, pos: usize) -> Expr {
     Expr::Call(Box::new(FuncCall::system(name, args, pos)))
 }
 
-/// A call looked up along the search path, as if written plainly.
+/// Builds an ordinary call, which is resolved through the search path.
 fn plain_call(name: &str, args: Vec<FuncArg>, pos: usize) -> Expr {
     let name = ObjectName { parts: vec![Ident { name: name.into(), pos }] };
     Expr::Call(Box::new(FuncCall { name, args, sql_syntax: false, ..FuncCall::system("", Vec::new(), pos) }))

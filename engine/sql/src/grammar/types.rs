@@ -32,7 +32,7 @@ impl TypeName {
         }
     }
 
-    /// A type that the grammar itself knows, in `pg_catalog`.
+    /// Builds the name of a `pg_catalog` type that has its own grammar.
     pub(crate) fn system(name: &str, typmods: Vec<Expr>, pos: usize) -> TypeName {
         let part = |n: &str| Ident { name: n.into(), pos };
         TypeName::plain(ObjectName { parts: vec![part("pg_catalog"), part(name)] }, typmods)
@@ -43,14 +43,14 @@ fn int_literal(value: i32, pos: usize) -> Expr {
     Expr::Literal { value: Literal::Integer(value), pos }
 }
 
-/// `interval(p)`.
+/// Builds the type name `interval(p)`.
 pub(super) fn interval_precision(precision: i32, pos: usize) -> TypeName {
     let typmods = vec![int_literal(field::FULL_RANGE, pos), int_literal(precision, pos)];
     TypeName::system("interval", typmods, pos)
 }
 
 impl Cursor<'_> {
-    /// A type with array bounds, perhaps behind SETOF.
+    /// Parses a type name with optional SETOF prefix and array bounds.
     pub(crate) fn type_name(&mut self) -> PgResult<TypeName> {
         let setof = self.eat("setof");
         let mut type_name = self.simple_type_name(false)?;
@@ -104,7 +104,7 @@ impl Cursor<'_> {
         self.type_name()
     }
 
-    /// A type in front of a string constant: CHAR and BIT have no default length there.
+    /// Parses the type name of a typed literal, where CHAR and BIT have no default length.
     pub(super) fn const_type_name(&mut self) -> PgResult<TypeName> {
         self.simple_type_name(true)
     }
@@ -160,7 +160,7 @@ impl Cursor<'_> {
         Ok(list)
     }
 
-    /// `(n)`, if present.
+    /// Parses a precision `(n)`, if present.
     pub(super) fn optional_precision(&mut self) -> PgResult<Option<i32>> {
         if !self.eat_token(&Token::LParen) {
             return Ok(None);
@@ -228,7 +228,8 @@ impl Cursor<'_> {
             Some(precision) => vec![int_literal(precision, precision_pos)],
             None => Vec::new(),
         };
-        // WITH counts only before TIME; so does WITHOUT, where a wrapper may follow.
+        // WITH belongs to the type only if TIME follows. The same goes for WITHOUT in versions with SQL/JSON, where
+        // WITHOUT WRAPPER may follow a type.
         let with_zone = self.at_seq(&["with", "time"]);
         if with_zone
             || self.at("without") && (self.at_nth(1, "time") || !redoubt_version::Behavior::SqlJson.is_on())
@@ -253,7 +254,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// `YEAR TO MONTH`, `SECOND(3)` and so on, or nothing, behind INTERVAL at `pos`.
+    /// Parses the optional field restriction (`YEAR TO MONTH`, `SECOND(3)` and so on) of the INTERVAL at `pos`.
     pub(super) fn interval_fields(&mut self, pos: usize) -> PgResult<TypeName> {
         use field::*;
         let mut type_name = TypeName::system("interval", Vec::new(), pos);

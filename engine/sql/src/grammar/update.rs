@@ -28,7 +28,7 @@ impl Cursor<'_> {
         Ok(Delete { with, relation, using, where_clause, returning, hints: None, pos })
     }
 
-    /// The relation changed; SET is no alias here unless AS says so.
+    /// Parses the target relation. SET is not taken as an alias unless AS precedes it.
     fn target_relation(&mut self) -> PgResult<RelationName> {
         let mut relation = self.relation_expr()?;
         if self.eat("as") || (self.at_col_id() && !self.at("set")) {

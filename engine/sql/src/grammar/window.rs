@@ -20,7 +20,7 @@ impl Cursor<'_> {
         Ok(WindowSpec { name, refname: None, partition_by: none.0, order_by: none.1, frame: None, pos })
     }
 
-    /// `WINDOW name AS (...), ...`, behind the keyword.
+    /// Parses `name AS (...), ...` after the WINDOW keyword.
     pub(super) fn window_definitions(&mut self) -> PgResult<Vec<WindowSpec>> {
         self.comma_list(|c| {
             let name = c.col_id()?;
@@ -116,7 +116,7 @@ fn windowing_error(message: &str, pos: usize) -> PgResult<()> {
     Err(PgError::new(code::WINDOWING_ERROR, message).at(Some(pos)))
 }
 
-/// A frame without BETWEEN ends at the current row.
+/// Validates a frame without BETWEEN, which implicitly ends at the current row.
 fn check_lone_start(start: &FrameBound, pos: usize) -> PgResult<()> {
     match start {
         FrameBound::UnboundedFollowing => windowing_error("frame start cannot be UNBOUNDED FOLLOWING", pos),

@@ -1,4 +1,4 @@
-//! The forms of SQL/XML. Each becomes a call in SQL's own syntax, with its key words as literals among the arguments.
+//! SQL/XML constructs. Each is parsed into a special-syntax call, with its keywords passed as literal arguments.
 
 use super::expr::Mode;
 use super::special::system_call;
@@ -9,7 +9,7 @@ use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    /// The name, the attributes as a forest, the content.
+    /// Parses XMLELEMENT. The call's arguments are the name, the attributes (as an `xmlforest` call) and the content.
     pub(super) fn xml_element(&mut self, pos: usize) -> PgResult<Expr> {
         let mut args = vec![self.xml_name()?, labelled("xmlforest", Vec::new(), pos)];
         if self.at_nth(1, "xmlattributes")
@@ -83,7 +83,8 @@ impl Cursor<'_> {
         Ok(vec![path, document])
     }
 
-    /// The rows' path, the document, the namespaces as a forest, and the parts of each column.
+    /// Parses XMLTABLE. The call's arguments are the row path, the document, the namespaces (as an `xmlforest` call)
+    /// and the `xml_column` values of each column.
     pub(super) fn xml_table(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         self.advance();
@@ -113,7 +114,8 @@ impl Cursor<'_> {
         Ok(system_call("xmltable", args, pos))
     }
 
-    /// Name, type, NOT NULL (NULL for FOR ORDINALITY), whether there is a path, the path, the default.
+    /// Parses an XMLTABLE column into its name, type, NOT NULL flag (NULL for FOR ORDINALITY), whether it has a path,
+    /// the path, and the default.
     fn xml_column(&mut self) -> PgResult<[Expr; 6]> {
         let (pos, name) = (self.pos(), string(self.col_id()?));
         let counts = self.eat_seq(&["for", "ordinality"]);

@@ -1,26 +1,27 @@
 //! String constants of clients that run with `standard_conforming_strings` off.
 //!
-//! Their text is rewritten before it is parsed, so that what is cached or stored of it means the same in every session.
+//! The query text is rewritten before it is parsed, so that cached or stored text means the same in every session.
 
 use super::Lexer;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_version::Behavior;
 use std::borrow::Cow;
 
-/// What a backslash means in a client's string constants.
+/// The settings that control how backslashes in a client's string constants are interpreted.
 #[derive(Clone, Copy, Debug)]
 pub struct Backslashes {
-    /// It begins an escape in plain constants too.
+    /// Whether a backslash also starts an escape in plain string constants.
     pub escape_everywhere: bool,
-    /// `\'` is a quote (`backslash_quote`).
+    /// Whether `\'` is accepted as a quote (`backslash_quote`).
     pub may_quote: bool,
 }
 
 impl Backslashes {
-    /// The text with `E` before each plain constant that has escapes; `warn` hears of each, and where its quote is now.
+    /// Returns the text with `E` inserted before each plain constant that contains escapes. For each such constant,
+    /// calls `warn` with a warning and the new position of the opening quote.
     ///
     /// # Errors
-    /// The scanner's; `22P06` for a forbidden `\'`, `0A000` for Unicode escapes beside plain ones.
+    /// Lexical errors; `22P06` for a forbidden `\'`; `0A000` for a `U&` string while plain constants allow escapes.
     pub fn standardize(self, text: &str, mut warn: impl FnMut(PgError, usize)) -> PgResult<Cow<'_, str>> {
         if !self.escape_everywhere && self.may_quote {
             return Ok(Cow::Borrowed(text));
@@ -62,7 +63,7 @@ impl Backslashes {
     }
 }
 
-/// The byte behind each backslash that begins an escape.
+/// Yields the byte after each backslash that starts an escape.
 fn escaped(constant: &str) -> impl Iterator<Item = u8> {
     let mut bytes = constant.bytes();
     std::iter::from_fn(move || bytes.find(|byte| *byte == b'\\').and_then(|_| bytes.next()))

@@ -23,7 +23,7 @@ impl Lexer<'_> {
         Ok(())
     }
 
-    /// Reads from the opening quote to behind the closing one, and on through continuations.
+    /// Reads from the opening quote up to and including the closing quote, plus any continuation strings.
     fn quoted_body(&mut self, start: usize, unterminated: &str) -> PgResult<String> {
         let mut value = String::new();
         loop {
@@ -48,7 +48,8 @@ impl Lexer<'_> {
         }
     }
 
-    /// Whether the string goes on behind white space with a newline in it; moves to its quote.
+    /// Whether the string continues after whitespace that contains a newline. If so, advances to the next opening
+    /// quote.
     fn continued(&mut self) -> bool {
         let mut at = self.at;
         let mut newline = false;
@@ -58,7 +59,7 @@ impl Lexer<'_> {
                     newline |= matches!(b, b'\n' | b'\r');
                     at += 1;
                 }
-                // A comment may stand between the parts once a newline has been seen or follows.
+                // Line comments are allowed between the parts of a continued string.
                 Some(b'-') if self.bytes.get(at + 1) == Some(&b'-') => {
                     while self.bytes.get(at).is_some_and(|b| !matches!(b, b'\n' | b'\r')) {
                         at += 1;
@@ -222,7 +223,8 @@ impl Lexer<'_> {
     }
 }
 
-/// Adds a code point to what may be the first half of a surrogate pair.
+/// Combines a code point with the pending high surrogate, if any. Returns `None` if the code point is itself a high
+/// surrogate.
 fn combine(point: u32, surrogate: &mut Option<u32>, at: usize) -> PgResult<Option<char>> {
     match (surrogate.take(), point) {
         (Some(first), 0xdc00..=0xdfff) => {

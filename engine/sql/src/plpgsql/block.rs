@@ -61,7 +61,7 @@ impl Cursor<'_> {
         found
     }
 
-    /// A block behind its label, without the semicolon.
+    /// Parses a block after its label, up to but not including the semicolon.
     pub(super) fn block(&mut self, label: Option<Ident>) -> PgResult<Block> {
         self.nested(|c| {
             let line = c.line_of(c.pos());
@@ -75,7 +75,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// The label behind END must be the one in front.
+    /// Parses the optional label after END, which must match the opening label.
     pub(super) fn end_label(&mut self, label: Option<&Ident>) -> PgResult<()> {
         if matches!(self.peek(), Token::SemiColon | Token::EOF) {
             return Ok(());

@@ -63,7 +63,7 @@ impl Cursor<'_> {
         Ok(StatementKind::Fetch { cursor, direction, is_move, into })
     }
 
-    /// Up to the cursor's name.
+    /// Parses the direction of FETCH or MOVE, stopping before the cursor name.
     fn cursor_direction(&mut self) -> PgResult<Direction> {
         let ends = [End::Word("from"), End::Word("in")];
         let single = matches!(self.peek_nth(1), Token::SemiColon) || self.at_nth(1, "into");

@@ -1,4 +1,5 @@
-//! SQL inside of bodies: found by where it ends, and read when it is known what it is.
+//! SQL fragments inside PL/pgSQL bodies. The body parser only finds where each one ends; it is parsed later, once its
+//! role is known.
 
 use super::tree::{Fragment, VariableRef};
 use crate::cursor::Cursor;
@@ -7,10 +8,10 @@ use crate::tree::{Ident, Statement};
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::{Token, Word};
 
-/// Reads an expression, and whatever else may stand behind SELECT; it begins at byte `from` of the text.
+/// Parses an expression, or anything else that may follow SELECT, starting at byte `from` of the text.
 ///
 /// # Errors
-/// Those of syntax, with positions in the text.
+/// Returns syntax errors, with positions in the text.
 pub fn parse_value(text: &str, from: usize) -> PgResult<Statement> {
     let mut lexed = lex_to_parse(text);
     lexed.tokens.retain(|token| byte_range(token.span).start >= from);
@@ -24,7 +25,7 @@ pub fn parse_value(text: &str, from: usize) -> PgResult<Statement> {
     cursor.expect_end().map(|()| statement)
 }
 
-/// The names and parameters that a text mentions, each as the scanner folds it; `$1` for parameters.
+/// The distinct names and parameters in a text, case-folded by the lexer. Parameters appear as `$1`.
 pub fn words(text: &str) -> Vec<String> {
     let mut found: Vec<String> = Vec::new();
     for token in lex(text).tokens {
@@ -39,7 +40,7 @@ pub fn words(text: &str) -> Vec<String> {
     found
 }
 
-/// What ends a fragment.
+/// A token that terminates a fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Semicolon,
@@ -67,17 +68,18 @@ impl End {
 }
 
 impl Cursor<'_> {
-    /// What stands here up to one of the ends, which is not taken; `expected` names them for messages.
+    /// Reads an expression fragment up to one of `ends`, which is not consumed. `expected` names the terminators for
+    /// error messages.
     pub(super) fn fragment(&mut self, ends: &[End], expected: &str) -> PgResult<Fragment> {
         self.fragment_of(ends, expected, "expression")
     }
 
-    /// The same of a statement.
+    /// Reads a statement fragment up to one of `ends`, which is not consumed.
     pub(super) fn sql_fragment(&mut self, ends: &[End], expected: &str) -> PgResult<Fragment> {
         self.fragment_of(ends, expected, "statement")
     }
 
-    /// What stands behind PERFORM, with a hint comment before it.
+    /// Reads the fragment after PERFORM, including any leading hint comment.
     pub(super) fn performed(&mut self) -> PgResult<Fragment> {
         let start = self.end_of_last();
         let fragment = self.sql_fragment(&[End::Semicolon], ";")?;
@@ -107,7 +109,7 @@ impl Cursor<'_> {
                         return Err(self.error_near("mismatched parentheses"));
                     }
                     if self.at_end() {
-                        // The scanner may have had something to say.
+                        // Report a pending lexical error first.
                         self.expect_end()?;
                     }
                     let message = format!("missing \"{expected}\" at end of SQL {what}");
@@ -124,12 +126,12 @@ impl Cursor<'_> {
         Ok(self.cut(start, self.end_of_last()))
     }
 
-    /// A part of the body.
+    /// Returns the given byte range of the body as a fragment.
     pub(super) fn cut(&self, start: usize, end: usize) -> Fragment {
         Fragment { text: self.text[start..end].to_string(), pos: start }
     }
 
-    /// Expressions with commas between them, up to one of the ends.
+    /// Reads comma-separated expression fragments up to one of `ends`.
     pub(super) fn fragments(&mut self, ends: &[End], expected: &str) -> PgResult<Vec<Fragment>> {
         let each = [&[End::Comma], ends].concat();
         let mut found = vec![self.fragment(&each, expected)?];
@@ -139,7 +141,7 @@ impl Cursor<'_> {
         Ok(found)
     }
 
-    /// A variable's name, as far as dots go.
+    /// Parses a variable reference: a parameter or a dotted name.
     pub(super) fn variable(&mut self) -> PgResult<VariableRef> {
         if let Token::Placeholder(name) = self.peek() {
             let part = Ident { name: name.as_str().into(), pos: self.pos() };
@@ -154,7 +156,7 @@ impl Cursor<'_> {
         Ok(VariableRef { parts })
     }
 
-    /// A word, whatever SQL makes of it.
+    /// Parses any word, even a reserved SQL keyword.
     pub(super) fn any_word(&mut self) -> PgResult<Ident> {
         let pos = self.pos();
         let Token::Word(Word { value, .. }) = self.peek() else { return self.unexpected() };

@@ -48,7 +48,7 @@ impl Cursor<'_> {
         Ok(body)
     }
 
-    /// What stands between IN and LOOP.
+    /// Parses what a FOR loop iterates over, between IN and LOOP.
     fn looped_over(&mut self, targets: &[VariableRef]) -> PgResult<Over> {
         if self.eat("execute") {
             let query = self.fragment(&[End::Word("using"), End::Word("loop")], "LOOP or USING")?;
@@ -80,7 +80,7 @@ impl Cursor<'_> {
         Ok(Over::Integers { reverse, from: first, to, by })
     }
 
-    /// `cursor LOOP`, `cursor(arguments) LOOP`: no query looks like that.
+    /// Parses `cursor LOOP` or `cursor(arguments) LOOP`, if next. No query has this form.
     fn looped_cursor(&mut self) -> PgResult<Option<Over>> {
         let mut next = 1;
         if !matches!(self.peek(), Token::Word(_)) || self.at_any(&["select", "values", "with", "table"]) {

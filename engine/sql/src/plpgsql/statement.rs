@@ -1,4 +1,4 @@
-//! Statements.
+//! PL/pgSQL statements.
 
 use super::fragment::End;
 use super::tree::*;
@@ -25,7 +25,7 @@ impl Cursor<'_> {
         Ok(statements)
     }
 
-    /// Whether a variable is next, and something to be assigned to it.
+    /// Whether an assignment to a variable comes next.
     fn at_assignment(&self) -> bool {
         matches!(self.peek(), Token::Word(_) | Token::Placeholder(_))
             && matches!(self.peek_nth(1), Token::Assignment | Token::Eq | Token::LBracket | Token::Period)
@@ -79,7 +79,7 @@ impl Cursor<'_> {
         self.sql_statement()
     }
 
-    /// A block or loop behind its label.
+    /// Parses a block or loop after its optional label.
     fn labelled(&mut self, label: Option<crate::tree::Ident>) -> PgResult<StatementKind> {
         match self.word() {
             Some("loop" | "while" | "for" | "foreach") => self.nested(|c| c.loop_statement(label)),
@@ -112,7 +112,7 @@ impl Cursor<'_> {
         Ok(StatementKind::Assign { target: Target { variable, path }, whole, value: value.pos - start })
     }
 
-    /// `upper]`, `lower:upper]`.
+    /// Parses a subscript after its opening bracket: `upper]` or `lower:upper]`.
     fn target_subscript(&mut self) -> PgResult<Step> {
         let bound = |c: &mut Self| match c.peek() {
             Token::Colon | Token::RBracket => Ok(None),
@@ -204,7 +204,7 @@ impl Cursor<'_> {
         Ok(K::ReturnQueryExecute { query, using: self.using()? })
     }
 
-    /// USING and values, if that is next.
+    /// Parses USING and its values, if present.
     pub(super) fn using(&mut self) -> PgResult<Vec<Fragment>> {
         match self.eat("using") {
             true => self.fragments(&[End::Semicolon, End::Word("loop")], ";"),
@@ -236,7 +236,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// Behind INTO.
+    /// Parses the optional STRICT and the targets after INTO.
     pub(super) fn targets_of_into(&mut self) -> PgResult<IntoClause> {
         let strict = self.at("strict") && !matches!(self.peek_nth(1), Token::SemiColon | Token::Comma);
         if strict {
@@ -245,7 +245,7 @@ impl Cursor<'_> {
         Ok(IntoClause { strict, targets: self.targets()? })
     }
 
-    /// Variables with commas between them.
+    /// Parses a comma-separated list of target variables.
     pub(super) fn targets(&mut self) -> PgResult<Vec<VariableRef>> {
         if !matches!(self.peek(), Token::Word(_) | Token::Placeholder(_)) {
             return self.unexpected();
@@ -253,7 +253,7 @@ impl Cursor<'_> {
         self.comma_list(Self::variable)
     }
 
-    /// Any other statement is SQL. INTO is the language's, unless it belongs to INSERT or MERGE.
+    /// Parses any other statement as SQL. INTO is PL/pgSQL's clause, unless it belongs to INSERT or MERGE.
     fn sql_statement(&mut self) -> PgResult<StatementKind> {
         let start = self.pos();
         if !matches!(self.peek(), Token::Word(_) | Token::LParen) {
@@ -274,7 +274,7 @@ impl Cursor<'_> {
                 Token::RParen => depth = depth.saturating_sub(1),
                 _ => {}
             }
-            // The statements of a SQL-standard function body end in semicolons of their own.
+            // Statements in an SQL-standard function body have their own semicolons, which do not end this statement.
             if self.at_seq(&["begin", "atomic"]) {
                 atomic = true;
             } else if atomic && self.at("end") && *self.peek_nth(1) == Token::SemiColon {
@@ -301,7 +301,7 @@ impl Cursor<'_> {
         }
         let mut query = self.cut(start, self.end_of_last());
         if let Some(cut) = cut {
-            // Blanks take its place, so that positions stay what they are.
+            // Replace the INTO clause with spaces, so that positions are preserved.
             let inside = cut.start - start..cut.end - start;
             query.text.replace_range(inside, &" ".repeat(cut.len()));
             query.text.truncate(query.text.trim_end().len());
@@ -355,7 +355,8 @@ impl Cursor<'_> {
     }
 }
 
-/// The item, and whether it is one of an error (`None`: of either).
+/// Looks up a GET DIAGNOSTICS item. The flag is whether it describes an error (STACKED), or `None` if it is valid
+/// either way.
 fn diagnostics_item(word: &str) -> Option<(DiagnosticsItem, Option<bool>)> {
     use DiagnosticsItem as I;
     Some(match word {

@@ -1,4 +1,4 @@
-//! What a body of PL/pgSQL says.
+//! The parse tree of a PL/pgSQL body.
 #![allow(missing_docs)] // Fields bear the grammar's own names; types and variants are documented.
 
 use crate::tree::{Ident, TypeName};
@@ -9,7 +9,7 @@ use redoubt_error::PgError;
 pub struct Body {
     pub options: Vec<BodyOption>,
     pub block: Block,
-    /// Notices raised while lexing it.
+    /// Notices raised while lexing the body.
     pub notices: Vec<PgError>,
 }
 
@@ -24,7 +24,7 @@ pub enum BodyOption {
     Dump,
 }
 
-/// What a name means that is a variable's and a column's.
+/// How to resolve a name that matches both a variable and a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conflict {
     Error,
@@ -32,11 +32,11 @@ pub enum Conflict {
     UseVariable,
 }
 
-/// A piece of SQL: an expression (what may stand behind SELECT) or a statement.
+/// A piece of SQL: an expression (anything that may follow SELECT) or a statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fragment {
     pub text: String,
-    /// Where it begins in the body.
+    /// Byte offset of the fragment in the body.
     pub pos: usize,
 }
 
@@ -47,7 +47,7 @@ pub struct Block {
     pub line: u32,
     pub declarations: Vec<Declaration>,
     pub body: Vec<Statement>,
-    /// `None` without EXCEPTION.
+    /// The exception handlers, or `None` if there is no EXCEPTION clause.
     pub handlers: Option<Vec<Handler>>,
 }
 
@@ -58,7 +58,7 @@ pub struct Handler {
     pub body: Vec<Statement>,
 }
 
-/// An error that a handler is for, or that RAISE makes.
+/// An error condition that a handler catches or RAISE raises.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
     Name(Ident),
@@ -66,7 +66,7 @@ pub enum Condition {
     Code(String),
 }
 
-/// What stands in DECLARE.
+/// One declaration in a DECLARE section.
 #[derive(Clone, Debug)]
 pub struct Declaration {
     pub name: Ident,
@@ -90,7 +90,7 @@ pub enum DeclarationKind {
     Cursor { scroll: Option<bool>, parameters: Vec<(Ident, DeclaredType)>, query: Fragment },
 }
 
-/// A type as a declaration names it.
+/// A type as written in a declaration.
 #[derive(Clone, Debug)]
 pub enum DeclaredType {
     Named(TypeName),
@@ -98,7 +98,7 @@ pub enum DeclaredType {
     RowType(crate::tree::ObjectName),
     /// `variable%TYPE`, `table.column%TYPE`.
     TypeOf(crate::tree::ObjectName),
-    /// One of those two with `[]` or ARRAY behind it.
+    /// A `%ROWTYPE` or `%TYPE` followed by `[]` or ARRAY.
     ArrayOf(Box<DeclaredType>),
 }
 
@@ -109,26 +109,26 @@ pub struct VariableRef {
 }
 
 impl VariableRef {
-    /// As it was written, without quotes.
+    /// The dotted name, without quotes.
     pub fn dotted(&self) -> String {
         let parts: Vec<&str> = self.parts.iter().map(Ident::as_str).collect();
         parts.join(".")
     }
 
-    /// Where it stands.
+    /// Byte offset of the reference in the body.
     pub fn pos(&self) -> usize {
         self.parts[0].pos
     }
 }
 
-/// What an assignment is to: a variable, and the way from it to a part.
+/// An assignment target: a variable with any field selections and subscripts.
 #[derive(Clone, Debug)]
 pub struct Target {
     pub variable: VariableRef,
     pub path: Vec<Step>,
 }
 
-/// One step into a value.
+/// A field selection or subscript in an assignment target.
 #[derive(Clone, Debug)]
 pub enum Step {
     Field(Ident),
@@ -147,7 +147,7 @@ pub struct IntoClause {
     pub targets: Vec<VariableRef>,
 }
 
-/// A statement and the line that it begins in.
+/// A statement with its starting line.
 #[derive(Clone, Debug)]
 pub struct Statement {
     pub line: u32,
@@ -162,7 +162,7 @@ pub struct Branch {
     pub body: Vec<Statement>,
 }
 
-/// What a loop goes over.
+/// What a FOR loop iterates over.
 #[derive(Clone, Debug)]
 pub enum Over {
     Integers { reverse: bool, from: Fragment, to: Fragment, by: Option<Fragment> },
@@ -175,7 +175,7 @@ pub enum Over {
 #[derive(Clone, Debug)]
 pub enum StatementKind {
     Block(Block),
-    /// The fragment is all of it, the value begins at `value` in it.
+    /// An assignment. `whole` is the entire statement, and `value` is the offset of the right-hand side within it.
     Assign {
         target: Target,
         whole: Fragment,
@@ -229,9 +229,9 @@ pub enum StatementKind {
         condition: Fragment,
         message: Option<Fragment>,
     },
-    /// The fragment is what stands behind PERFORM.
+    /// PERFORM, with the text that follows the keyword.
     Perform(Fragment),
-    /// A statement of SQL, CALL and DO among them.
+    /// An SQL statement, including CALL and DO.
     Sql {
         query: Fragment,
         into: Option<IntoClause>,
@@ -270,11 +270,11 @@ pub enum StatementKind {
 pub struct Argument {
     pub name: Option<Ident>,
     pub value: Fragment,
-    /// Where the comma or parenthesis behind it is.
+    /// Position of the comma or parenthesis after the argument.
     pub end: usize,
 }
 
-/// What OPEN opens.
+/// The query source of an OPEN statement.
 #[derive(Clone, Debug)]
 pub enum Opened {
     /// A cursor that was declared with its query.
@@ -292,10 +292,10 @@ pub enum Opened {
     },
 }
 
-/// Where FETCH and MOVE go.
+/// The direction of FETCH or MOVE.
 #[derive(Clone, Debug)]
 pub enum Direction {
-    /// So many rows; the sign says which way.
+    /// A constant number of rows; negative moves backward.
     Forward(i64),
     All,
     BackwardAll,
@@ -310,7 +310,7 @@ pub enum Direction {
 /// RAISE.
 #[derive(Clone, Debug, Default)]
 pub struct Raise {
-    /// `None` is EXCEPTION.
+    /// The severity level. `None` means EXCEPTION.
     pub level: Option<Level>,
     pub condition: Option<Condition>,
     pub message: Option<String>,
@@ -319,13 +319,13 @@ pub struct Raise {
 }
 
 impl Raise {
-    /// RAISE alone: the error that is being handled, again.
+    /// Whether this is RAISE without parameters, which rethrows the error being handled.
     pub fn is_again(&self) -> bool {
         self.condition.is_none() && self.message.is_none() && self.options.is_empty()
     }
 }
 
-/// How loud a RAISE is.
+/// The severity level of a RAISE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
     Exception,
@@ -336,7 +336,7 @@ pub enum Level {
     Debug,
 }
 
-/// What USING gives.
+/// An option in the USING clause of RAISE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RaiseOption {
     Errcode,
@@ -351,7 +351,7 @@ pub enum RaiseOption {
 }
 
 impl RaiseOption {
-    /// The word for it.
+    /// The option's keyword.
     pub fn as_str(self) -> &'static str {
         match self {
             RaiseOption::Errcode => "ERRCODE",
@@ -367,7 +367,7 @@ impl RaiseOption {
     }
 }
 
-/// What GET DIAGNOSTICS asks for.
+/// An item of GET DIAGNOSTICS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiagnosticsItem {
     RowCount,

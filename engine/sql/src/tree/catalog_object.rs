@@ -4,7 +4,8 @@
 
 use super::*;
 
-/// A statement about one of these objects. DROP, RENAME, OWNER TO and COMMENT are as for any other.
+/// A statement on a rule, event trigger, publication or other object of this module. DROP, RENAME, OWNER TO and COMMENT
+/// use the generic nodes.
 #[derive(Clone, Debug)]
 pub enum ObjectStatement {
     CreateRule(Box<CreateRule>),
@@ -74,7 +75,7 @@ pub enum ObjectStatement {
         encodings: [String; 2],
         function: ObjectName,
     },
-    /// CREATE LANGUAGE with a handler, and perhaps an inline handler and a validator.
+    /// CREATE LANGUAGE with a handler, and optionally an inline handler and a validator.
     CreateLanguage {
         name: Ident,
         or_replace: bool,
@@ -127,7 +128,7 @@ pub enum ObjectStatement {
 pub struct CreateRule {
     pub or_replace: bool,
     pub name: Ident,
-    /// As `pg_rewrite.ev_type`.
+    /// The event, encoded as in `pg_rewrite.ev_type`.
     pub event: char,
     pub relation: ObjectName,
     pub condition: Option<Expr>,
@@ -135,7 +136,7 @@ pub struct CreateRule {
     pub actions: Vec<Statement>,
 }
 
-/// What a publication is to contain.
+/// A table or schema named in a publication.
 #[derive(Clone, Debug)]
 pub enum Published {
     Table {
@@ -147,7 +148,7 @@ pub enum Published {
     Schema(Option<Ident>),
 }
 
-/// What is done to a subscription.
+/// The action of CREATE, ALTER or DROP SUBSCRIPTION.
 #[derive(Clone, Debug)]
 pub enum SubscriptionAction {
     Create { connection: String, publications: Vec<Ident> },
@@ -164,7 +165,7 @@ pub enum SubscriptionAction {
 #[derive(Clone, Debug)]
 pub struct ImportForeignSchema {
     pub schema: Ident,
-    /// `tables` are those of LIMIT TO, not of EXCEPT.
+    /// Whether `tables` comes from LIMIT TO rather than EXCEPT.
     pub is_limited: bool,
     pub tables: Vec<Ident>,
     pub server: Ident,
@@ -172,7 +173,7 @@ pub struct ImportForeignSchema {
     pub options: Vec<ForeignOption>,
 }
 
-/// What is done to a list.
+/// An ADD, SET or DROP action on a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListAction {
     Add,
@@ -197,7 +198,7 @@ pub struct Wrapper {
     pub options: Vec<ForeignOption>,
 }
 
-/// What CREATE SERVER and ALTER SERVER both say.
+/// The clauses common to CREATE SERVER and ALTER SERVER.
 #[derive(Clone, Debug)]
 pub struct Server {
     pub name: Ident,

@@ -38,7 +38,7 @@ impl ObjectName {
     pub fn last(&self) -> &Ident {
         self.parts.last().expect("a name has at least one part")
     }
-    /// Where it starts.
+    /// Byte offset of the start of the construct in the query string.
     pub fn pos(&self) -> usize {
         self.parts[0].pos
     }
@@ -74,7 +74,7 @@ impl OpName {
 /// A literal as the lexer saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Literal {
-    /// Fits int4.
+    /// An integer that fits in int4.
     Integer(i32),
     /// Any other number; int8 or numeric by its size.
     Number(Arc<str>),
@@ -154,7 +154,7 @@ pub enum Expr {
     },
     SubLink(Box<SubLink>),
     Call(Box<FuncCall>),
-    /// A form of SQL/JSON.
+    /// An SQL/JSON expression.
     Json(Box<super::JsonExpr>),
     /// CAST(x AS t), `x::t`, `t 'literal'`.
     Cast {
@@ -188,12 +188,12 @@ pub enum Expr {
         elements: Vec<Expr>,
         pos: usize,
     },
-    /// Field selections and subscripts behind an expression.
+    /// An expression followed by field selections and subscripts.
     Indirection {
         arg: Box<Expr>,
         path: Vec<Indirection>,
     },
-    /// CURRENT_DATE and its kin.
+    /// An SQL value function such as CURRENT_DATE.
     SqlValue {
         function: SqlValue,
         /// Precision in parentheses.
@@ -209,7 +209,7 @@ pub enum Expr {
     Default {
         pos: usize,
     },
-    /// An analyzed expression from the catalogs. The grammar makes none.
+    /// An analyzed expression from the catalogs. The parser never produces this from SQL text.
     Stored(Box<StoredExpr>),
     /// WHERE CURRENT OF cursor.
     CurrentOf {
@@ -218,7 +218,7 @@ pub enum Expr {
     },
 }
 
-/// `a.b.c`, the last possibly a star.
+/// A column reference such as `a.b.c`. The last part may be a star.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ColumnRef {
     pub parts: Vec<Ident>,
@@ -227,13 +227,13 @@ pub struct ColumnRef {
     pub pos: usize,
 }
 
-/// An operator applied.
+/// An operator expression.
 #[derive(Clone, Debug)]
 pub struct Op {
     pub name: OpName,
     pub left: Option<Expr>,
     pub right: Expr,
-    /// Where the operator stands.
+    /// Byte offset of the operator.
     pub pos: usize,
 }
 
@@ -247,7 +247,7 @@ pub struct OpArray {
     pub pos: usize,
 }
 
-/// Which pattern match.
+/// The kind of pattern match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LikeKind {
     Like,
@@ -285,7 +285,7 @@ pub struct SubLink {
     pub pos: usize,
 }
 
-/// What is asked of the subquery.
+/// The kind of subquery expression.
 #[derive(Clone, Debug)]
 pub enum SubLinkKind {
     Exists,
@@ -325,7 +325,7 @@ pub struct FuncCall {
 }
 
 impl FuncCall {
-    /// A plain call of a function in `pg_catalog` that the grammar made out of special syntax.
+    /// Builds the call of a `pg_catalog` function that implements a special syntax.
     pub fn system(name: &str, args: Vec<Expr>, pos: usize) -> Self {
         let part = |n: &str| Ident { name: n.into(), pos };
         FuncCall {
@@ -369,7 +369,7 @@ pub struct CaseWhen {
     pub pos: usize,
 }
 
-/// One step behind an expression.
+/// A field selection or subscript applied to an expression.
 #[derive(Clone, Debug)]
 pub enum Indirection {
     /// `.name`.
@@ -385,7 +385,7 @@ pub enum Indirection {
 /// Functions that are called without parentheses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SqlValue {
-    /// `MERGE_ACTION()`, the one that has them.
+    /// `MERGE_ACTION()`, the only one written with parentheses.
     MergeAction,
     CurrentDate,
     CurrentTime,
@@ -407,7 +407,7 @@ pub struct SortBy {
     pub direction: SortDirection,
     /// NULLS FIRST (true), NULLS LAST (false).
     pub nulls_first: Option<bool>,
-    /// Where the USING operator stands, if any.
+    /// Byte offset of the USING operator, if any.
     pub pos: Option<usize>,
 }
 
@@ -474,12 +474,11 @@ pub enum FrameExclude {
 /// A type as written.
 #[derive(Clone, Debug)]
 pub struct TypeName {
-    /// Possibly qualified; the grammar's own types come as `pg_catalog.x`.
+    /// The possibly qualified name. Types with their own grammar appear as `pg_catalog.x`.
     pub name: ObjectName,
     /// `numeric(10, 2)`: the expressions in parentheses.
     pub typmods: Vec<Expr>,
-    /// The modifier of an interval restricted to some fields, without a precision; `typmods` is
-    /// empty then.
+    /// The modifier of an interval that is restricted to some fields and has no precision. If set, `typmods` is empty.
     pub interval_typmod: Option<i32>,
     /// Array bounds, one per dimension, `None` for `[]`.
     pub array_bounds: Vec<Option<i32>>,
@@ -493,14 +492,14 @@ pub struct TypeName {
 #[derive(Clone, Debug)]
 pub struct StoredExpr {
     pub text: Arc<str>,
-    /// The table that it was made for, if it is to be about the columns of the same names in another.
+    /// The table that the expression was defined on, if its columns are to be mapped by name to another table.
     pub copied_from: Option<u32>,
-    /// What an index calls the column that it makes.
+    /// The name of the index column that the expression computes.
     pub column_name: Option<Arc<str>>,
 }
 
 impl Expr {
-    /// A column by its bare name.
+    /// Builds an unqualified column reference.
     pub fn column(name: Ident) -> Expr {
         let pos = name.pos;
         Expr::Column(ColumnRef { parts: vec![name], star: false, pos })

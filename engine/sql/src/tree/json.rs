@@ -1,32 +1,32 @@
-//! The forms of SQL/JSON.
+//! SQL/JSON expression nodes.
 
 use super::{Expr, FuncCall, Ident, SubLink, TypeName};
 
 /// A constructor, predicate or query function of SQL/JSON, or JSON_TABLE.
 #[derive(Clone, Debug)]
 pub struct JsonExpr {
-    /// Its first word, which names the output column. A predicate has none.
+    /// The leading keyword, which names the output column. `None` for a predicate.
     pub name: Option<Ident>,
-    /// What it is.
+    /// The kind of expression, with its arguments.
     pub form: JsonForm,
-    /// Where it starts.
+    /// Byte offset of the start of the construct in the query string.
     pub pos: usize,
 }
 
-/// What a [`JsonExpr`] is.
+/// The kinds of [`JsonExpr`].
 #[derive(Clone, Debug)]
 pub enum JsonForm {
     /// JSON_OBJECT, JSON_ARRAY and their aggregates.
     Constructor(Box<JsonConstructor>),
     /// JSON_ARRAY(query), as the subquery that aggregates it.
     ArrayOfQuery(Box<SubLink>),
-    /// JSON(), and whether WITH UNIQUE KEYS.
+    /// JSON(), with a flag for WITH UNIQUE KEYS.
     Parse(JsonValue, bool),
     /// JSON_SCALAR.
     Scalar(Expr),
     /// JSON_SERIALIZE.
     Serialize(JsonValue, Option<Box<JsonReturning>>),
-    /// IS JSON, the word behind it, and whether WITH UNIQUE KEYS.
+    /// IS JSON, with the item type keyword and a flag for WITH UNIQUE KEYS.
     Predicate(Expr, &'static str, bool),
     /// JSON_EXISTS, JSON_QUERY, JSON_VALUE or JSON_TABLE.
     Query(Box<JsonQuery>),
@@ -35,7 +35,7 @@ pub enum JsonForm {
 /// JSON_OBJECT, JSON_ARRAY, JSON_OBJECTAGG or JSON_ARRAYAGG.
 #[derive(Clone, Debug, Default)]
 pub struct JsonConstructor {
-    /// Else it makes an array.
+    /// Whether it builds an object rather than an array.
     pub is_object: bool,
     /// The values, with their keys in an object.
     pub members: Vec<(Option<Expr>, JsonValue)>,
@@ -61,9 +61,9 @@ pub struct JsonValue {
 /// FORMAT JSON.
 #[derive(Clone, Copy, Debug)]
 pub struct JsonFormat {
-    /// ENCODING, in capitals.
+    /// The ENCODING name, in upper case.
     pub encoding: Option<&'static str>,
-    /// Where it starts.
+    /// Byte offset of the start of the construct in the query string.
     pub pos: usize,
 }
 
@@ -76,25 +76,25 @@ pub struct JsonReturning {
     pub format: Option<JsonFormat>,
 }
 
-/// A document and what is asked of it.
+/// A JSON document and the path query to run on it.
 #[derive(Clone, Debug)]
 pub struct JsonQuery {
     /// The context item.
     pub document: JsonValue,
     /// PASSING.
     pub passing: Vec<(JsonValue, Ident)>,
-    /// The path and the clauses behind it.
+    /// The path and the clauses that follow it.
     pub search: JsonSearch,
 }
 
-/// A path and what becomes of its items.
+/// A JSON path, with the clauses that turn its matches into a result.
 #[derive(Clone, Debug)]
 pub struct JsonSearch {
-    /// What it yields.
+    /// The kind of result.
     pub kind: JsonSearchKind,
     /// The name of a column or path of JSON_TABLE.
     pub name: Option<Ident>,
-    /// A column may do without.
+    /// The path expression, which is optional for a JSON_TABLE column.
     pub path: Option<Expr>,
     /// The result's type.
     pub returning: Option<JsonReturning>,
@@ -106,16 +106,16 @@ pub struct JsonSearch {
     pub on_empty: Option<JsonBehavior>,
     /// ON ERROR.
     pub on_error: Option<JsonBehavior>,
-    /// Where it starts.
+    /// Byte offset of the start of the construct in the query string.
     pub pos: usize,
 }
 
-/// What a [`JsonSearch`] yields.
+/// The kind of result that a [`JsonPathQuery`] produces.
 #[derive(Clone, Debug)]
 pub enum JsonSearchKind {
-    /// Whether there is an item.
+    /// Whether the path matches any item.
     Exists,
-    /// JSON.
+    /// A JSON value, as from JSON_QUERY.
     Query,
     /// A scalar; for a column whose type is not scalar, JSON.
     Value,
@@ -125,13 +125,13 @@ pub enum JsonSearchKind {
     Rows(Vec<JsonSearch>),
 }
 
-/// What stands before ON EMPTY or ON ERROR.
+/// The behavior in an ON EMPTY or ON ERROR clause.
 #[derive(Clone, Debug)]
 pub struct JsonBehavior {
-    /// Its key words, in capitals.
+    /// The behavior's keywords, in upper case.
     pub words: &'static str,
-    /// The value behind DEFAULT.
+    /// The expression after DEFAULT.
     pub default: Option<Expr>,
-    /// Where it starts.
+    /// Byte offset of the start of the construct in the query string.
     pub pos: usize,
 }

@@ -117,7 +117,7 @@ pub enum RoleSpec {
     Public,
 }
 
-/// Which of the three spellings created a role.
+/// Whether the statement was spelled CREATE ROLE, CREATE USER or CREATE GROUP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleKind {
     Role,
@@ -132,7 +132,7 @@ pub struct RoleOption {
     pub pos: usize,
 }
 
-/// What the option says.
+/// The kind and value of the option.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoleOptionKind {
     /// `None` is PASSWORD NULL.
@@ -156,7 +156,7 @@ pub enum RoleOptionKind {
 #[derive(Clone, Debug)]
 pub struct Grant {
     pub is_grant: bool,
-    /// Empty is ALL PRIVILEGES.
+    /// The privileges. An empty list means ALL PRIVILEGES.
     pub privileges: Vec<Privilege>,
     pub object: ObjectType,
     pub target: GrantTarget,
@@ -167,15 +167,15 @@ pub struct Grant {
     pub behavior: DropBehavior,
 }
 
-/// A privilege, perhaps on columns only.
+/// A privilege, optionally restricted to columns.
 #[derive(Clone, Debug)]
 pub struct Privilege {
-    /// `None` is ALL (of columns).
+    /// The privilege name. `None` means ALL on the listed columns.
     pub name: Option<Ident>,
     pub columns: Vec<Ident>,
 }
 
-/// What GRANT names.
+/// The objects that GRANT or REVOKE applies to.
 #[derive(Clone, Debug)]
 pub enum GrantTarget {
     Objects(Vec<ObjectRef>),
@@ -189,7 +189,7 @@ pub struct GrantRole {
     pub is_grant: bool,
     pub roles: Vec<Ident>,
     pub grantees: Vec<RoleSpec>,
-    /// REVOKE ... OPTION FOR makes one of these three false.
+    /// REVOKE ... OPTION FOR sets one of the three membership options to `Some(false)`.
     pub admin_option: Option<bool>,
     pub inherit_option: Option<bool>,
     pub set_option: Option<bool>,
@@ -226,30 +226,30 @@ pub struct ObjectRef {
 }
 
 impl ObjectRef {
-    /// An object that a name suffices for.
+    /// Builds a reference to an object that is identified by its name alone.
     pub fn named(name: ObjectName) -> Self {
         ObjectRef { name, args: None, of: None }
     }
 }
 
-/// What RENAME renames.
+/// ALTER ... RENAME.
 #[derive(Clone, Debug)]
 pub struct Rename {
-    /// What is renamed.
+    /// The type of the object being renamed.
     pub object: ObjectType,
-    /// For columns and constraints: the kind of relation the statement said.
+    /// For columns and constraints, the kind of relation named in the statement.
     pub relation_kind: ObjectType,
     pub target: ObjectRef,
     /// The column, attribute or constraint.
     pub subname: Option<Ident>,
     pub new_name: Ident,
     pub if_exists: bool,
-    /// ONLY: not in the tables that inherit from it.
+    /// ONLY: do not recurse to child tables.
     pub only: bool,
     pub behavior: DropBehavior,
 }
 
-/// What COMMENT describes.
+/// The object of a COMMENT statement.
 #[derive(Clone, Debug)]
 pub enum CommentTarget {
     Object(ObjectRef),

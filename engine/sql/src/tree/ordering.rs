@@ -1,13 +1,14 @@
-//! Statements about what orders values: collations, operator classes and operator families.
+//! Statements on collations, operator classes and operator families.
 
 #![allow(missing_docs)] // Fields bear the grammar's own names; types and variants are documented.
 
 use super::{DefElem, Ident, ObjectName, ObjectRef, TypeName};
 
-/// One such statement. Classes and families are named with their access method.
+/// A statement on a collation, operator class or operator family. Classes and families are named with their access
+/// method.
 #[derive(Clone, Debug)]
 pub enum OrderingStatement {
-    /// `FROM other` is an option like the rest.
+    /// CREATE COLLATION. `FROM other` is represented as an option.
     CreateCollation {
         name: ObjectName,
         if_not_exists: bool,
@@ -37,9 +38,9 @@ pub struct CreateOperatorClass {
 pub struct FamilyMember {
     pub is_operator: bool,
     pub number: i32,
-    /// The operands' types, as far as they are said.
+    /// The operand types, if specified.
     pub types: Vec<TypeName>,
-    /// The operator or function; DROP names none.
+    /// The operator or function. `None` for DROP.
     pub object: Option<ObjectRef>,
     /// FOR ORDER BY.
     pub sort_family: Option<ObjectName>,

@@ -5,20 +5,20 @@ use super::*;
 /// CREATE POLICY.
 #[derive(Clone, Debug)]
 pub struct CreatePolicy {
-    /// Not AS RESTRICTIVE.
+    /// True unless the policy is AS RESTRICTIVE.
     pub permissive: bool,
-    /// As `pg_policy.polcmd`: `*`, `r`, `a`, `w` or `d`.
+    /// The command, encoded as in `pg_policy.polcmd`: `*`, `r`, `a`, `w` or `d`.
     pub command: char,
-    /// The rest.
+    /// The clauses shared with ALTER POLICY.
     pub policy: Policy,
 }
 
-/// What CREATE POLICY and ALTER POLICY both say.
+/// The clauses common to CREATE POLICY and ALTER POLICY.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// Its name and table.
+    /// The policy's name and table.
     pub target: ObjectRef,
-    /// Empty without TO.
+    /// The roles in the TO clause; empty if there is none.
     pub roles: Vec<RoleSpec>,
     /// USING.
     pub using: Option<Expr>,

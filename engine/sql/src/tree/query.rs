@@ -6,7 +6,7 @@ use super::utility::IntoClause;
 use crate::HintComment;
 use std::sync::Arc;
 
-/// What can be analyzed and planned: the statements that PREPARE accepts.
+/// A statement that can be analyzed and planned. These are the statements that PREPARE accepts.
 #[derive(Clone, Debug)]
 pub enum DmlStatement {
     Select(Box<Query>),
@@ -14,11 +14,11 @@ pub enum DmlStatement {
     Update(Box<Update>),
     Delete(Box<Delete>),
     Merge(Box<Merge>),
-    /// An analyzed statement from the catalogs, in its stored form. The grammar makes none.
+    /// An analyzed statement from the catalogs, in its stored form. The parser never produces this from SQL text.
     Stored(Arc<str>),
 }
 
-/// A query expression: a SELECT, VALUES or set operation with what stands around it.
+/// A query expression: a SELECT, VALUES or set operation with its WITH, ORDER BY, LIMIT and locking clauses.
 #[derive(Clone, Debug)]
 pub struct Query {
     pub with: Option<With>,
@@ -51,7 +51,7 @@ pub struct SetOperation {
     pub right: Query,
 }
 
-/// Which set operation.
+/// The kind of set operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetOperator {
     Union,
@@ -86,7 +86,7 @@ impl Limit {
     }
 }
 
-/// SELECT proper.
+/// A simple SELECT, without WITH, ORDER BY, LIMIT or locking clauses.
 #[derive(Clone, Debug, Default)]
 pub struct Select {
     pub distinct: Option<Distinct>,
@@ -184,7 +184,7 @@ pub struct CteCycle {
 #[derive(Clone, Debug)]
 pub struct RelationName {
     pub name: ObjectName,
-    /// Children too; false for ONLY.
+    /// Whether child tables are included; false for ONLY.
     pub inherit: bool,
     pub alias: Option<Alias>,
 }
@@ -260,7 +260,7 @@ pub enum JoinKind {
     Full,
 }
 
-/// FOR UPDATE and its kin.
+/// A row locking clause such as FOR UPDATE.
 #[derive(Clone, Debug)]
 pub struct Locking {
     pub strength: LockStrength,
@@ -315,7 +315,7 @@ pub struct Insert {
     pub pos: usize,
 }
 
-/// A column assigned to, with subscripts and fields behind it.
+/// An assignment target: a column with any subscripts and field selections.
 #[derive(Clone, Debug)]
 pub struct AssignTarget {
     pub column: Ident,
@@ -331,7 +331,7 @@ pub struct OnConflict {
     pub pos: usize,
 }
 
-/// What ON CONFLICT names.
+/// The conflict target of ON CONFLICT.
 #[derive(Clone, Debug)]
 pub enum ConflictTarget {
     Columns { elements: Vec<IndexElement>, where_clause: Option<Expr>, pos: usize },
@@ -408,14 +408,14 @@ pub struct ReturningAlias {
     pub pos: usize,
 }
 
-/// Which rows a WHEN clause of MERGE is about.
+/// The rows that a WHEN clause of MERGE applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MatchKind {
-    /// A row of the source with one of the target.
+    /// A source row that matches a target row.
     Matched,
-    /// A row of the target alone.
+    /// A target row with no matching source row.
     NotMatchedBySource,
-    /// A row of the source alone.
+    /// A source row with no matching target row.
     NotMatchedByTarget,
 }
 
@@ -428,7 +428,7 @@ pub struct MergeWhen {
     pub pos: usize,
 }
 
-/// What MERGE does about a row.
+/// The action of a WHEN clause of MERGE.
 #[derive(Clone, Debug)]
 pub enum MergeAction {
     Nothing,
@@ -437,7 +437,7 @@ pub enum MergeAction {
     },
     Delete,
     Insert {
-        /// Empty for all.
+        /// Target columns; empty for all.
         columns: Vec<AssignTarget>,
         /// OVERRIDING SYSTEM VALUE (`Some(true)`) or USER VALUE.
         overriding_system: Option<bool>,

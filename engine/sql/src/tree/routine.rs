@@ -36,7 +36,7 @@ pub enum CreateType {
 pub struct CreateAggregate {
     pub or_replace: bool,
     pub name: ObjectName,
-    /// `None` in the older form, whose definition has `basetype`.
+    /// The parameters. `None` in the old syntax, whose definition has `basetype`.
     pub params: Option<Vec<FunctionParameter>>,
     /// How many arguments an ordered-set aggregate has before ORDER BY.
     pub direct: Option<usize>,
@@ -60,7 +60,7 @@ pub struct CreateCast {
     pub context: CastContext,
 }
 
-/// How a cast is made.
+/// How a cast is implemented.
 #[derive(Clone, Debug)]
 pub enum CastMethod {
     /// WITHOUT FUNCTION.
@@ -71,7 +71,7 @@ pub enum CastMethod {
     Function(ObjectRef),
 }
 
-/// Where a cast applies by itself.
+/// The contexts in which a cast is applied automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CastContext {
     Explicit,
@@ -88,7 +88,7 @@ pub enum AlterEnum {
         name: ObjectName,
         if_not_exists: bool,
         label: String,
-        /// The neighbour, and whether the new label goes after it.
+        /// The existing label next to which the new one goes, and whether it goes after it.
         neighbour: Option<(String, bool)>,
     },
     RenameValue {
@@ -145,13 +145,13 @@ pub struct CreateFunction {
 /// RETURN expression, or the statements between BEGIN ATOMIC and END.
 #[derive(Clone, Debug)]
 pub struct SqlBody {
-    /// Its bytes in the query string.
+    /// Byte range of the body in the query string.
     pub range: Range<usize>,
     /// BEGIN ATOMIC ... END.
     pub is_atomic: bool,
     /// Statements; RETURN is a SELECT of one value.
     pub statements: Vec<Statement>,
-    /// Of each statement, whether it was written as RETURN.
+    /// For each statement, whether it was written as RETURN.
     pub returns: Vec<bool>,
 }
 
@@ -176,7 +176,7 @@ pub struct FunctionParameter {
 /// IN, OUT, INOUT, VARIADIC, TABLE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParameterMode {
-    /// Nothing said.
+    /// No mode was specified.
     Default,
     In,
     Out,
@@ -192,10 +192,11 @@ pub struct FunctionOption {
     pub pos: usize,
 }
 
-/// What the option says.
+/// The kind and value of the option.
 #[derive(Clone, Debug)]
 pub enum FunctionOptionKind {
-    /// AS 'body' or AS 'object', 'symbol'; where the first string's characters begin, if they stand there as they are.
+    /// AS 'body' or AS 'object', 'symbol', with the offset of the first string's contents if they appear verbatim in
+    /// the query string.
     As(Vec<String>, Option<usize>),
     Language(String),
     /// IMMUTABLE, STABLE, VOLATILE: 'i', 's', 'v'.
@@ -233,7 +234,7 @@ pub struct CreateTrigger {
     pub for_each_row: bool,
     /// WHEN.
     pub condition: Option<Expr>,
-    /// Where it speaks of NEW (true) and OLD.
+    /// Byte offsets of the WHEN condition's references to NEW (true) and OLD (false).
     pub rows: Vec<(bool, usize)>,
     pub function: ObjectName,
     pub args: Vec<String>,
@@ -247,17 +248,17 @@ pub enum TriggerTiming {
     InsteadOf,
 }
 
-/// What a trigger fires for.
+/// The event that fires a trigger.
 #[derive(Clone, Debug)]
 pub enum TriggerEvent {
     Insert,
     Delete,
-    /// With the columns of OF.
+    /// UPDATE, with the columns of UPDATE OF.
     Update(Vec<Ident>),
     Truncate,
 }
 
-/// `OLD TABLE AS name` and its kin.
+/// An item of REFERENCING, such as `OLD TABLE AS name`.
 #[derive(Clone, Debug)]
 pub struct TransitionTable {
     pub is_new: bool,

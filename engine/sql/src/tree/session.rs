@@ -45,7 +45,7 @@ pub enum IsolationLevel {
 }
 
 impl IsolationLevel {
-    /// As the setting `transaction_isolation` shows it.
+    /// The level's name as shown by the `transaction_isolation` setting.
     pub fn as_str(self) -> &'static str {
         match self {
             IsolationLevel::ReadUncommitted => "read uncommitted",
@@ -64,7 +64,7 @@ pub struct SetStatement {
     pub action: SetAction,
 }
 
-/// What SET does.
+/// The action of a SET or RESET statement.
 #[derive(Clone, Debug)]
 pub enum SetAction {
     /// SET name = values. TIME ZONE, NAMES, ROLE and so on come under their setting's name.

@@ -7,18 +7,18 @@ use std::ops::Range;
 /// One statement of a query string.
 #[derive(Clone, Debug)]
 pub struct Statement {
-    /// Bytes of the query string that it occupies, without the semicolon.
+    /// Byte range of the statement in the query string, without the semicolon.
     pub text_range: Range<usize>,
-    /// What it is.
+    /// The statement's parse tree.
     pub kind: StatementKind,
-    /// Notices raised while lexing it, such as "identifier ... will be truncated".
+    /// Notices raised while lexing the statement, such as "identifier ... will be truncated".
     pub notices: Vec<PgError>,
 }
 
 /// The kinds of statement.
 #[derive(Clone, Debug)]
 pub enum StatementKind {
-    /// SELECT, VALUES, TABLE, also behind WITH. `SELECT INTO` is [`UtilityStatement::CreateTableAs`].
+    /// SELECT, VALUES or TABLE, optionally with WITH. `SELECT INTO` is [`UtilityStatement::CreateTableAs`].
     Query(Box<Query>),
     /// INSERT.
     Insert(Box<Insert>),
@@ -28,12 +28,12 @@ pub enum StatementKind {
     Delete(Box<Delete>),
     /// MERGE.
     Merge(Box<Merge>),
-    /// Everything that is not planned.
+    /// A utility statement: any statement that is not planned.
     Utility(Box<UtilityStatement>),
 }
 
 impl StatementKind {
-    /// The statement as something to analyze and plan, if it is that.
+    /// The statement as a [`DmlStatement`], or `None` for a utility statement.
     pub fn as_dml(&self) -> Option<DmlStatement> {
         Some(match self {
             StatementKind::Query(q) => DmlStatement::Select(q.clone()),

@@ -42,7 +42,7 @@ pub enum Persistence {
 /// ON COMMIT of a temporary table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnCommit {
-    /// Nothing said: the rows stay.
+    /// No ON COMMIT clause: the rows are preserved.
     #[default]
     None,
     PreserveRows,
@@ -62,7 +62,7 @@ pub enum TableElement {
 #[derive(Clone, Debug)]
 pub struct LikeClause {
     pub source: ObjectName,
-    /// In order; later ones override earlier ones.
+    /// The INCLUDING and EXCLUDING options in order. Later ones override earlier ones.
     pub options: Vec<(LikeOption, bool)>,
 }
 
@@ -96,7 +96,7 @@ pub struct ColumnDef {
     pub pos: usize,
 }
 
-/// A constraint written behind a column.
+/// A constraint in a column definition.
 #[derive(Clone, Debug)]
 pub struct ColumnConstraint {
     /// CONSTRAINT name.
@@ -106,7 +106,7 @@ pub struct ColumnConstraint {
     pub pos: usize,
 }
 
-/// What a column constraint says.
+/// The kind of a column constraint, with its details.
 #[derive(Clone, Debug)]
 pub enum ColumnConstraintKind {
     NotNull,
@@ -148,7 +148,7 @@ impl ConstraintAttributes {
     }
 }
 
-/// The index behind UNIQUE or PRIMARY KEY.
+/// The index parameters of a UNIQUE or PRIMARY KEY constraint.
 #[derive(Clone, Debug, Default)]
 pub struct IndexConstraint {
     /// UNIQUE NULLS NOT DISTINCT.
@@ -169,7 +169,7 @@ pub struct References {
     pub columns: Vec<Ident>,
     /// The last referencing column is a PERIOD.
     pub from_period: bool,
-    /// The last referenced column is.
+    /// The last referenced column is a PERIOD.
     pub to_period: bool,
     pub match_type: MatchType,
     pub on_update: ReferentialAction,
@@ -206,7 +206,7 @@ pub struct TableConstraint {
     pub pos: usize,
 }
 
-/// What a table constraint says.
+/// The kind of a table constraint, with its details.
 #[derive(Clone, Debug)]
 pub enum TableConstraintKind {
     NotNull {
@@ -244,7 +244,7 @@ pub struct PartitionSpec {
     pub pos: usize,
 }
 
-/// Which rows a partition has.
+/// The bound of a partition.
 #[derive(Clone, Debug)]
 pub struct PartitionBound {
     pub kind: PartitionBoundKind,
@@ -267,7 +267,7 @@ pub struct AlterTable {
     pub if_exists: bool,
     pub relation: RelationName,
     pub commands: Vec<AlterTableCommand>,
-    /// ALTER TYPE ... CASCADE: the tables of the type change with it.
+    /// ALTER TYPE ... CASCADE: typed tables of this type are altered too.
     pub cascade: bool,
 }
 
@@ -420,7 +420,7 @@ pub enum ReplicaIdentity {
     Index(Ident),
 }
 
-/// Which triggers ENABLE TRIGGER names.
+/// The triggers that ENABLE or DISABLE TRIGGER applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TriggerTarget {
     Named(Ident),
@@ -438,7 +438,7 @@ pub enum TriggerState {
 }
 
 impl TriggerState {
-    /// As the catalogs have it.
+    /// The state's one-letter code in the catalogs.
     pub fn letter(self) -> char {
         match self {
             TriggerState::Enabled => 'O',

@@ -11,7 +11,7 @@ pub struct TextSearch {
     pub command: TextSearchCommand,
 }
 
-/// What it does.
+/// The action of a text search statement.
 #[derive(Clone, Debug)]
 pub enum TextSearchCommand {
     CreateConfiguration(Vec<DefElem>),
@@ -21,7 +21,7 @@ pub enum TextSearchCommand {
     /// CREATE TEXT SEARCH TEMPLATE
     CreateTemplate(Vec<DefElem>),
     AlterDictionary(Vec<DefElem>),
-    /// Without token types, for all of them.
+    /// A mapping change. Empty `token_types` means all token types.
     Mapping {
         token_types: Vec<Ident>,
         change: MappingChange,

@@ -1,4 +1,4 @@
-//! Statements that are carried out, not planned.
+//! Utility statements, which are executed without planning.
 #![allow(missing_docs)] // Fields bear the grammar's own names; types and variants are documented.
 
 use super::expr::*;
@@ -117,7 +117,7 @@ pub enum UtilityStatement {
         if_exists: bool,
         new_schema: Ident,
     },
-    /// ALTER ... OWNER TO, for what ALTER TABLE's grammar does not cover.
+    /// ALTER ... OWNER TO, for objects that ALTER TABLE's grammar does not cover.
     AlterOwner {
         object: ObjectType,
         target: ObjectRef,
@@ -174,7 +174,7 @@ pub enum UtilityStatement {
     },
     Discard(DiscardTarget),
     Checkpoint,
-    /// WAIT FOR LSN; a timeout of 0 is none.
+    /// WAIT FOR LSN. A timeout of 0 means no timeout.
     WaitForLsn {
         lsn: String,
         timeout_ms: u32,
@@ -201,7 +201,7 @@ pub enum UtilityStatement {
     Do {
         language: Option<Ident>,
         body: String,
-        /// Where the body's characters begin, if they stand in the statement as they are.
+        /// Byte offset of the body's contents, if they appear verbatim in the statement.
         body_begins: Option<usize>,
     },
     Call(Box<FuncCall>),
@@ -228,17 +228,17 @@ pub enum UtilityStatement {
         options: Vec<DefElem>,
     },
     Object(Box<super::ObjectStatement>),
-    /// A statement of PostgreSQL's that is not built yet; running it is 0A000.
+    /// A PostgreSQL statement that is not implemented yet. Executing it fails with 0A000.
     NotYet {
         /// The statement's name, such as `CREATE TRIGGER`.
         what: &'static str,
     },
 }
 
-/// What ALTER EXTENSION does.
+/// The action of ALTER EXTENSION.
 #[derive(Clone, Debug)]
 pub enum AlterExtension {
-    /// To a version, or to the default one.
+    /// UPDATE to the given version, or to the default version.
     Update(Option<String>),
     SetSchema(Ident),
     /// ADD or DROP.
@@ -303,7 +303,7 @@ impl DefValue {
     }
 }
 
-/// Where SELECT INTO and CREATE TABLE AS put their rows.
+/// The target table of SELECT INTO or CREATE TABLE AS.
 #[derive(Clone, Debug)]
 pub struct IntoClause {
     pub name: ObjectName,
@@ -327,11 +327,11 @@ pub struct CreateTableAs {
     pub materialized_view: bool,
     /// Written as SELECT INTO.
     pub select_into: bool,
-    /// The query's bytes in the query string.
+    /// Byte range of the query in the query string.
     pub query_range: Range<usize>,
 }
 
-/// What fills the table.
+/// The source of the new table's rows.
 #[derive(Clone, Debug)]
 pub enum CreateTableAsSource {
     Query(Box<Query>),
@@ -346,7 +346,7 @@ pub struct CreateIndex {
     pub if_not_exists: bool,
     pub name: Option<Ident>,
     pub relation: RelationName,
-    /// USING method; `btree` if unsaid.
+    /// USING method; `btree` if omitted.
     pub method: Option<Ident>,
     pub columns: Vec<IndexElement>,
     pub include: Vec<IndexElement>,
@@ -366,7 +366,7 @@ pub struct CreateView {
     pub columns: Vec<Ident>,
     pub options: Vec<DefElem>,
     pub query: Box<Query>,
-    /// The query's bytes in the query string.
+    /// Byte range of the query in the query string.
     pub query_range: Range<usize>,
     pub check_option: Option<CheckOption>,
 }
@@ -402,7 +402,8 @@ pub struct SequenceOption {
     pub pos: usize,
 }
 
-/// What the option says. Numbers are text, as they may exceed int8 and must then be refused.
+/// The kind and value of a sequence option. Numbers are kept as text, because they may exceed int8 and must then be
+/// rejected.
 #[derive(Clone, Debug)]
 pub enum SequenceOptionKind {
     As(TypeName),
@@ -427,7 +428,7 @@ pub struct CreateSchema {
     pub name: Option<Ident>,
     pub if_not_exists: bool,
     pub authorization: Option<RoleSpec>,
-    /// Statements inside.
+    /// The statements nested in CREATE SCHEMA.
     pub elements: Vec<Statement>,
 }
 
@@ -450,13 +451,13 @@ pub struct Execute {
 pub struct DeclareCursor {
     pub name: Ident,
     pub binary: bool,
-    /// SCROLL, NO SCROLL, or unsaid.
+    /// SCROLL (true), NO SCROLL (false), or unspecified.
     pub scroll: Option<bool>,
-    /// INSENSITIVE (true), ASENSITIVE (false), or unsaid.
+    /// INSENSITIVE (true), ASENSITIVE (false), or unspecified.
     pub insensitive: Option<bool>,
     pub hold: bool,
     pub query: Box<Query>,
-    /// The query's bytes in the query string.
+    /// Byte range of the query in the query string.
     pub query_range: Range<usize>,
 }
 
@@ -468,7 +469,7 @@ pub struct Fetch {
     pub cursor: Ident,
 }
 
-/// Which rows; counts are as written, `i64::MAX` for ALL.
+/// The direction and count of FETCH or MOVE. Counts are as written, with `i64::MAX` for ALL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchDirection {
     Forward(i64),
@@ -490,14 +491,14 @@ pub struct Copy {
     pub where_clause: Option<Expr>,
 }
 
-/// What COPY reads or writes.
+/// The relation or query that COPY reads or writes.
 #[derive(Clone, Debug)]
 pub enum CopySource {
     Relation {
         name: ObjectName,
         columns: Vec<Ident>,
     },
-    /// COPY (query) TO, with the query's bytes.
+    /// COPY (query) TO. The statement carries the query's byte range.
     Query {
         statement: Box<Statement>,
     },
@@ -506,7 +507,7 @@ pub enum CopySource {
 /// VACUUM and ANALYZE.
 #[derive(Clone, Debug)]
 pub struct Vacuum {
-    /// VACUUM, or ANALYZE alone.
+    /// True for VACUUM, false for a standalone ANALYZE.
     pub is_vacuum: bool,
     pub options: Vec<DefElem>,
     pub relations: Vec<VacuumRelation>,
@@ -520,7 +521,7 @@ pub struct VacuumRelation {
     pub columns: Vec<Ident>,
 }
 
-/// What REINDEX rebuilds.
+/// The kind of object that REINDEX targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReindexKind {
     Index,

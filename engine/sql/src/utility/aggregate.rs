@@ -9,7 +9,7 @@ impl Cursor<'_> {
     pub(super) fn create_aggregate(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
         self.expect("aggregate")?;
         let name = self.function_name()?;
-        // In the older form the argument's type is one of the definition's parts.
+        // In the old syntax, the argument type is an item of the definition list.
         let is_old = matches!(self.peek_nth(1), Token::Word(_)) && *self.peek_nth(2) == Token::Eq;
         let (params, direct) = if is_old { (None, None) } else { self.aggregate_parameters()? };
         let definition = self.definition()?;
@@ -17,7 +17,8 @@ impl Cursor<'_> {
         Ok(UtilityStatement::CreateAggregate(create))
     }
 
-    /// `(*)`, `(types)`, `(direct ORDER BY types)`; with how many are direct arguments of an ordered-set aggregate.
+    /// Parses `(*)`, `(types)` or `(direct ORDER BY types)`. Also returns the number of direct arguments of an
+    /// ordered-set aggregate.
     pub(super) fn aggregate_parameters(
         &mut self,
     ) -> PgResult<(Option<Vec<FunctionParameter>>, Option<usize>)> {

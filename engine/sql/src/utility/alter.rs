@@ -1,11 +1,11 @@
-//! ALTER: which object, and the forms that many objects share.
+//! ALTER: dispatch on the object type, and the forms that many object types share.
 
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
-/// Relations, whose ALTER takes ALTER TABLE's commands.
+/// Relation kinds, whose ALTER statements accept the commands of ALTER TABLE.
 const RELATIONS: &[(&[&str], ObjectType)] = &[
     (&["table"], ObjectType::Table),
     (&["index"], ObjectType::Index),
@@ -15,7 +15,8 @@ const RELATIONS: &[(&[&str], ObjectType)] = &[
     (&["foreign", "table"], ObjectType::ForeignTable),
 ];
 
-/// Objects of which only RENAME, OWNER TO and SET SCHEMA are built, and the statement's name.
+/// Object types that ALTER identifies by a qualified name, each with its statement name for the "not implemented"
+/// error.
 const NAMED: &[(&[&str], (ObjectType, &str))] = &[
     (&["access", "method"], (ObjectType::AccessMethod, "ALTER ACCESS METHOD")),
     (&["collation"], (ObjectType::Collation, "ALTER COLLATION")),
@@ -169,7 +170,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::AlterTable(AlterTable { object, if_exists, relation, commands, cascade: false }))
     }
 
-    /// What stands behind `ALTER TABLE name RENAME`.
+    /// Parses the rest of `ALTER TABLE name RENAME`.
     fn rename_in_relation(
         &mut self,
         relation_kind: ObjectType,

@@ -224,7 +224,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// Behind SET STATISTICS; DEFAULT is -1.
+    /// Parses the target after SET STATISTICS. DEFAULT is returned as -1.
     pub(super) fn statistics_target(&mut self) -> PgResult<i32> {
         if Behavior::DefaultStatisticsTarget.is_on() && self.eat("default") {
             Ok(-1)
@@ -244,7 +244,7 @@ impl Cursor<'_> {
         Ok(AlterTableCommand::AlterConstraint { name, inherit, attributes })
     }
 
-    /// Behind TYPE.
+    /// Parses the rest of ALTER COLUMN ... TYPE.
     fn alter_column_type(&mut self, name: Ident) -> PgResult<AlterTableCommand> {
         let type_name = self.type_name()?;
         let collation = if self.eat("collate") { Some(self.any_name()?) } else { None };
@@ -270,7 +270,7 @@ impl Cursor<'_> {
         Ok(AlterTableCommand::SetIdentity { name, always, options })
     }
 
-    /// What follows ENABLE or DISABLE.
+    /// Parses the optional ALWAYS or REPLICA after ENABLE, and returns the resulting state.
     pub(super) fn trigger_state(&mut self, enable: bool) -> TriggerState {
         match enable {
             false => TriggerState::Disabled,

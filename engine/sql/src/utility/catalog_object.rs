@@ -113,7 +113,7 @@ impl Cursor<'_> {
         Ok(ObjectStatement::AlterStatistics { name, if_exists, target: self.statistics_target()? }.into())
     }
 
-    /// What follows the name in ALTER, if it is none of the forms that all objects share.
+    /// Parses the rest of an ALTER after the object name, for forms specific to the object type.
     pub(super) fn alter_catalog_object(
         &mut self,
         object: ObjectType,

@@ -7,12 +7,12 @@ use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    /// What stands behind a column's type: COLLATE and constraints (ColQualList).
+    /// Parses the COLLATE clause and constraints after a column's type (ColQualList).
     pub(super) fn column_qualifiers(&mut self) -> PgResult<(Option<ObjectName>, Vec<ColumnConstraint>)> {
         self.qualifiers(false)
     }
 
-    /// The same for a column or a domain.
+    /// Parses the COLLATE clause and constraints of a column or a domain.
     pub(super) fn qualifiers(
         &mut self,
         of_domain: bool,
@@ -117,7 +117,7 @@ impl Cursor<'_> {
         Some(enforced)
     }
 
-    /// They apply to the check or foreign key before them.
+    /// Parses ENFORCED or NOT ENFORCED and applies it to the preceding check or foreign key constraint.
     fn column_enforcement(&mut self, constraints: &mut [ColumnConstraint]) -> PgResult<bool> {
         use ColumnConstraintKind as K;
         let pos = self.pos();
@@ -332,7 +332,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// A constraint between a table's columns.
+    /// Parses a table constraint.
     pub(super) fn table_constraint(&mut self) -> PgResult<TableConstraint> {
         use TableConstraintKind as K;
         let pos = self.pos();
@@ -381,7 +381,7 @@ impl Cursor<'_> {
         Ok(TableConstraint { name, kind, attributes, pos })
     }
 
-    /// Behind ALTER DOMAIN ... ADD.
+    /// Parses the constraint of ALTER DOMAIN ... ADD.
     pub(super) fn domain_constraint(&mut self) -> PgResult<AlterDomainCommand> {
         if !Behavior::NamedNotNull.is_on() {
             return self.table_constraint().map(AlterDomainCommand::AddConstraint);
@@ -400,7 +400,7 @@ impl Cursor<'_> {
         Ok(AlterDomainCommand::AddConstraint(TableConstraint { name, kind, attributes, pos }))
     }
 
-    /// Those of a constraint trigger.
+    /// Parses the attributes of a constraint trigger.
     pub(super) fn trigger_attributes(&mut self) -> PgResult<ConstraintAttributes> {
         match Behavior::CheckedTriggerAttributes.is_on() {
             true => self.attributes_of("TRIGGER", &["DEFERRABLE"]),
@@ -408,7 +408,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// Reads attributes, and refuses those that a kind of constraint cannot have.
+    /// Parses constraint attributes, and rejects those that are not in `allowed`.
     fn attributes_of(&mut self, kind: &str, allowed: &[&str]) -> PgResult<ConstraintAttributes> {
         let position = Behavior::ConstraintAttributePositions.is_on().then_some(self.pos());
         let found = self.constraint_attributes()?;

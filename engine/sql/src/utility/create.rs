@@ -1,4 +1,4 @@
-//! CREATE: which object, and the simpler kinds.
+//! CREATE: dispatch on the object type, and the simpler statements.
 
 use crate::cursor::Cursor;
 use crate::tree::*;

@@ -7,7 +7,7 @@ use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    /// Behind CREATE and the words of its persistence.
+    /// Parses CREATE TABLE, after CREATE and any persistence keywords.
     pub(super) fn create_table(&mut self, persistence: Persistence) -> PgResult<UtilityStatement> {
         self.expect("table")?;
         let if_not_exists = self.if_not_exists()?;
@@ -76,8 +76,8 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// Whether the text goes on as CREATE TABLE AS: AS, or options in front of it, or a list of
-    /// bare names.
+    /// Whether the statement is CREATE TABLE AS: next comes AS, an option that precedes AS, or a list of column names
+    /// without types.
     fn at_create_table_as(&self) -> bool {
         if self.at_any(&["as", "using", "with", "without", "on", "tablespace"]) {
             return true;
@@ -87,7 +87,7 @@ impl Cursor<'_> {
             && matches!(self.peek_nth(2), Token::Comma | Token::RParen)
     }
 
-    /// The rest of CREATE TABLE AS and CREATE MATERIALIZED VIEW, behind the column names.
+    /// Parses the rest of CREATE TABLE AS or CREATE MATERIALIZED VIEW, after the column names.
     pub(super) fn create_table_as(
         &mut self,
         mut table: CreateTable,
@@ -180,7 +180,7 @@ impl Cursor<'_> {
         Ok(ColumnDef { name, type_name, storage, compression, options, collation, constraints, pos })
     }
 
-    /// What follows STORAGE.
+    /// Parses the storage mode after STORAGE.
     pub(super) fn storage_mode(&mut self) -> PgResult<Ident> {
         if Behavior::ColumnStorageClause.is_on() && self.at("default") {
             self.col_label()

@@ -74,7 +74,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// A type named as types are named elsewhere: `integer` is `pg_catalog.int4`.
+    /// Parses a type name as an object reference, using the type grammar: `integer` becomes `pg_catalog.int4`.
     fn type_as_object(&mut self) -> PgResult<ObjectRef> {
         let type_name = self.type_name()?;
         if !type_name.array_bounds.is_empty() {
@@ -183,7 +183,7 @@ impl Cursor<'_> {
         Ok(ObjectRef { name, args: self.aggregate_parameters()?.0, of: None })
     }
 
-    /// `op (left, right)`, either side perhaps NONE.
+    /// Parses `op (left, right)`, where either type may be NONE.
     pub(super) fn operator_with_args(&mut self) -> PgResult<ObjectRef> {
         let pos = self.pos();
         let op = self.any_operator()?;

@@ -113,7 +113,7 @@ impl Cursor<'_> {
         .into())
     }
 
-    /// `OPTIONS (name 'value', ...)`, if it is there; in ALTER with ADD, SET and DROP.
+    /// Parses `OPTIONS (name 'value', ...)`, if present. In ALTER, each option may have ADD, SET or DROP.
     pub(super) fn foreign_options(&mut self, alters: bool) -> PgResult<Vec<ForeignOption>> {
         if !self.eat("options") {
             return Ok(Vec::new());

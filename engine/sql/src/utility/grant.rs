@@ -20,7 +20,7 @@ impl Cursor<'_> {
         self.grant_role(is_grant, privileges, option)
     }
 
-    /// REVOKE's GRANT OPTION FOR or the like for an option of a membership.
+    /// Parses REVOKE's GRANT OPTION FOR, or ADMIN, INHERIT or SET OPTION FOR of a role membership.
     fn option_for(&mut self, is_grant: bool) -> PgResult<Option<&'static str>> {
         if is_grant || !self.at_any(&["grant", "admin", "inherit", "set"]) || !self.at_nth(1, "option") {
             return Ok(None);
@@ -51,7 +51,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// ON kind names.
+    /// Parses the ON clause: the object type and the object names.
     fn grant_object(&mut self) -> PgResult<(ObjectType, GrantTarget)> {
         use ObjectType as O;
         self.expect("on")?;
@@ -185,7 +185,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::GrantRole(grant))
     }
 
-    /// ALTER DEFAULT PRIVILEGES, behind ALTER.
+    /// Parses ALTER DEFAULT PRIVILEGES, after ALTER.
     pub(super) fn alter_default_privileges(&mut self) -> PgResult<UtilityStatement> {
         use ObjectType as O;
         self.expect_seq(&["default", "privileges"])?;

@@ -30,7 +30,7 @@ impl Cursor<'_> {
         ))
     }
 
-    /// Without a handler it is how old dumps say CREATE EXTENSION.
+    /// Parses CREATE LANGUAGE. Without a handler, as in old dumps, it means CREATE EXTENSION.
     pub(super) fn create_language(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
         let trusted = self.eat("trusted");
         self.eat("procedural");

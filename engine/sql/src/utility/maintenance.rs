@@ -1,4 +1,4 @@
-//! VACUUM, ANALYZE, LOCK, TRUNCATE and other statements about what is stored.
+//! VACUUM, ANALYZE, LOCK, TRUNCATE and other maintenance statements.
 
 use crate::cursor::Cursor;
 use crate::tree::*;
@@ -67,7 +67,7 @@ impl Cursor<'_> {
         }
         let first = self.qualified_name()?;
         if self.eat("on") {
-            // The order from before 8.4: index ON table.
+            // The pre-8.4 syntax: index ON table.
             let index = first.last().clone();
             let relation = Some(self.qualified_name()?);
             return Ok(UtilityStatement::Cluster { verbose, relation, index: Some(index) });
@@ -104,7 +104,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::RefreshMaterializedView { concurrently, name, with_data })
     }
 
-    /// WITH [NO] DATA; with, if nothing is said.
+    /// Parses WITH [NO] DATA. The default is WITH DATA.
     pub(super) fn with_data(&mut self) -> PgResult<bool> {
         if !self.eat("with") {
             return Ok(true);

@@ -25,8 +25,8 @@ impl Cursor<'_> {
         Ok(list)
     }
 
-    /// `WITH (...)`, if present; the older `WITH OIDS` forms are refused or ignored as PostgreSQL
-    /// does.
+    /// Parses `WITH (...)`, if present. As in PostgreSQL, the obsolete `WITH OIDS` is rejected and `WITHOUT OIDS` is
+    /// ignored.
     pub(super) fn with_reloptions(&mut self) -> PgResult<Vec<DefElem>> {
         if self.eat("with") {
             return self.reloptions();
@@ -143,13 +143,13 @@ impl Cursor<'_> {
         Ok(list)
     }
 
-    /// An option that the grammar makes itself.
+    /// Builds an option for a keyword-style clause.
     pub(super) fn option(name: &str, value: Option<DefValue>, pos: usize) -> DefElem {
         DefElem { namespace: None, name: Ident { name: name.into(), pos }, value, pos }
     }
 
-    /// Takes the words of one of the objects listed, if the first of them is next. Where some of
-    /// an object's words are there, the first that is not is the error.
+    /// Consumes the keywords of one of the listed object types. Returns `None` if none of them starts here. A partial
+    /// match is a syntax error at the first word that differs.
     pub(super) fn object_words<T: std::marker::Copy>(
         &mut self,
         objects: &[(&[&str], T)],

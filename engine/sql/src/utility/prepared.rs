@@ -28,7 +28,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Explain(Explain { options, statement }))
     }
 
-    /// What EXPLAIN takes (ExplainableStmt).
+    /// Parses the statement under EXPLAIN (ExplainableStmt).
     fn explainable(&mut self) -> PgResult<StatementKind> {
         let known = ["select", "values", "table", "with", "insert", "update", "delete", "merge", "declare"];
         let known = self.at_any(&known)
@@ -84,7 +84,7 @@ impl Cursor<'_> {
 
     pub(super) fn deallocate(&mut self) -> PgResult<UtilityStatement> {
         self.expect("deallocate")?;
-        // PREPARE is noise here, unless it is the statement's own name.
+        // PREPARE is a noise word here, unless it is the statement's name.
         if self.at("prepare") && (self.at_col_id_nth(1) || self.at_nth(1, "all")) {
             self.advance();
         }
@@ -148,7 +148,7 @@ impl Cursor<'_> {
 
     fn fetch_direction(&mut self) -> PgResult<FetchDirection> {
         use FetchDirection::*;
-        // A direction's word may also be the cursor's name: then nothing stands behind it.
+        // A direction keyword with nothing after it is the cursor's name.
         let is_name = self.at_col_id() && matches!(self.peek_nth(1), Token::EOF | Token::SemiColon);
         if is_name {
             return Ok(Forward(1));

@@ -23,7 +23,7 @@ impl Cursor<'_> {
         Ok(ObjectStatement::AlterPublication { name, action, members: self.published()? })
     }
 
-    /// A name without key words before it is of the kind of the one before.
+    /// Parses a publication's object list. A name without a leading keyword has the same kind as the previous item.
     fn published(&mut self) -> PgResult<Vec<Published>> {
         let mut are_tables = None;
         self.comma_list(|c| {

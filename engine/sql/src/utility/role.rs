@@ -5,7 +5,7 @@ use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
 
 impl Cursor<'_> {
-    /// A role's name, or one of the words that stand for a role.
+    /// Parses a role name, or a keyword such as CURRENT_USER that denotes a role.
     pub(super) fn role_spec(&mut self) -> PgResult<RoleSpec> {
         let special = match self.word() {
             Some("current_role") => RoleSpec::CurrentRole,
@@ -44,7 +44,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::CreateRole { kind, name, options })
     }
 
-    /// ALTER ROLE, USER or GROUP, behind the keyword ALTER.
+    /// Parses ALTER ROLE, USER or GROUP, after ALTER.
     pub(super) fn alter_role(&mut self) -> PgResult<UtilityStatement> {
         let is_group = self.expect_one(&["role", "user", "group"])? == "group";
         if !is_group && self.eat("all") {
@@ -175,7 +175,7 @@ impl Cursor<'_> {
                 K::InRole(self.role_list()?)
             }
             other => {
-                // Any other plain word is an option that PostgreSQL does not know either.
+                // Any other non-keyword is an unrecognized option, as in PostgreSQL.
                 if crate::keywords::category(other).is_some() {
                     return Ok(None);
                 }

@@ -73,7 +73,8 @@ impl Cursor<'_> {
         Ok(Some(body))
     }
 
-    /// One statement of a body. RETURN reads as the SELECT that it stands for, at the place where it stands.
+    /// Parses one statement of an SQL-standard body. RETURN is parsed as the equivalent SELECT, with positions
+    /// preserved.
     fn body_statement(&mut self, body: &mut SqlBody) -> PgResult<()> {
         let is_return = self.eat("return");
         let statement = match is_return {
@@ -103,7 +104,7 @@ impl Cursor<'_> {
         if self.at_parameter_name() {
             name = Some(self.type_function_name()?);
         }
-        // The mode may also stand behind the name.
+        // The mode may also follow the name.
         let mode = if mode == ParameterMode::Default { self.parameter_mode() } else { mode };
         let type_name = self.function_type()?;
         let default = match with_default && (self.at("default") || *self.peek() == Token::Eq) {
@@ -128,7 +129,7 @@ impl Cursor<'_> {
         if mode == ParameterMode::In && self.eat("out") { ParameterMode::InOut } else { mode }
     }
 
-    /// A word is a parameter's name if a type (or a mode) can start behind it.
+    /// Whether the next word is a parameter name, that is, whether a type or mode can start after it.
     fn at_parameter_name(&self) -> bool {
         if !self.at_type_function_name() || !matches!(self.peek_nth(1), Token::Word(_)) {
             return false;
@@ -148,7 +149,7 @@ impl Cursor<'_> {
             && !self.at("setof")
     }
 
-    /// ALTER FUNCTION's options, behind the function.
+    /// Parses the options of ALTER FUNCTION, after the function's signature.
     pub(super) fn alter_function_options(
         &mut self,
         object: ObjectType,
@@ -313,7 +314,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::CreateDomain(CreateDomain { name, type_name, collation, constraints }))
     }
 
-    /// ALTER DOMAIN, behind ALTER; RENAME, OWNER and SET SCHEMA are handled by the caller.
+    /// Parses the action of ALTER DOMAIN. RENAME, OWNER and SET SCHEMA are handled by the caller.
     pub(super) fn alter_domain_command(&mut self) -> PgResult<AlterDomainCommand> {
         use AlterDomainCommand as C;
         Ok(match self.expect_one(&["set", "drop", "add", "validate"])? {
@@ -345,7 +346,7 @@ impl Cursor<'_> {
     }
 }
 
-/// Where the characters of a string begin in its literal, if they stand there one for one.
+/// Offset of a string's contents within its literal, or `None` if they do not appear there verbatim.
 pub(super) fn literal_start(literal: &str, value: &str) -> Option<usize> {
     let start = match literal.as_bytes().first()? {
         b'\'' => 1,

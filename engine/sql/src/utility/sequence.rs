@@ -20,7 +20,7 @@ const STARTS: &[&str] = &[
 ];
 
 impl Cursor<'_> {
-    /// Any number of options.
+    /// Parses zero or more sequence options.
     pub(super) fn sequence_options(&mut self) -> PgResult<Vec<SequenceOption>> {
         let mut options = Vec::new();
         while self.at_any(STARTS) {

@@ -11,7 +11,7 @@ impl Cursor<'_> {
         if self.at("constraints") && !matches!(self.peek_nth(1), Token::Eq) && !self.at_nth(1, "to") {
             return self.set_constraints();
         }
-        // LOCAL and SESSION may also be the name of a setting: then TO or = stands behind.
+        // LOCAL or SESSION is the name of a setting if TO or = follows.
         let is_name = matches!(self.peek_nth(1), Token::Eq) || self.at_nth(1, "to");
         let local = self.at("local") && !is_name;
         let session = self.at("session")
@@ -35,7 +35,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Set(SetStatement { local, action }))
     }
 
-    /// What SET sets, as CREATE FUNCTION and ALTER ROLE also say it.
+    /// Parses the setting and value after SET. Also used by CREATE FUNCTION and ALTER ROLE.
     pub(super) fn set_rest_more(&mut self) -> PgResult<SetAction> {
         let plain = matches!(self.peek_nth(1), Token::Eq | Token::Period) || self.at_nth(1, "to");
         if !plain && let Some(action) = self.set_special()? {
@@ -55,7 +55,7 @@ impl Cursor<'_> {
         Ok(SetAction::Value { name, values })
     }
 
-    /// The spellings that name their setting by something else than its name.
+    /// Parses the special forms, such as SET TIME ZONE, that do not use the setting's name.
     fn set_special(&mut self) -> PgResult<Option<SetAction>> {
         let one = |name: &str, value: String| {
             Ok(Some(SetAction::Value { name: name.into(), values: vec![SetValue::String(value)] }))
@@ -111,7 +111,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// `a.b.c`.
+    /// Parses a possibly dotted setting name: `a.b.c`.
     pub(super) fn setting_name(&mut self) -> PgResult<String> {
         let mut name = self.col_id()?.name.to_string();
         while self.eat_token(&Token::Period) {
@@ -181,7 +181,7 @@ impl Cursor<'_> {
         Ok(SetAction::Reset { name: self.shown_name()? })
     }
 
-    /// SET or RESET behind ALTER ROLE or ALTER DATABASE.
+    /// Parses the SET or RESET clause of ALTER ROLE or ALTER DATABASE.
     pub(super) fn set_or_reset(&mut self) -> PgResult<SetStatement> {
         if self.at("reset") {
             return Ok(SetStatement { local: false, action: self.reset_action()? });
@@ -197,7 +197,7 @@ impl Cursor<'_> {
         Ok(SetStatement { local: false, action })
     }
 
-    /// A setting as SHOW and RESET name it.
+    /// Parses the setting name of SHOW or RESET, including special forms such as TIME ZONE.
     fn shown_name(&mut self) -> PgResult<String> {
         if self.eat_phrase(&["time", "zone"])? {
             return Ok("timezone".into());

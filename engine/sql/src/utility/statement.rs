@@ -1,4 +1,4 @@
-//! Which parser a statement's first words choose.
+//! Dispatch from a statement's first words to its parser.
 
 use crate::cursor::Cursor;
 use crate::tree::*;
@@ -7,7 +7,7 @@ use sqlparser::tokenizer::Token;
 
 type Rule = fn(&mut Cursor<'_>) -> PgResult<UtilityStatement>;
 
-/// First word and parser, but for the words that `Cursor::statement_kind` handles itself.
+/// The parser for each leading keyword, except the keywords that `Cursor::statement_kind` handles itself.
 const RULES: &[(&str, Rule)] = &[
     ("abort", |c| c.transaction()),
     ("alter", |c| c.alter()),
@@ -81,7 +81,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// SELECT INTO is a way to write CREATE TABLE AS.
+    /// Converts SELECT INTO to the equivalent CREATE TABLE AS.
     fn select_into(&mut self, dml: DmlStatement, start: usize) -> StatementKind {
         let DmlStatement::Select(mut query) = dml else { return dml.into() };
         match take_into(&mut query) {
@@ -98,7 +98,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// A statement that is recognised by its first words but not built: skips to its end.
+    /// Skips to the end of a statement that is recognised but not implemented.
     pub(super) fn not_yet(&mut self, what: &'static str) -> PgResult<UtilityStatement> {
         let mut depth = 0usize;
         while !self.at_end() {

@@ -19,7 +19,7 @@ impl Cursor<'_> {
         }))
     }
 
-    /// What follows the name of a configuration or a dictionary.
+    /// Parses the rest of ALTER TEXT SEARCH CONFIGURATION or DICTIONARY, after the name.
     pub(super) fn alter_text_search(
         &mut self,
         object: ObjectType,

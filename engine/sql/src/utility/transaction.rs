@@ -1,4 +1,4 @@
-//! BEGIN, COMMIT, ROLLBACK, SAVEPOINT and their kin.
+//! Transaction control statements: BEGIN, COMMIT, ROLLBACK, SAVEPOINT and so on.
 
 use crate::cursor::Cursor;
 use crate::tree::*;
@@ -57,7 +57,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// SAVEPOINT is noise here, unless it is the savepoint's own name.
+    /// Skips the noise word SAVEPOINT, unless it is the savepoint's name.
     fn savepoint_word(&mut self) {
         if self.at("savepoint") && self.at_col_id_nth(1) {
             self.advance();

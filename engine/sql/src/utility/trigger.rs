@@ -79,7 +79,7 @@ impl Cursor<'_> {
         })))
     }
 
-    /// Where the condition that comes next speaks of OLD and NEW.
+    /// Finds the references to NEW (true) and OLD (false) in the upcoming WHEN condition, with their byte offsets.
     fn rows_in_condition(&self) -> Vec<(bool, usize)> {
         let (mut rows, mut depth) = (Vec::new(), 0usize);
         for n in 0.. {
@@ -123,7 +123,7 @@ impl Cursor<'_> {
         if tables.is_empty() { self.unexpected() } else { Ok(tables) }
     }
 
-    /// Arguments are texts, however they are written.
+    /// Parses a trigger argument. A string, number or word is returned as text.
     fn trigger_argument(&mut self) -> PgResult<String> {
         if self.peek_string().is_some() {
             return self.string();

@@ -1,5 +1,5 @@
-//! Syntax errors: PostgreSQL's words at PostgreSQL's position. Every line was answered so by a
-//! PostgreSQL 15 server, in a failed transaction, where it parses and does nothing else.
+//! Syntax errors must have PostgreSQL's messages and positions. Every expected value was recorded from a PostgreSQL 15
+//! server in a failed transaction, where it only parses statements.
 
 /// Statement, SQLSTATE, 1-based position (0 for none), message.
 const TABLE: &[(&str, &str, usize, &str)] = &[

@@ -1,5 +1,5 @@
-//! What is too deep is refused, what is merely long is not. All of it runs on a test's ordinary
-//! stack of 2 MiB.
+//! Input that nests too deeply is rejected, but long flat input is accepted. All tests run on the default test stack of
+//! 2 MiB.
 
 use super::expr;
 use redoubt_sql::{MAX_EXPRESSION_HEIGHT, MAX_NESTING, MAX_QUERY_CHAIN, parse};
@@ -31,7 +31,7 @@ fn high_trees_are_refused() {
     assert_eq!(outcome(&chain(MAX_EXPRESSION_HEIGHT + 2)), TOO_DEEP);
     assert_eq!(outcome(&chain(200_000)), TOO_DEEP);
     assert_eq!(expr(&format!("a{}", "::int".repeat(10_000))), format!("ERROR: {TOO_DEEP}"));
-    // Chains inside parentheses inside chains add up.
+    // The heights of operator chains nested in parentheses add up.
     let mut text = "1".to_string();
     for _ in 0..50 {
         text = format!("({text}{})", " + 1".repeat(100));
@@ -74,7 +74,7 @@ fn deep_nesting_is_refused() {
     assert_eq!(outcome(&format!("SELECT 1 FROM a{}", " CROSS JOIN b".repeat(MAX_QUERY_CHAIN + 1))), TOO_DEEP);
 }
 
-/// Whatever the bytes are, the answer is a tree or an error.
+/// Any input must produce either a tree or an error.
 #[test]
 fn scrambled_statements_never_panic() {
     let pieces = [

@@ -1,4 +1,4 @@
-//! What the statement layer makes of text: trees, errors, limits.
+//! Parser tests: trees, errors and limits.
 
 mod errors;
 mod expressions;

@@ -2,7 +2,7 @@
 
 use redoubt_sql::{Lifted, lift_literals, normalise, parse};
 
-/// `want` has the values of the parameters.
+/// Checks that lifting the literals of `text` gives the parameter values in `want`.
 fn check(text: &str, want: &str) {
     let literals = normalise(text).unwrap().literals;
     let lifted = lift_literals(&mut parse(text).unwrap()[0].kind.as_dml().unwrap(), &literals);

@@ -3,14 +3,14 @@
 use expect_test::{Expect, expect};
 use redoubt_sql::StatementKind;
 
-/// The statement's tree on one line, without positions and without fields that say nothing.
+/// Checks the statement's tree, printed on one line without positions and empty fields.
 fn check(text: &str, want: Expect) {
     let statements = redoubt_sql::parse(text).unwrap_or_else(|e| panic!("{text}: {e}"));
     let StatementKind::Utility(utility) = &statements[0].kind else { panic!("planned: {text}") };
     want.assert_eq(&format!("{}: {}", utility.tag(), compact(&format!("{utility:?}"))));
 }
 
-/// Rewrites `Debug` output: `Ident { name: "a", pos: 1 }` is `a`, and empty fields go.
+/// Shortens `Debug` output: `Ident { name: "a", pos: 1 }` becomes `a`, and empty fields are removed.
 fn compact(debug: &str) -> String {
     let mut text = debug.to_string();
     loop {

@@ -1,4 +1,4 @@
-//! A server's catalogs, as far as the analyzer asks for them, in memory.
+//! Imports into memory the parts of a server's catalogs that the analyzer needs.
 
 use super::Known;
 use crate::client::Client;
@@ -7,10 +7,10 @@ use redoubt_catalog::{MemoryCatalog, WriteStore, system_catalog};
 use redoubt_functions::{ArrayValue, DateOrder, Datum, Oid, Settings, types as t};
 use std::sync::Arc;
 
-/// Rows with lower OIDs are in every database.
+/// The first OID to import. Rows with lower OIDs exist in every database.
 const FIRST: Oid = 12000;
 
-/// Catalogs, with the condition for what is not in every database.
+/// The catalogs to import, each with the key that selects the rows not present in every database.
 const SOURCES: &[(&str, &str)] = &[
     ("pg_namespace", "oid"),
     ("pg_class", "oid"),
@@ -37,8 +37,8 @@ const SOURCES: &[(&str, &str)] = &[
     ("pg_depend", "refobjid"),
 ];
 
-/// The catalogs, the search path and the settings of a session. `None` when they cannot be read, as
-/// in a failed transaction.
+/// Reads the catalogs, search path and settings of a session. Returns `None` if they cannot be read, as in a failed
+/// transaction.
 pub fn known(client: &mut Client) -> Option<Known> {
     let rows = client
         .query("select s::regnamespace::oid from unnest(current_schemas(true)) with ordinality u(s, n) order by n")
@@ -46,7 +46,7 @@ pub fn known(client: &mut Client) -> Option<Known> {
     let path = rows.iter().map(|row| row[0].parse().unwrap()).collect();
     let before = client.query("show search_path").ok()?[0][0].clone();
     let catalog = MemoryCatalog::new();
-    // Deparsed text must qualify all names; inside a transaction only its own session sees its work.
+    // Deparsed text must qualify all names. The same session is used, because only it sees its uncommitted changes.
     client.query("set search_path = ''").ok()?;
     for (name, key) in SOURCES {
         import(client, &catalog, name, key)?;
@@ -86,13 +86,13 @@ fn import(client: &mut Client, catalog: &MemoryCatalog, name: &str, key: &str) -
                 None => Datum::Null,
             })
             .collect();
-        // Some of them are among the facts already.
+        // Some of these rows are already in the built-in catalog data.
         let _ = catalog.insert(system, &values);
     }
     Some(())
 }
 
-/// What is read for a column: text behind `=`, or nothing for NULL.
+/// The SQL expression that reads a column: its text prefixed with `=`, or an empty string for NULL.
 fn expression(catalog: &str, column: &str, oid: Oid) -> String {
     let value = match (catalog, column) {
         ("pg_attrdef", "adbin") => "pg_get_expr(adbin, adrelid)".to_owned(),

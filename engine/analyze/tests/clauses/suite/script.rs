@@ -1,5 +1,5 @@
-//! psql scripts cut into statements. What psql itself would do (backslash commands, variables, COPY
-//! data) is left out.
+//! Splits psql scripts into statements. Anything that psql itself handles (backslash commands, variables, COPY data) is
+//! omitted.
 
 /// The statements of a script, without their semicolons.
 pub fn statements(text: &str) -> Vec<String> {
@@ -36,8 +36,8 @@ pub fn statements(text: &str) -> Vec<String> {
     found
 }
 
-/// Comments and blanks before a statement would shift positions as they do on the server, but make
-/// reports hard to read.
+/// Strips leading comments and whitespace. They would shift positions just as on the server, but make reports hard to
+/// read.
 fn strip_leading(text: &str) -> &str {
     let mut text = text.trim();
     while let Some(comment) = text.strip_prefix("--") {
@@ -46,7 +46,7 @@ fn strip_leading(text: &str) -> &str {
     text
 }
 
-/// Where the first semicolon outside of quotes, comments and parentheses stands.
+/// Offset of the first semicolon outside quotes, comments and parentheses.
 fn statement_end(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     let (mut at, mut depth) = (0, 0);
