@@ -1,4 +1,4 @@
-//! Asks every full segment of a group for its own copy of some pages, all as of one LSN (decision 95).
+//! Requests each full segment's own copy of some pages, all as of the same LSN, to compare them (decision 95).
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
@@ -15,78 +15,79 @@ use crate::following::next_fetch_request;
 use crate::reads::Source;
 use crate::volume::Volume;
 
-/// The most pages that one call compares.
+/// The maximum number of pages that one call compares.
 pub const COMPARED_PAGES: u64 = 64;
-/// The read floor is held for no longer than this.
+/// The time limit for a comparison, and thus for how long it pins the read floor.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// For how long a segment that is behind is asked again.
+/// How long to keep retrying a segment that is behind.
 const RETRY_LIMIT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// How often a wait looks whether an answer can still come.
+/// How often a waiting thread checks whether a response can still arrive.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Why a node's copies were not compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Uncompared {
-    /// The writer has no connection to it.
+    /// The writer has no connection to the node.
     #[error("it is not connected")]
     Unreachable,
-    /// It does not know the request.
+    /// The node runs an older release that does not support the request.
     #[error("it runs release 0.5.0 or earlier, which cannot compare pages")]
     OlderRelease,
-    /// It was waited for in vain.
+    /// The node did not respond in time, or is still catching up.
     #[error("it is catching up, or does not answer in time")]
     Slow,
-    /// A page or an answer fails its checksum.
+    /// A page or a response failed its checksum.
     #[error("some of its pages cannot be read")]
     Unreadable,
-    /// Its segment serves no reads.
+    /// The node's segment rejected the read.
     #[error("it refuses: {0}")]
     Refused(Refusal),
 }
 
-/// The copies of one page that could be read.
+/// The readable copies of one page.
 #[derive(Debug)]
 pub struct ComparedPage {
-    /// The page.
+    /// The ID of the page.
     pub page: PageId,
-    /// In the order of the nodes' numbers.
+    /// Each node's copy, ordered by node ID.
     pub copies: Vec<(NodeId, PageCopy)>,
 }
 
 impl ComparedPage {
-    /// Nothing if the copies are equal.
+    /// How the copies differ, or `None` if they are equal.
     pub fn difference(&self) -> Option<Difference> {
         Difference::between(self.copies.iter().map(|(_, copy)| copy))
     }
 }
 
-/// What the full segments have reported of neighbouring pages.
+/// The full segments' copies of a range of consecutive pages.
 #[derive(Debug)]
 pub struct Comparison {
-    /// The read point of all copies.
+    /// The LSN as of which all copies were read.
     pub at: Lsn,
-    /// The pages that were asked for.
+    /// The requested pages.
     pub pages: Vec<ComparedPage>,
     /// The nodes whose copy of some or all pages is missing from `pages`.
     pub uncompared: BTreeMap<NodeId, Uncompared>,
-    /// Where to go on. No node that answered stores a page between the last of `pages` and this one.
+    /// The page at which to continue. No node that responded stores a page between the last of `pages` and this one.
     pub next_page: u64,
 }
 
 impl Volume {
-    /// The digests of up to [`COMPARED_PAGES`] pages from `first` on. The `slow` nodes are not asked. Blocks.
+    /// Fetches the digests of up to [`MAX_COMPARED_PAGES`] pages starting at `first`, skipping the `slow` nodes.
+    /// Blocks.
     ///
     /// # Errors
-    /// When the page lies beyond the volume's end, the volume is not open yet, or this writer is fenced.
+    /// Fails if the page is beyond the end of the volume, recovery has not finished, or this writer is fenced.
     pub fn compare_copies(&self, first: PageId, slow: &[NodeId]) -> Result<Comparison, VolumeError> {
         self.ask_full_segments(first, COMPARED_PAGES, RangeForm::Digests, slow)
     }
 
-    /// As [`Volume::compare_copies`] for one page, with its images.
+    /// Like [`Volume::compare_copies`], but for a single page and including its images.
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`Volume::compare_copies`].
     pub fn read_copies(&self, page: PageId, slow: &[NodeId]) -> Result<Comparison, VolumeError> {
         self.ask_full_segments(page, 1, RangeForm::Images, slow)
     }
@@ -143,7 +144,7 @@ impl Comparison {
 
 type Answer = (NodeId, Result<CopyReport, Uncompared>);
 
-/// One question to the full segments of a group. It holds the read floor while it lives.
+/// One comparison request to all full segments of a group. It pins the read floor until it is dropped.
 struct Query<'a> {
     core: &'a Core,
     at: Lsn,
@@ -151,7 +152,7 @@ struct Query<'a> {
     first: PageId,
     wanted: u64,
     form: RangeForm,
-    /// The segments that have not given their last answer.
+    /// The segments that have not sent a final response yet.
     pending: Vec<(NodeId, Address)>,
     answers: Vec<Answer>,
 }
@@ -188,7 +189,7 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// Asks each pending segment once. Those that are behind or silent stay pending.
+    /// Sends one request to each pending segment. Segments that are behind or do not respond stay pending.
     fn ask_pending(&mut self, deadline: Instant) {
         let ((sender, replies), mut asked) = (mpsc::channel(), Vec::new());
         for (node, to) in self.pending.iter().copied() {

@@ -1,4 +1,4 @@
-//! Drives the read lease: gives it a clock, and lets sessions see its age without a lock.
+//! Drives the read lease: supplies its clock, and lets sessions read the lease's age without a lock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use redoubt_protocol::{ReadLease, RequestId, Status, WriterCore};
 
-/// Its questions have this bit in their numbers, and below it when they were sent.
+/// Set in the IDs of lease confirmation requests. The lower bits hold the time at which the request was sent.
 const CONFIRM_REQUEST: u64 = 1 << 59;
 
 pub(crate) struct Confirmation {
     opened: Instant,
     lease: Mutex<ReadLease>,
-    /// The last question that a quorum has answered; 0 for none.
+    /// The ID of the latest request that a quorum has responded to, or 0 if there is none.
     confirmed: AtomicU64,
 }
 

@@ -1,4 +1,5 @@
-//! What all clones of a volume share: the writer's machine under one short lock, and what hangs on it.
+//! The state shared by all handles of a volume: the writer state machine, under one briefly held lock, and related
+//! state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,17 +27,17 @@ use crate::throttle::{Throttling, unlock_and_notify};
 use crate::transport::{Load, Transport};
 use crate::waiters::{Due, Waiters};
 
-/// Requests of reads have this bit in their numbers; the writer's machine counts from one.
+/// Set in the IDs of page read requests. The writer state machine numbers its own requests from one.
 pub(crate) const READ_REQUEST: u64 = 1 << 63;
-/// Requests to make segments.
+/// Set in the IDs of requests to create segments.
 pub(crate) const CREATE_REQUEST: u64 = 1 << 62;
-/// Requests for records.
+/// Set in the IDs of requests to fetch records.
 pub(crate) const FETCH_REQUEST: u64 = 1 << 61;
 
-/// Records of open transactions leave with a commit, or when there are so many bytes of them.
+/// Buffered records of open transactions are sent with the next commit, or once they reach this many bytes.
 const GATHERED_BYTES: u64 = 64 << 10;
 
-/// See the module.
+/// The state shared by all handles of a [`crate::Volume`].
 pub(crate) struct Core {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) metadata: Arc<dyn MetadataStore>,
@@ -45,72 +46,74 @@ pub(crate) struct Core {
     pub(crate) confirmation: Confirmation,
     pub(crate) writing: Mutex<Writing>,
     pub(crate) stock: Stock,
-    /// Room may have become free for another mini-transaction.
+    /// Signalled when capacity may have become available for another mini-transaction.
     pub(crate) room: Condvar,
-    /// The position that nodes wait to hear has been reached; the highest number when none does.
+    /// The LSN that nodes are waiting for VDL and the read floor to reach, or `u64::MAX` if no node is waiting.
     wanted: AtomicU64,
-    /// The floor the engine wants; it reaches the nodes with the next batch.
+    /// The read floor requested by the engine. It is sent to the nodes with the next batch.
     read_floor: AtomicU64,
-    /// The lowest of the followers' holds on it.
+    /// The lowest LSN at which a follower or a page comparison has pinned the read floor.
     held_floor: AtomicU64,
     pub(crate) fetches: Fetches,
-    /// The highest LSN that somebody has waited for.
+    /// The highest LSN whose durability any caller has waited for.
     awaited: AtomicU64,
-    /// The transport was rung and has not fetched yet.
+    /// Whether the transport has been notified of outgoing messages and has not collected them yet.
     is_rung: AtomicBool,
-    /// Held while the volume grows, so that one group is made at a time. Keeps a growth that the store interrupted.
+    /// Locked while the volume grows, so that one group is created at a time. Retains a growth that a metadata store
+    /// failure interrupted.
     pub(crate) growing: Mutex<Option<Growth>>,
-    /// Answers that growth has not taken yet.
+    /// Responses to segment creation requests that the growing thread has not processed yet.
     pub(crate) created: Mutex<Vec<Message>>,
     pub(crate) creation_answered: Condvar,
-    /// The volume serves reads early: it sends nothing else, and the other messages are still the opening's.
+    /// Whether recovery is still running in the background. The volume then sends only reads, and all other messages
+    /// belong to the recovery.
     pub(crate) is_recovering: AtomicBool,
-    /// Changes of membership.
+    /// Membership changes in progress.
     pub(crate) changes: Changes,
     pub(crate) volume: VolumeId,
     pub(crate) segment_pages: u64,
-    /// Pages there is a group for.
+    /// The number of pages covered by the existing protection groups.
     pub(crate) page_count: AtomicU64,
 }
 
-/// What is known of a group without asking the writer's machine.
+/// A group's send flags, which can be checked without consulting the writer state machine.
 #[derive(Clone, Copy, Debug, Default)]
 struct Dirty {
     is_listed: bool,
-    /// Records were appended since everything was last sent.
+    /// Whether records were appended since the group last had nothing left to send.
     has_records: bool,
 }
 
-/// What a group still has to send after it was loaded.
+/// Why a group still has unsent messages after it was drained.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Unsent {
     Nothing,
-    /// What the pace or the transport does not take now.
+    /// The pacing or the transport does not allow sending them yet.
     NotDue,
-    /// What the limit of bytes kept back.
+    /// The byte limit was reached.
     OverLimit,
 }
 
-/// The writer's machine and which groups have something to send.
+/// The writer state machine, and the groups that have something to send.
 pub(crate) struct Writing {
     pub(crate) writer: WriterCore,
-    /// The budgets of [`Core::stock`].
+    /// The budgets counted by [`VolumeCore::budget_pool`].
     pub(crate) stocked: Vec<Budget>,
-    /// Where each segment is.
+    /// The node that stores each segment.
     pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
-    /// Groups with something to send, and which those are.
+    /// The queue of groups that have something to send. `dirty_flags` has the flags of each group.
     dirty: VecDeque<PgId>,
     is_dirty: Vec<Dirty>,
     announce: bool,
-    /// Bytes of changes appended since the volume was opened, once and not per copy.
+    /// Bytes of page changes appended since the volume was opened, counted once rather than per copy.
     pub(crate) redo_bytes: u64,
-    /// Those of them that were appended since something was last sent.
+    /// The part of `redo_bytes` that was appended since the last send.
     gathered_bytes: u64,
-    /// The highest position that nodes wanted to hear of and were told.
+    /// The highest LSN that nodes were waiting for and that has been announced to them.
     announced: u64,
-    /// Segments that cannot serve, and why.
+    /// Segments that cannot serve requests, each with the reason.
     pub(crate) failed: BTreeMap<Address, Refusal>,
-    /// The group whose segments the last tick asked whether they are there.
+    /// The group whose segments the last tick probed to check that they still exist.
     probed: u32,
     /// Nodes to which there is no connection.
     pub(crate) unreachable: Unreachable,
@@ -120,7 +123,7 @@ pub(crate) struct Writing {
 }
 
 impl Writing {
-    /// A group has something to send, records perhaps.
+    /// Marks a group as having something to send. `has_records` is true if that may include records.
     #[inline]
     pub(crate) fn mark(&mut self, pg: PgId, has_records: bool) {
         let at = pg.get() as usize;
@@ -134,7 +137,8 @@ impl Writing {
         }
     }
 
-    /// So many bytes of changes were appended. Returns whether they must not wait for a commit.
+    /// Counts newly appended bytes. Returns whether enough are buffered that they must be sent without waiting for a
+    /// commit.
     #[inline]
     pub(crate) fn gather(&mut self, bytes: u64) -> bool {
         self.redo_bytes += bytes;
@@ -142,12 +146,12 @@ impl Writing {
         self.gathered_bytes >= GATHERED_BYTES
     }
 
-    /// Whether there are records that nobody has asked to be sent.
+    /// Whether there are buffered records whose sending has not been requested yet.
     pub(crate) fn has_gathered(&self) -> bool {
         self.gathered_bytes > 0
     }
 
-    /// As `has_gathered`, for a caller that has them sent.
+    /// Like `has_buffered`, but resets the count. The caller must then trigger a send.
     pub(crate) fn take_gathered(&mut self) -> bool {
         std::mem::take(&mut self.gathered_bytes) > 0
     }
@@ -161,8 +165,7 @@ impl Writing {
         }
     }
 
-    /// Loads what there is for one group, one message per segment in turn, so that the copies of a batch lie
-    /// together.
+    /// Sends one group's pending messages, round-robin over its segments, so that the copies of a batch are adjacent.
     fn load_group(
         &mut self,
         pg: PgId,
@@ -190,7 +193,8 @@ impl Writing {
         if self.writer.has_any_pending(pg) { Unsent::NotDue } else { Unsent::Nothing }
     }
 
-    /// A group's segments exist: they are asked for their positions and then sent what they lack.
+    /// Registers a group's segments, which must exist. The writer then queries their positions and sends the records
+    /// they lack.
     pub(crate) fn connect_group(&mut self, pg: PgId) {
         let Some(membership) = self.writer.membership(pg).cloned() else { return };
         for member in membership.members() {
@@ -256,14 +260,15 @@ impl Core {
         }
     }
 
-    /// Tells the transport that there is something to fetch, once.
+    /// Notifies the transport that there are messages to collect, unless it has been notified already.
     pub(crate) fn ring(&self) {
         if !self.is_rung.swap(true, Ordering::AcqRel) {
             self.transport.ring();
         }
     }
 
-    /// Somebody waits for `lsn` to be durable: everything appended so far is sent, unless that is so already.
+    /// Called before waiting for `lsn` to become durable. Sends everything appended so far, unless `lsn` is durable
+    /// already.
     pub(crate) fn send_for(&self, lsn: Lsn) {
         if self.waiters.vdl() >= lsn {
             return;
@@ -274,32 +279,34 @@ impl Core {
         }
     }
 
-    /// The highest LSN that somebody has waited for.
+    /// The highest LSN whose durability any caller has waited for.
     pub(crate) fn awaited(&self) -> Lsn {
         Lsn::new(self.awaited.load(Ordering::SeqCst))
     }
 
-    /// Sends what nobody has waited for since it was appended, a commit without an answer, say.
+    /// Sends buffered records that no caller has waited for, such as those of an asynchronous commit.
     pub(crate) fn send_gathered(&self) {
         if self.writing.lock().has_gathered() {
             self.ring();
         }
     }
 
-    /// Raises the floor below which the engine reads no more. It reaches the nodes with the next batch.
+    /// Raises the read floor, the LSN below which the engine no longer reads. It is sent to the nodes with the next
+    /// batch.
     pub(crate) fn set_read_floor(&self, lsn: Lsn) {
         let before = self.read_floor.fetch_max(lsn.get(), Ordering::SeqCst);
-        // Read after the floor was raised, as `positions_wanted` reads the floor after this was set.
+        // Load `requested_position` after raising the floor. `request_positions` does the reverse, so one of the two
+        // sees the other.
         if before < lsn.get() && lsn.get() >= self.wanted.load(Ordering::SeqCst) {
             self.announce_if_wanted(&mut self.writing.lock());
         }
     }
 
-    /// The nodes cannot free space before they know that VDL and read floor have reached `lsn`. They are told
-    /// as soon as that is so, although no record may follow.
+    /// Requests an announcement once VDL and the read floor have reached `lsn`, because the nodes cannot free space
+    /// until then. It is sent even if no further record follows.
     pub(crate) fn positions_wanted(&self, lsn: Lsn) {
         let mut writing = self.writing.lock();
-        // Of several shards the one that is content with the least is told first; the others ask again.
+        // If several shards are waiting, the lowest LSN is announced first. The other shards repeat their requests.
         self.wanted.fetch_min(lsn.get(), Ordering::SeqCst);
         self.announce_if_wanted(&mut writing);
     }
@@ -308,7 +315,7 @@ impl Core {
         let wanted = self.wanted.load(Ordering::SeqCst);
         if writing.writer.vdl().min(self.read_floor()).get() >= wanted {
             self.wanted.store(u64::MAX, Ordering::SeqCst);
-            // Saying the same again would not help.
+            // Announcing the same position again would not help.
             writing.announce |= wanted > writing.announced;
             if writing.announce {
                 writing.announced = wanted;
@@ -317,7 +324,7 @@ impl Core {
         }
     }
 
-    /// A follower's hold on the read floor has changed.
+    /// Recomputes `pinned_floor` after a pin on the read floor has changed.
     pub(crate) fn note_holds(&self, writing: &mut Writing) {
         let floors = writing.tail.followers.values().map(|wants| wants.floor);
         let lowest = floors.chain(writing.tail.compared_at.iter().copied()).min();
@@ -325,14 +332,15 @@ impl Core {
         self.announce_if_wanted(writing);
     }
 
-    /// The floor the engine wants, unless a follower holds it lower.
+    /// The read floor requested by the engine, or the lowest pin if that is lower.
     pub(crate) fn read_floor(&self) -> Lsn {
-        // In this order: a hold that is missed was set later, and its VDL is not below this floor.
+        // The order of the loads matters: a pin that is missed here was set later, at a VDL that is not below this
+        // floor.
         let floor = self.read_floor.load(Ordering::SeqCst);
         Lsn::new(floor.min(self.held_floor.load(Ordering::SeqCst)))
     }
 
-    /// A connection to a node stands or has ended.
+    /// Records that a connection to a node was established or lost.
     pub(crate) fn set_reachable(&self, node: NodeId, is_reachable: bool) {
         let mut writing = self.writing.lock();
         match is_reachable {
@@ -353,11 +361,11 @@ impl Core {
             }
         }
         drop(writing);
-        // Also for one that has gone: another may have to lead in its place.
+        // Also notify after a disconnect, because another segment may have to replace this one in the leading quorum.
         self.ring();
     }
 
-    /// See `Receiver::tick`.
+    /// Implements `Receiver::tick`.
     pub(crate) fn tick(&self, resend: bool) {
         if self.waiters.ended().is_some() {
             return;
@@ -367,9 +375,9 @@ impl Core {
             writing.writer.on_tick();
         }
         writing.announce = true;
-        // A newer writer has sealed a read quorum of every group, and a write quorum of the first.
+        // Group 0 reveals a newer writer, which seals a write quorum of it but only a read quorum of the other groups.
         let mut questions = writing.status_questions(PgId::new(0), self.confirmation.request());
-        // The others take turns: a node that stays connected may lose a segment that nobody writes to.
+        // Probe the other groups round-robin, because a connected node may lose a segment that receives no writes.
         writing.probed = (writing.probed + 1) % writing.writer.group_count().max(1) as u32;
         let probed = PgId::new(writing.probed);
         writing.writer.refresh_positions(probed);
@@ -381,13 +389,13 @@ impl Core {
         self.ring();
     }
 
-    /// See `Receiver::load`.
+    /// Implements `Receiver::drain_outgoing`.
     pub(crate) fn load(&self, load: Load<'_>, send: &mut dyn FnMut(NodeId, Message)) -> bool {
-        // Cleared first: whatever is added from here on rings again.
+        // Clear the flag first, so that anything added from now on notifies the transport again.
         self.is_rung.store(false, Ordering::Release);
         let mut writing = self.writing.lock();
         let writing = &mut *writing;
-        // Records that have left before would seem quicker than they are.
+        // Only newly sent records are timed. Records that were sent earlier would appear faster than they are.
         if writing.take_gathered() && writing.throttling.machine.is_active() {
             let now_us = writing.throttling.time_us(Instant::now());
             writing.throttling.machine.on_send(now_us, writing.writer.backlog());
@@ -409,7 +417,7 @@ impl Core {
             let unsent = writing.load_group(pg, load, &mut loaded_bytes, send);
             is_left |= unsent == Unsent::OverLimit;
             if unsent != Unsent::Nothing {
-                // To the back: VDL moves only when every group's records are sent.
+                // Requeue at the back, because VDL only advances once the records of every group are sent.
                 writing.dirty.push_back(pg);
             } else {
                 writing.is_dirty[pg.get() as usize] = Dirty::default();
@@ -418,7 +426,7 @@ impl Core {
         is_left
     }
 
-    /// Takes in what nodes sent.
+    /// Processes messages received from the nodes.
     pub(crate) fn take(&self, messages: &mut Vec<Message>) {
         let mut for_writer = false;
         messages.retain(|message| {
@@ -441,7 +449,8 @@ impl Core {
             writing.note_sound(message);
             if let Message::Status(status) = message {
                 self.confirmation.note(status, &writing.writer);
-                // The segment may not have been ready to be told, or may turn out not to know.
+                // The segment may not have been ready for the last announcement, or may have lost it, so allow a
+                // repeat.
                 writing.announced = 0;
             }
             match writing.writer.on_message(message) {
@@ -465,7 +474,7 @@ impl Core {
         let after = (writing.writer.vdl(), writing.writer.unacked_bytes());
         if after.0 > before.0 {
             writing.disk_full.since = None;
-            // Under the lock, so that the end rises in order.
+            // Done under the lock, so that the published VDL only increases.
             due = self.waiters.advance(after.0);
             self.announce_if_wanted(&mut writing);
         }
@@ -473,7 +482,7 @@ impl Core {
         if after.0 > before.0 && writing.throttling.machine.is_active() {
             let now_us = writing.throttling.time_us(Instant::now());
             writing.throttling.machine.on_durable(now_us, after.0, self.awaited());
-            // The rest of what the throttle measures may have waited for the batch that is durable now.
+            // The remaining records that the throttle is timing may have been held back until this batch was durable.
             wake |= writing.throttling.machine.is_active();
             admitted = writing.throttling.next_sleeper();
         }
@@ -485,7 +494,7 @@ impl Core {
         messages.clear();
         if after != before {
             self.room.notify_all();
-            // A batch may have waited for the one that is durable now.
+            // Another batch may have been held back until this one was durable.
             wake |= self.awaited() > after.0;
         }
         if let Some(by) = fenced {
@@ -496,7 +505,8 @@ impl Core {
         }
     }
 
-    /// Takes an answer to a read, or to a request for records or to make a segment. Returns whether it was one.
+    /// Handles a response to a page read, a record fetch or a segment creation. Returns whether the message was such a
+    /// response.
     pub(crate) fn take_answer(&self, message: &Message) -> bool {
         let request = match message {
             Message::PageReply(reply) => reply.request,
@@ -537,19 +547,19 @@ impl Core {
         false
     }
 
-    /// This writer is over: everyone who waits for it is told.
+    /// Terminates this writer, and wakes all waiting threads with `error`.
     pub(crate) fn end(&self, error: VolumeError) {
-        // The waiters first: a read that is just beginning looks there once it can be found here.
+        // Terminate `waiters` first: a read that is just starting checks there after it has registered in `reads`.
         self.waiters.end(error.clone());
         self.reads.end(&error);
-        // Those who wait for room look under this lock whether the end has come.
+        // Threads that wait for capacity check for termination under this lock.
         unlock_and_notify(self.writing.lock());
         self.room.notify_all();
     }
 }
 
 impl Writing {
-    /// Whoever answers as a segment does is there, whatever was said before.
+    /// Clears a segment's failure when it sends any message other than a rejection.
     fn note_sound(&mut self, message: &Message) {
         if !self.failed.is_empty() && !matches!(message, Message::Refused(_)) {
             self.failed.remove(&message.address());

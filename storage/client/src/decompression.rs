@@ -1,13 +1,13 @@
-//! Decompressing pages on the threads that wait for them.
+//! Decompresses pages on the threads that requested them.
 
 use parking_lot::Mutex;
 use redoubt_page::PAGE_BYTES;
 use zstd::bulk::Decompressor;
 
-/// Contexts that are not in use. One for each thread would take 100 kB for every session that waits for a page.
+/// A pool of idle decompression contexts. One per thread would cost 100 kB for every session that waits for a page.
 static SPARE: Mutex<Vec<Decompressor<'static>>> = Mutex::new(Vec::new());
 
-/// Returns the length of a zstd frame's contents. Nothing if it is damaged or longer than a page.
+/// Decompresses a zstd frame and returns its length, or `None` if it is damaged or longer than a page.
 pub fn decompress(frame: &[u8], contents: &mut [u8; PAGE_BYTES]) -> Option<usize> {
     let spare = SPARE.lock().pop();
     let mut context = spare.unwrap_or_default();

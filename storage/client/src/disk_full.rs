@@ -1,10 +1,11 @@
-//! The writer's view of full disks: from a node's notice until the durable end moves again.
+//! How the writer handles full disks. The disk-full state lasts from a node's notice until VDL advances again.
 //!
-//! Meanwhile nothing more is appended, so that statements can still fail cleanly. A node that is full beside a working quorum
-//! holds appends up for one flush at most.
+//! In that state no more records are appended, so that statements can still fail cleanly. If one node is full while a
+//! quorum still works, appends are delayed by at most one flush.
 //!
-//! When work that frees space is stuck, the nodes are asked to use their disks' reserve, and all other work waits until that is
-//! closed again. The reserve must first take what is on its way already, so that is kept small while a disk is nearly full.
+//! When work that frees space is blocked, the writer requests that the nodes use their reserved disk space, and all
+//! other work waits until the reserve is closed again. The reserve must first absorb the records already in flight, so
+//! their volume is kept small while a disk is nearly full.
 
 use std::cell::Cell;
 use std::marker::PhantomData;
@@ -15,20 +16,20 @@ use redoubt_protocol::{Address, AskStatus, DISK_LOW_NOTICE, Message, USE_RESERVE
 
 use crate::core::Core;
 
-/// What may be on its way while a disk is nearly full.
+/// The limit on unacknowledged bytes while a disk is nearly full.
 const LOW_UNACKED_BYTES: u64 = 2 << 20;
-/// For how long a notice of that counts.
+/// How long a notice that a disk is nearly full stays in effect.
 const LOW_FOR: Duration = Duration::from_secs(5);
-/// A log that stands still for so long after a notice has no write quorum with room.
+/// If VDL does not advance for this long after a disk-full notice, no write quorum has free space.
 const STUCK_AFTER: Duration = Duration::from_millis(500);
-/// How long work that frees space waits for the reserve to help.
+/// How long work that frees space waits for the disk reserve to unblock it.
 const RESERVE_PATIENCE: Duration = Duration::from_secs(20);
 
 thread_local! {
     static IS_FREEING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// While it lives, what this thread appends serves to free space, and may use the reserve of a full disk.
+/// A guard that marks this thread's appends as freeing space, which lets them use the reserve of a full disk.
 #[must_use = "it counts until it is dropped"]
 #[derive(Debug)]
 pub struct FreeingSpace {
@@ -37,7 +38,7 @@ pub struct FreeingSpace {
 }
 
 impl FreeingSpace {
-    /// See the type.
+    /// Marks this thread as freeing space until the guard is dropped.
     pub fn begin() -> Self {
         Self { was_freeing: IS_FREEING.replace(true), on_this_thread: PhantomData }
     }
@@ -56,13 +57,13 @@ impl Drop for FreeingSpace {
 
 pub(crate) struct DiskFull {
     pub(crate) since: Option<Instant>,
-    /// How long writers wait before they are told.
+    /// How long writers wait before they get a disk-full error.
     pub(crate) patience: Duration,
-    /// The last notice of a disk that is nearly full.
+    /// When a node last reported that its disk is nearly full.
     low_at: Option<Instant>,
-    /// The position that work which frees space waits for, and since when.
+    /// The LSN that space-freeing work is waiting for, and when the wait began.
     freeing: Option<(Lsn, Instant)>,
-    /// When a node was last asked to use its reserve.
+    /// When the writer last requested that a node use its disk reserve.
     reserve_asked_at: Option<Instant>,
 }
 
@@ -92,12 +93,12 @@ impl DiskFull {
         !self.is_short() && self.reserve_asked_at.is_none()
     }
 
-    /// Whether a node has lately said that its disk is full, or nearly so.
+    /// Whether a node has recently reported that its disk is full or nearly full.
     pub(crate) fn is_short(&self) -> bool {
         self.since.is_some() || self.low_at.is_some_and(|at| at.elapsed() <= LOW_FOR)
     }
 
-    /// This thread needs the log to become durable up to `lsn`.
+    /// Records that this thread waits for `lsn` to become durable, if the thread is freeing space.
     #[inline]
     pub(crate) fn note_need(&mut self, lsn: Lsn) {
         if FreeingSpace::is_active() && self.freeing.is_none_or(|(known, _)| known < lsn) {
@@ -105,7 +106,7 @@ impl DiskFull {
         }
     }
 
-    /// Whether this thread is to wait no longer.
+    /// Whether this thread should stop waiting and fail with a disk-full error.
     pub(crate) fn is_overdue(&self) -> bool {
         self.has_lasted(self.patience) && !(FreeingSpace::is_active() && self.reserve_may_help())
     }
@@ -124,14 +125,14 @@ pub(crate) fn is_low_notice(message: &Message) -> bool {
 }
 
 impl Core {
-    /// A node has little room. It says so once a second.
+    /// Handles a node's notice that its disk is nearly full. The node repeats it once a second.
     pub(crate) fn note_disk_low(&self) {
         let mut writing = self.writing.lock();
         self.stock.release(&mut writing);
         writing.disk_full.low_at = Some(Instant::now());
     }
 
-    /// The node of this segment has no room for records. It says so once a second.
+    /// Handles a notice that this segment's node has no space for records. The node repeats it once a second.
     pub(crate) fn note_disk_full(&self, from: Address) {
         let mut writing = self.writing.lock();
         if writing.writer.unacked_bytes() == 0 {

@@ -1,52 +1,54 @@
-//! What can go wrong with a volume, as the engine sees it.
+//! The errors that a volume reports to the engine.
 
 use redoubt_page::{Lsn, PageId, VolumeEpoch};
 use redoubt_protocol::{DecodeError, Undecided};
 
-/// Why a volume did not do what it was asked.
+/// An error from an operation on a volume.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VolumeError {
-    /// A newer writer has opened the volume. This one is over. A commit in doubt may have become durable:
-    /// this never means that it was aborted.
+    /// A newer writer has opened the volume, so this writer is terminated. This never means that a commit in doubt was
+    /// aborted: it may have become durable.
     #[error("this writer was fenced by a newer one (volume epoch {by})")]
     Fenced {
         /// The epoch that fences this writer.
         by: VolumeEpoch,
     },
-    /// Too few segments answer. A commit in doubt may have become durable.
+    /// Too few segments respond. A commit in doubt may have become durable.
     #[error("the volume is not available: {0}")]
     Unavailable(String),
-    /// Every segment that could answer has a damaged copy of the page.
+    /// Every segment that could serve the page has a damaged copy of it.
     #[error("every copy of page {page} that can be read as of {at} is damaged")]
     Corrupt {
-        /// The page.
+        /// The damaged page.
         page: PageId,
-        /// The read point.
+        /// The LSN as of which the page was read.
         at: Lsn,
     },
-    /// An object that holds an inherited page is damaged or missing. The text names it.
+    /// An archive object that contains a clone's inherited page is damaged or missing. The message identifies the
+    /// object.
     #[error("{0}")]
     OriginDamaged(String),
-    /// The read point is below what is still kept.
+    /// The read point is below the read floor, so that version of the page is no longer retained.
     #[error("page {page} is no longer kept as of {at}; the read floor is {floor}")]
     ReadPointTooOld {
-        /// The page.
+        /// The requested page.
         page: PageId,
-        /// The read point.
+        /// The requested read point.
         at: Lsn,
-        /// The lowest read point still served.
+        /// The lowest read point that is still served.
         floor: Lsn,
     },
-    /// The nodes have no room for another protection group.
+    /// The nodes have no space for another protection group.
     #[error("no space left for another protection group")]
     OutOfSpace,
-    /// The nodes have had no room for records for some time. Nothing was appended.
+    /// The nodes have had no space for records for some time. Nothing was appended.
     #[error("could not write to the volume: No space left on device")]
     DiskFull,
-    /// The same for records that were appended. They become durable if space is freed while this writer lives.
+    /// The nodes' disks are full, but the records were already appended. They become durable if space is freed while
+    /// this writer is running.
     #[error("a commit is not durable yet and its outcome is unknown: No space left on device")]
     DiskFullInDoubt,
-    /// A change of the nodes would leave a zone without room for its segments.
+    /// Adding or draining a node would leave a zone with too few nodes for its segments.
     #[error("every zone needs {}; add another first", if *.0 == 1 { "an active node" } else { "two active nodes" })]
     ZoneTooSmall(usize),
     /// The metadata store failed.
@@ -54,25 +56,25 @@ pub enum VolumeError {
     Metadata(#[from] MetadataError),
 }
 
-/// Why a volume could not be made or opened.
+/// An error from creating or opening a volume.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// There is no volume here.
+    /// No volume exists.
     #[error("there is no volume here")]
     Absent,
-    /// There is one already.
+    /// A volume exists already.
     #[error("a volume exists here already")]
     Exists,
-    /// A newer opener has overtaken this one.
+    /// Another writer has started to open the volume with a newer epoch.
     #[error("another writer is opening the volume (volume epoch {by})")]
     Overtaken {
-        /// Its epoch.
+        /// The other writer's epoch.
         by: VolumeEpoch,
     },
-    /// Too few segments answered in time.
+    /// Too few segments responded in time.
     #[error("the volume is not available: {0}")]
     Unavailable(String),
-    /// Nothing can be decided on what the segments report.
+    /// The segments' reports do not allow a recovery decision.
     #[error("the volume cannot be recovered: {0}")]
     Undecided(#[from] Undecided),
     /// The metadata store failed.
@@ -80,13 +82,13 @@ pub enum OpenError {
     Metadata(#[from] MetadataError),
 }
 
-/// Why the metadata store did not do what it was asked.
+/// An error from the metadata store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataError {
-    /// Someone else changed the value first.
+    /// Another process changed the value first.
     #[error("the cluster's metadata were changed by another process")]
     Conflict,
-    /// What is stored is damaged, or of another version.
+    /// The stored value is damaged, or has an unknown format version.
     #[error("the cluster's metadata are damaged: {0}")]
     Damaged(String),
     /// The store does not accept this client's credentials.

@@ -1,4 +1,5 @@
-//! Following the log at its writer: durable records in the volume's order, from memory or else from the nodes.
+//! Lets code in the writer's process follow the log: it returns durable records in LSN order, from memory or else from
+//! the nodes.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,37 +19,38 @@ use crate::ranges;
 use crate::tail::Wants;
 use crate::throttle::{Backpressure, unlock_and_notify};
 
-/// A stretch ends with the mini-transactions that bring it to about this size.
+/// The approximate maximum size of a [`RecordRange`]. A range always ends at a mini-transaction boundary.
 pub const STRETCH_BYTES: usize = 4 << 20;
-/// Asked of a group at a time: its part of any one mini-transaction fits.
+/// The number of bytes requested from a group at a time. The group's part of any one mini-transaction fits.
 const FETCH_BYTES: u32 = 2 * MAX_MTR_BYTES as u32;
-/// How long one segment is waited for at first. A silence doubles it, and an answer sets it to twice the time that it took.
+/// The initial timeout for a request to one segment. A timeout doubles it, and a response sets it to twice the response
+/// time.
 const PATIENCE: Duration = Duration::from_secs(10);
 const MAX_PATIENCE: Duration = Duration::from_secs(320);
-/// How often a waiting follower looks whether an answer can still come.
+/// How often a waiting follower checks whether a response can still arrive.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// Numbers followers and their requests.
+/// The next ID for a follower or one of its requests.
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
-/// Requests for records, or for copies to compare, that are under way.
+/// The outstanding requests for records or for page copies to compare, each with the channel for its response.
 pub(crate) type Fetches = Mutex<HashMap<RequestId, mpsc::Sender<Message>>>;
 
-/// A request whose answer goes to its entry in [`Fetches`].
+/// Returns a new request ID whose response is routed through [`PendingFetches`].
 pub(crate) fn next_fetch_request() -> RequestId {
     RequestId::new(FETCH_REQUEST | NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Whole mini-transactions that follow one another.
+/// The records of consecutive, complete mini-transactions.
 #[derive(Debug)]
 pub struct Stretch {
-    /// The last record.
+    /// The LSN of the last record.
     pub upto: Lsn,
-    /// The encoded records. Their `prev_pg_lsn` means nothing.
+    /// The encoded records. Their `prev_pg_lsn` is not meaningful.
     pub records: Vec<u8>,
 }
 
-/// See the module, and [`crate::Volume::follow`].
+/// A consumer of the volume's durable records, in LSN order. Created by [`crate::Volume::follow`].
 pub struct Follower {
     core: Arc<Core>,
     id: u64,
@@ -66,22 +68,22 @@ impl Follower {
         Self { core, id, patience: Mutex::new(PATIENCE) }
     }
 
-    /// The records between two consistency points, or the first of them; nothing when the nodes have them no more. Blocks
-    /// when they are not in memory.
+    /// Returns the records between two consistency points, or a prefix of them. Returns `None` if the nodes no longer
+    /// have them. Blocks if they are not in memory.
     ///
     /// # Errors
-    /// When this writer is over, or no segment of a group answers.
+    /// Fails if this writer has terminated, or no segment of some group responds.
     ///
     /// # Panics
-    /// When `upto` is not durable.
+    /// Panics if `upto` is not durable.
     pub fn records(&self, after: Lsn, upto: Lsn) -> Result<Option<Stretch>, VolumeError> {
         assert!(upto <= self.core.waiters.vdl(), "record {upto} may yet be voided");
         let mut stretch = Stretch { upto: after, records: Vec::new() };
         while stretch.upto < upto && stretch.records.len() < STRETCH_BYTES {
-            // It grows here rather than under the lock.
+            // Grow the buffer here rather than under the lock.
             let (len, spare) = (stretch.records.len(), stretch.records.spare_capacity_mut().len());
             if spare < len.min(MAX_MTR_BYTES) {
-                // Doubling would end at a size that the allocator maps anew each time.
+                // Doubling would reach a size for which the allocator creates a new mapping every time.
                 stretch.records.reserve_exact((3 * len).min(STRETCH_BYTES + MAX_MTR_BYTES - len));
             }
             if !self.core.writing.lock().tail.extend(&mut stretch, upto) {
@@ -91,14 +93,15 @@ impl Follower {
         if after < upto && stretch.records.is_empty() { self.fetch(after, upto) } else { Ok(Some(stretch)) }
     }
 
-    /// Records up to this one need not be kept in memory for this follower.
+    /// Allows the records up to `upto` to be dropped from memory, because this follower no longer needs them.
     pub fn forget(&self, upto: Lsn) {
         let tail = &mut self.core.writing.lock().tail;
         tail.followers.entry(self.id).and_modify(|wants| wants.after = upto);
         tail.trim();
     }
 
-    /// Says how this follower slows writers. That ends after `lease`, because a follower that hangs must slow nobody.
+    /// Sets how this follower slows down writers. The setting expires after `lease`, so that a hung follower does not
+    /// slow them forever.
     pub fn set_backpressure(&self, backpressure: Option<Backpressure>, lease: Duration) {
         let backpressure = backpressure.map(|backpressure| (backpressure, Instant::now() + lease));
         let mut writing = self.core.writing.lock();
@@ -106,14 +109,14 @@ impl Follower {
         unlock_and_notify(writing);
     }
 
-    /// About how much is kept for it.
+    /// The approximate number of bytes retained in memory for this follower.
     pub fn kept_bytes(&self) -> usize {
         let tail = &self.core.writing.lock().tail;
         tail.bytes_above(tail.followers[&self.id].after)
     }
 
-    /// Keeps the read floor from rising above `lsn`, until the next call; `Lsn::MAX` lets it go. The floor may be higher
-    /// already, so a first hold is good from the VDL on that is returned.
+    /// Prevents the read floor from rising above `lsn` until the next call. `Lsn::MAX` releases the pin. The floor may
+    /// already be higher, so a new pin only protects read points from the returned VDL on.
     pub fn hold_read_floor(&self, lsn: Lsn) -> Lsn {
         let mut writing = self.core.writing.lock();
         writing.tail.followers.entry(self.id).and_modify(|wants| wants.floor = lsn);
@@ -121,20 +124,20 @@ impl Follower {
         writing.writer.vdl()
     }
 
-    /// Pages as of the durable end, under a hold that ends with the call. Blocks.
+    /// Reads pages as of VDL, and pins the read floor during the call. Blocks.
     ///
     /// # Errors
-    /// As [`crate::Volume::read_page`].
+    /// Same as [`crate::Volume::read_page`].
     pub fn read_pages(&self, pages: &[PageId]) -> Result<Vec<Page>, VolumeError> {
         let read = ranges::read(&*self.core, pages, self.hold_read_floor(self.core.waiters.vdl()), None);
         self.hold_read_floor(Lsn::MAX);
         read.into_iter().collect()
     }
 
-    /// Waits until all that was appended so far is durable.
+    /// Waits until all records appended so far are durable.
     ///
     /// # Errors
-    /// When this writer is over.
+    /// Fails if this writer has terminated.
     pub fn wait_for_appended(&self) -> Result<(), VolumeError> {
         let writing = self.core.writing.lock();
         let last = writing.before(writing.writer.next_lsn());
@@ -143,28 +146,29 @@ impl Follower {
         self.core.waiters.wait_blocking(last)
     }
 
-    /// Whether this position is part of the volume for good: neither voided nor above VDL.
+    /// Whether `lsn` is permanently part of the volume: neither truncated nor above VDL.
     pub fn is_durable(&self, lsn: Lsn) -> bool {
         let writer = &self.core.writing.lock().writer;
         lsn <= writer.vdl() && !writer.history().is_voided(lsn)
     }
 
-    /// Whether a node's disk is full, or nearly so. What is discarded above the read floor frees no space.
+    /// Whether a node's disk is full or nearly full. Pages discarded above the read floor free no space.
     pub fn is_disk_short(&self) -> bool {
         self.core.writing.lock().disk_full.is_short()
     }
 
-    /// The cluster's metadata, for what a follower must know under the next writer.
+    /// The cluster's metadata store, where a follower keeps state that must survive a change of writer.
     pub fn metadata(&self) -> &dyn MetadataStore {
         &*self.core.metadata
     }
 
-    /// Pages in each segment.
+    /// The number of pages in each segment.
     pub fn segment_pages(&self) -> u64 {
         self.core.segment_pages
     }
 
-    /// Merges the first records of every group, as far as the volume's chain is whole.
+    /// Fetches each group's first records above `after`, and merges them up to the first gap in the volume's record
+    /// chain.
     fn fetch(&self, after: Lsn, upto: Lsn) -> Result<Option<Stretch>, VolumeError> {
         let mut batches = Vec::new();
         let groups = self.core.writing.lock().writer.group_count() as u32;
@@ -190,7 +194,8 @@ impl Follower {
         Ok((whole_bytes > 0).then_some(stretch))
     }
 
-    /// A group's first records above `after`; nothing when there are none, or none any more.
+    /// Fetches a group's first records above `after`. Returns `None` if there are none, or the nodes no longer have
+    /// them.
     fn fetch_group(&self, pg: PgId, after: Lsn) -> Result<Option<RecordBatch>, VolumeError> {
         let writing = self.core.writing.lock();
         let Some(upto) = writing.writer.pg_tail(pg).filter(|tail| *tail > after) else { return Ok(None) };
@@ -254,7 +259,7 @@ impl Drop for Follower {
 }
 
 impl Writing {
-    /// The record that the one with this number follows in the volume.
+    /// The LSN of the record that precedes `lsn` in the volume, skipping truncated ranges.
     pub(crate) fn before(&self, lsn: Lsn) -> Lsn {
         self.writer.history().clipped(lsn.checked_sub(1).unwrap_or_default())
     }

@@ -1,4 +1,4 @@
-//! The driver of the protocol's growth machine, and the layout's records in the metadata store.
+//! Drives the protocol's `GrowthCore`, and reads and writes the volume's layout in the metadata store.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,10 +17,10 @@ use crate::metadata::{MetadataStore, Revised, VOLUME_KEY, VolumeRecord, group_ke
 use crate::placement::Placement;
 use crate::transport::Transport;
 
-/// Memberships that are read in one request, and groups that are added on one look at the writer's layout.
+/// How many memberships are read in one request, and how many groups are added per snapshot of the writer's layout.
 const GROUPS_TOGETHER: usize = 512;
 
-/// Numbers the requests to make segments.
+/// The next ID for a request to create segments.
 static NEXT_REQUEST: AtomicU64 = AtomicU64::new(1);
 
 pub(crate) fn next_create_request() -> RequestId {
@@ -54,8 +54,8 @@ impl Growth {
         Ok(Self { machine, begun: Instant::now() })
     }
 
-    /// Runs the machine to its end. After the outer error it has not ended, and is to be run again. `wait` returns the
-    /// answers that have come by a deadline.
+    /// Runs the state machine to completion. After an outer error it is unfinished and must be run again. `wait`
+    /// returns the responses that arrive before a deadline.
     pub(crate) fn run(
         &mut self,
         metadata: &dyn MetadataStore,
@@ -126,7 +126,7 @@ impl From<GrowthError> for VolumeError {
     }
 }
 
-/// Changes the volume's record, again if somebody else was faster. Returns it as it is afterwards.
+/// Updates the volume record, retrying if another process changed it first. Returns the updated record.
 pub(crate) fn change_volume(
     metadata: &dyn MetadataStore,
     change: impl Fn(&mut VolumeRecord) -> Result<(), VolumeError>,
@@ -141,7 +141,7 @@ pub(crate) fn change_volume(
     }
 }
 
-/// The volume's record and its revision.
+/// Reads the volume record and its revision.
 pub(crate) fn read_volume(metadata: &dyn MetadataStore) -> Result<(VolumeRecord, u64), VolumeError> {
     Ok(find_volume(metadata)?.ok_or_else(|| MetadataError::Damaged("the volume's record is gone".into()))?)
 }
@@ -155,7 +155,8 @@ pub(crate) fn find_volume(
         .transpose()
 }
 
-/// A membership is stored as the message that would install it: versioned, checked, documented.
+/// Encodes a membership as the `WriteMembership` message that would install it, a format that is versioned, validated
+/// and documented.
 fn encode_membership(pg: PgId, membership: &Arc<Membership>) -> Vec<u8> {
     let segment = membership.members()[0].segment;
     let message = Message::WriteMembership(WriteMembership {
@@ -170,7 +171,7 @@ fn encode_membership(pg: PgId, membership: &Arc<Membership>) -> Vec<u8> {
     bytes
 }
 
-/// The memberships of all groups.
+/// Reads the memberships of all groups.
 pub(crate) fn read_groups(
     metadata: &dyn MetadataStore,
     groups: u32,
@@ -178,7 +179,7 @@ pub(crate) fn read_groups(
     (0..).zip(find_groups(metadata, groups)?).map(|(pg, found)| found.ok_or_else(|| missing(pg))).collect()
 }
 
-/// The same, with nothing for a key that is missing.
+/// Like `read_groups`, but with `None` for each missing key.
 pub(crate) fn find_groups(
     metadata: &dyn MetadataStore,
     groups: u32,
@@ -197,13 +198,13 @@ fn missing(pg: u32) -> MetadataError {
     MetadataError::Damaged(format!("{} is missing", group_key(pg)))
 }
 
-/// A membership as it is stored.
+/// A membership and its revision in the metadata store.
 pub(crate) struct StoredGroup {
     pub(crate) membership: Arc<Membership>,
     pub(crate) revision: u64,
 }
 
-/// The membership of one group.
+/// Reads the membership of one group.
 pub(crate) fn read_group(metadata: &dyn MetadataStore, pg: u32) -> Result<StoredGroup, MetadataError> {
     find_group(metadata, pg)?.ok_or_else(|| missing(pg))
 }
@@ -217,7 +218,7 @@ pub(crate) fn find_group(
 
 fn decode_group(pg: u32, stored: Option<Revised>) -> Result<Option<StoredGroup>, MetadataError> {
     let Some(mut stored) = stored else { return Ok(None) };
-    // This message has been the same since version 2.
+    // The encoding of this message has not changed since protocol version 2.
     if let Some(version @ 2) = stored.value.first_mut() {
         *version = PROTOCOL_VERSION;
     }
@@ -229,7 +230,7 @@ fn decode_group(pg: u32, stored: Option<Revised>) -> Result<Option<StoredGroup>,
     }
 }
 
-/// Puts a group's next membership in the place of the one that was read at this revision.
+/// Replaces a group's stored membership with `next`, provided that it is still at `revision`.
 pub(crate) fn write_group(
     metadata: &dyn MetadataStore,
     pg: PgId,
@@ -249,7 +250,7 @@ pub(crate) fn put_group(
 }
 
 impl Core {
-    /// Makes groups until there is one for this page.
+    /// Adds protection groups until one covers the page `up_to`.
     pub(crate) fn grow(&self, up_to: PageId) -> Result<(), VolumeError> {
         let mut unfinished = self.growing.lock();
         let is_short = || self.page_count.load(Ordering::Acquire) <= up_to.get();
@@ -292,7 +293,7 @@ impl Core {
             .run(metadata, &*self.transport, layout, keep_up, |deadline| self.wait_for_answers(deadline))?;
         *unfinished = None;
         if outcome == Err(GrowthError::Overtaken) {
-            // Only an opening can take that group in.
+            // Only a new recovery can adopt the group that the other process added.
             self.end(GrowthError::Overtaken.into());
         }
         let (group, mut writing) = (outcome?, self.writing.lock());

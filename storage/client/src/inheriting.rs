@@ -1,7 +1,8 @@
-//! A clone's volume. Its nodes have only the pages that it has changed; the others are inherited from its origin.
+//! Page inheritance for clones. A clone's nodes store only the pages that it has changed. It reads the others from its
+//! origin, the archived volume that it was cloned from.
 //!
-//! Its LSNs begin above the origin's, so a page's LSN tells whose it is. The first record for an inherited page is a full
-//! image that follows nothing, so that nodes need not know of clones.
+//! A clone's LSNs start above the origin's, so a page's LSN shows which of the two it comes from. The first record for
+//! an inherited page is a full image with no predecessor, so the nodes need no special handling for clones.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,25 +16,26 @@ use crate::read_only::ReadOnlyVolume;
 use crate::reads::Source;
 use crate::volume::Volume;
 
-/// The origin's LSN; zero once the volume needs it no more.
+/// The metadata key that stores the LSN of the clone's origin. The value is zero once the clone no longer needs its
+/// origin.
 const KEY: &str = "origin";
 
-/// Another volume's pages at one consistency point.
+/// The pages of a clone's origin: another volume as of one consistency point.
 pub trait Inherited: Send + Sync {
-    /// That point.
+    /// The LSN of the consistency point at which the clone was made.
     fn lsn(&self) -> Lsn;
-    /// A page, which may be absent. Blocks.
+    /// Reads a page, which may be absent (never written). Blocks.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the page cannot be read.
     fn page(&self, page: PageId) -> Result<Page, VolumeError>;
-    /// The same, without logging a failure.
+    /// Like `page`, but does not log a failure.
     fn try_page(&self, page: PageId) -> Option<Page> {
         self.page(page).ok()
     }
 }
 
-/// Opens the origin. It is called only for a volume that has one.
+/// A callback that opens a clone's origin. It is only called for a volume that has one.
 pub type OpenOrigin<'a> = &'a dyn Fn() -> Result<Arc<dyn Inherited>, String>;
 
 #[derive(Default)]
@@ -54,7 +56,7 @@ impl Inheritance {
         Lsn::new(self.lsn.load(Ordering::Acquire))
     }
 
-    /// The volume's page, given the nodes'.
+    /// Returns the page read from the nodes, or the origin's page if the nodes have never stored it.
     pub(crate) fn complete(&self, page: Page) -> Result<Page, VolumeError> {
         let Some(origin) = (!page.is_initialised()).then(|| self.origin.read().clone()).flatten() else {
             return Ok(page);
@@ -62,7 +64,7 @@ impl Inheritance {
         if let Some(inherited) = origin.try_page(page.page_id()) {
             return Ok(inherited);
         }
-        // Another instance may have detached the volume and deleted the origin. Then the page was never written.
+        // Another instance may have detached the clone and deleted the origin. In that case the page was never written.
         if self.metadata.get().is_some_and(|metadata| matches!(stored_lsn(&**metadata), Ok(Some(0)))) {
             *self.origin.write() = None;
             return Ok(page);
@@ -93,28 +95,28 @@ fn stored_lsn(metadata: &dyn MetadataStore) -> Result<Option<u64>, MetadataError
 }
 
 impl Volume {
-    /// Gives a clone its origin. To be called for any volume before a page is read.
+    /// Attaches a clone to its origin. Must be called on every volume before any page is read.
     ///
     /// # Errors
-    /// When it needs an origin and gets none, or one of another moment.
+    /// Fails if the volume needs an origin and `open` fails or returns one at a different LSN.
     pub fn inherit(&self, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
         self.core.reads.inheritance.open(&self.core.metadata, open)
     }
 
-    /// The LSN of its origin, while it reads from one.
+    /// The LSN of the clone's origin, or `None` if the volume does not read from one.
     pub fn origin_lsn(&self) -> Option<Lsn> {
         Some(self.core.reads.inheritance.lsn()).filter(|lsn| *lsn > Lsn::ZERO)
     }
 
-    /// No instance or follower reads below this any more, whether or not the nodes have been told.
+    /// The LSN below which no instance or follower reads any more, even if it has not been sent to the nodes yet.
     pub fn lowest_read_point(&self) -> Lsn {
         self.core.read_floor()
     }
 
-    /// Notes durably which origin it needs, and lets go of the one that it has.
+    /// Durably records the LSN of the origin that the volume needs, if any, and releases the current origin.
     ///
     /// # Errors
-    /// When the metadata store fails.
+    /// Fails if the metadata store fails.
     pub fn set_origin_lsn(&self, lsn: Option<Lsn>) -> Result<(), VolumeError> {
         let (metadata, inheritance) = (&self.core.metadata, &self.core.reads.inheritance);
         let revision = metadata.read(KEY)?.map(|stored| stored.revision);
@@ -126,10 +128,10 @@ impl Volume {
 }
 
 impl ReadOnlyVolume {
-    /// As [`Volume::inherit`].
+    /// Attaches a clone to its origin, like [`Volume::attach_origin`].
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`Volume::attach_origin`].
     pub fn inherit(&self, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
         self.reads().inheritance.open(&self.metadata, open)
     }

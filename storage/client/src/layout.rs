@@ -1,4 +1,4 @@
-//! Checking the stored layout against the nodes, and writing back what the metadata store has lost.
+//! Verifies the stored volume layout against the nodes, and restores any part that the metadata store has lost.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,23 +18,24 @@ use crate::opening::Receiver;
 use crate::transport::Transport;
 use crate::volume::Volume;
 
-/// How long a tentative result waits for the remaining nodes.
+/// How long to wait for the remaining nodes once the survey has a tentative result.
 const STRAGGLERS: Duration = Duration::from_secs(1);
-/// A survey that took longer is repeated: the store may have changed and been restored meanwhile.
+/// A survey that takes longer than this is repeated, because the store may have changed and been restored in the
+/// meantime.
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 
-/// When questions to every group of a volume are asked again.
+/// The retry interval for requests that are sent to every group of a volume.
 pub(crate) fn resend_after(groups: u32) -> Duration {
     Duration::from_millis(250) + groups * Duration::from_micros(100)
 }
 
 impl Volume {
-    /// Asks the cluster's `nodes` what they hold, and corrects a store that is stale or empty. To be called before
-    /// deciding between [`Volume::create`] and [`Volume::open`].
+    /// Queries which segments the cluster's `nodes` store, and corrects the metadata store if it is stale or empty.
+    /// Call this before choosing between [`Volume::create`] and [`Volume::open`].
     ///
     /// # Errors
-    /// When too few nodes answer to tell, the store describes another volume, or it fails.
+    /// Fails if too few nodes respond to determine the layout, or if the store describes another volume or fails.
     pub fn verify_layout(
         nodes: &[(NodeId, Zone)],
         metadata: &dyn MetadataStore,
@@ -62,7 +63,7 @@ impl Volume {
 }
 
 impl Core {
-    /// The layout that is in force.
+    /// The layout that the writer currently uses.
     pub(crate) fn layout(&self) -> VolumeLayout {
         let writing = self.writing.lock();
         let (writer, volume_epoch) = (&writing.writer, writing.writer.volume_epoch());
@@ -75,7 +76,7 @@ impl Core {
         VolumeLayout { volume: self.volume, segment_pages: self.segment_pages, counters, groups }
     }
 
-    /// Writes this writer's layout back if the store has fallen behind it.
+    /// Writes this writer's layout to the metadata store if the store's is older.
     pub(crate) fn restore_layout(&self) -> Result<(), VolumeError> {
         restore_if_behind(&*self.metadata, &self.layout())
     }
@@ -153,7 +154,7 @@ fn run_survey(
     }
 }
 
-/// The record comes last, so a restore that is cut short is done again.
+/// Writes `layout` to the metadata store. The volume record is written last, so an interrupted restore is repeated.
 fn restore(
     metadata: &dyn MetadataStore,
     found: Option<(VolumeRecord, u64)>,
@@ -192,15 +193,16 @@ fn restore(
     Ok(())
 }
 
-/// A node that has gained its first segment since was added, and one that has lost its last was drained. An earlier
-/// restore may have rewritten some of the groups already, so every zone is also given the nodes that a group needs.
+/// Infers the active nodes. A node that has gained its first segment since `stored` was added, and one that has lost
+/// its last was drained. An earlier restore may already have rewritten some groups, so each zone is also filled up to
+/// the number of nodes that a group needs.
 fn active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zone)> {
     fn holders<'a>(groups: impl Iterator<Item = &'a Arc<Membership>>) -> BTreeSet<(NodeId, Zone)> {
         groups.flat_map(|group| group.members()).map(|member| (member.node, member.zone)).collect()
     }
     let (before, now) = (holders(stored.groups.iter().flatten()), holders(layout.groups.iter()));
     let first_unknown = stored.counters.next_segment;
-    // Then nothing tells an idle node from one that was drained.
+    // If groups were rewritten, an idle node cannot be distinguished from a drained one.
     let is_rewritten = stored.groups.iter().flatten().any(|group| group.last_segment() >= first_unknown);
     let kept =
         stored.active.iter().filter(|node| now.contains(node) || !before.contains(node) && !is_rewritten);
@@ -243,7 +245,7 @@ mod tests {
             Arc::new(Membership::uniform(MembershipEpoch::new(1), members.into()).expect("a group"))
         };
         let nodes = |ids: [u16; 2]| ids.map(|id| (NodeId::new(id), zone)).to_vec();
-        // Node 7 has replaced node 2, and the key of group 0 says so already.
+        // Node 7 has replaced node 2, and the stored membership of group 0 already reflects that.
         for (next_segment, in_second) in [(5, (2, 4)), (20, (2, 4)), (5, (7, 11))] {
             let counters = VolumeCounters { next_segment, ..VolumeCounters::NONE };
             let groups = vec![group([(1, 1), (7, 10)]), group([(1, 3), (7, 11)])];

@@ -1,9 +1,9 @@
-//! The volume as the engine sees it: pages as of a position, mini-transactions appended, the durable end of the
-//! log.
+//! The engine's interface to a volume: read pages as of an LSN, append mini-transactions, and wait for them to be
+//! durable.
 //!
-//! The machines of `redoubt-protocol` decide; this crate holds the writer's under one short lock, carries its
-//! messages over a [`Transport`], wakes those who wait, and asks a second segment when the first is slow. It
-//! knows nothing of disks, and nothing of what the engine keeps in its pages. See this crate's README.
+//! The state machines in `redoubt-protocol` make the decisions. This crate runs the writer state machine under one
+//! briefly held lock, sends its messages over a [`Transport`], wakes waiting threads, and hedges slow reads to a second
+//! segment. It does not depend on disks or on what the engine stores in its pages. See this crate's README.
 
 mod comparison;
 mod confirmation;

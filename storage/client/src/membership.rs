@@ -1,6 +1,7 @@
-//! The driver of the protocol's membership machine, for an opener and for a writer.
+//! Drives the protocol's `MembershipCore`, both during recovery and while the writer runs.
 //!
-//! A writer has a thread for it, because requests wait for the metadata store and the way of the data must not.
+//! A running writer uses a separate thread for this, because its requests block on the metadata store and the data path
+//! must not.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Weak};
@@ -21,34 +22,34 @@ use crate::placement::Placement;
 use crate::transport::Transport;
 use crate::volume::Volume;
 
-/// The interval of the machine's ticks.
+/// The interval between ticks of the membership state machine.
 const LOOK: Duration = Duration::from_millis(250);
-/// How long a node may take to make a segment.
+/// How long a node may take to create a segment.
 const PATIENCE_MS: u64 = 10_000;
 
 /// Nodes to which there is no connection.
 pub(crate) type Unreachable = HashSet<NodeId>;
 
-/// The machine, and what its driver remembers.
+/// The membership state machine and its driver's state.
 #[derive(Debug)]
 pub(crate) struct Changes {
-    /// Never held during I/O.
+    /// The state machine. This lock is never held during I/O.
     pub(crate) machine: Mutex<MembershipCore>,
-    /// Held while the metadata store is asked.
+    /// Locked for the duration of requests to the metadata store.
     store_turn: Mutex<StoreTurn>,
     begun: Instant,
 }
 
 #[derive(Debug, Default)]
 struct StoreTurn {
-    /// A failure of the metadata store was logged, and nothing has succeeded since.
+    /// Whether a metadata store failure was logged and no request has succeeded since.
     has_complained: bool,
     joined: BTreeMap<NodeId, Zone>,
     replace_after: Option<Duration>,
 }
 
 impl Changes {
-    /// For the opener that has taken the record's epoch.
+    /// Creates the driver for the writer that has acquired the volume epoch in `record`.
     pub(crate) fn new(record: &VolumeRecord) -> Self {
         let new = NewSegment {
             volume: record.volume,
@@ -60,7 +61,7 @@ impl Changes {
         Self { machine, store_turn: Mutex::default(), begun: Instant::now() }
     }
 
-    /// The change of a group, if there is one.
+    /// The status of the group's membership change, if one is in progress.
     pub(crate) fn of(&self, pg: PgId) -> Option<ChangeStatus> {
         self.machine.lock().change(pg)
     }
@@ -71,7 +72,7 @@ impl Changes {
         }
     }
 
-    /// One tick for an opener. Returns whether a group has got another membership.
+    /// Runs one tick during recovery. Returns whether any group's membership has changed.
     pub(crate) fn tick_opening(
         &self,
         opening: &mut OpeningCore,
@@ -87,7 +88,7 @@ impl Changes {
         machine.set_pool(active.map(|active| NodePool { active, ..NodePool::default() }));
         machine.observe(self.now_ms(), unreachable.iter().copied());
         machine.tick_opening(opening);
-        // A writer moves segments between nodes only if it is told to follow the placement.
+        // A running writer moves segments between nodes only after `follow_placement` has been called.
         machine.set_pool(None);
         let outputs: Vec<_> = std::iter::from_fn(|| machine.poll_output()).collect();
         drop(machine);
@@ -101,7 +102,8 @@ impl Changes {
         self.begun.elapsed().as_millis() as u64
     }
 
-    /// Carries out the machine's requests, up to the first that fails. Returns whether there were any and none did.
+    /// Executes the state machine's metadata requests until one fails. Returns whether there was at least one and all
+    /// succeeded.
     fn ask_store(&self, metadata: &dyn MetadataStore) -> bool {
         let (mut turn, mut has_asked) = (self.store_turn.lock(), false);
         loop {
@@ -170,7 +172,7 @@ fn carry_out(output: MembershipOutput, transport: &dyn Transport) {
     }
 }
 
-/// Ticks for as long as the volume is used.
+/// Starts the thread that ticks the membership state machine for as long as the volume is in use.
 pub(crate) fn start(core: &Arc<Core>) {
     let watched = Arc::downgrade(core);
     let spawned = std::thread::Builder::new().name("redoubt-members".into()).spawn(move || watch(&watched));
@@ -196,8 +198,8 @@ fn watch(watched: &Weak<Core>) {
 }
 
 impl Volume {
-    /// Names all nodes that have joined the cluster. From the next `follow_placement` on, those without a part in the volume
-    /// take the place of a node that has been away for `replace_after`.
+    /// Sets the list of all nodes that have joined the cluster. From the next `follow_placement` on, those that the
+    /// volume does not use serve as spares, and replace a node that has been unreachable for `replace_after`.
     pub fn set_spares(&self, joined: BTreeMap<NodeId, Zone>, replace_after: Option<Duration>) {
         let mut turn = self.core.changes.store_turn.lock();
         (turn.joined, turn.replace_after) = (joined, replace_after);
@@ -245,7 +247,7 @@ impl Core {
         Ok(())
     }
 
-    /// By the memberships that are in force.
+    /// The nodes that have a segment in any membership that is currently in effect.
     fn nodes_in_quorums(&self) -> BTreeSet<NodeId> {
         self.layout()
             .groups

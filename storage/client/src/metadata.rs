@@ -1,5 +1,5 @@
-//! What is known about a volume outside of it: who it is, its writer's epoch, which segments make up which
-//! group. Small, rarely changed, changed by compare-and-set. Nothing on the way of the data asks it.
+//! Metadata stored outside the volume: its identity, its writer's epoch, and the segments of each group. The values are
+//! small, change rarely, and are updated by compare-and-set. The data path never reads them.
 
 use std::collections::BTreeMap;
 
@@ -9,40 +9,41 @@ use redoubt_protocol::{NodeId, VolumeCounters, VolumeId, Zone};
 
 use crate::error::MetadataError;
 
-/// A value as it was read: the number rises with every change of the key.
+/// A value from the metadata store, with its revision. The revision increases with every change to the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revised {
-    /// What to expect when changing it.
+    /// The revision to pass to `compare_and_set` when changing the value.
     pub revision: u64,
-    /// The value.
+    /// The stored bytes.
     pub value: Vec<u8>,
 }
 
-/// A strongly consistent store of small values. Embedded it is a few control files; in a cluster, etcd.
+/// A strongly consistent store of small values: a few control files in embedded mode, or etcd in a cluster.
 pub trait MetadataStore: Send + Sync {
-    /// The value of a key, or nothing.
+    /// Returns the value of a key, or `None` if it is absent.
     ///
     /// # Errors
-    /// When the store cannot be reached or the value is damaged, which is not the same as absent.
+    /// Fails if the store is unreachable or the value is damaged. A damaged value is never reported as absent.
     fn read(&self, key: &str) -> Result<Option<Revised>, MetadataError>;
 
-    /// The values of neighbouring keys, which are given in rising order. A store behind a network reads them as one range.
+    /// Reads adjacent keys, which must be in ascending order. A remote store reads them with one range request.
     ///
     /// # Errors
-    /// As `read`.
+    /// Same as `read`.
     fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
         keys.iter().map(|key| self.read(key)).collect()
     }
 
-    /// Sets a key that is still as it was: absent, or at this revision. Durable when it returns. Gives the
-    /// new revision.
+    /// Sets a key if it is still at the `expected` revision, or still absent for `None`. The write is durable on
+    /// return. Returns the new revision.
     ///
     /// # Errors
-    /// `Conflict` when it is not, in which case nothing was changed; otherwise it may have been, or may still be.
+    /// Returns `Conflict` if the revision differs, in which case nothing was changed. After any other error the write
+    /// may have happened, or may still happen.
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError>;
 }
 
-/// A store in memory, for tests.
+/// An in-memory metadata store for tests.
 #[derive(Debug, Default)]
 pub struct MemoryMetadata {
     values: Mutex<BTreeMap<String, Revised>>,
@@ -65,39 +66,40 @@ impl MetadataStore for MemoryMetadata {
     }
 }
 
-/// The epoch of the newest writer, if there is a volume.
+/// The epoch of the newest writer, or `None` if there is no volume.
 ///
 /// # Errors
-/// As [`MetadataStore::read`].
+/// Same as [`MetadataStore::read`].
 pub fn newest_epoch(store: &dyn MetadataStore) -> Result<Option<VolumeEpoch>, MetadataError> {
     store.read(VOLUME_KEY)?.map(|stored| Ok(VolumeRecord::decode(&stored.value)?.volume_epoch)).transpose()
 }
 
-/// The volume's key.
+/// The metadata key of the [`VolumeRecord`].
 pub(crate) const VOLUME_KEY: &str = "volume";
 const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 1 + 16 + 8 + 8 + 8 + 8 + 4 + 2;
 
-/// A protection group's key.
+/// The metadata key of a protection group's membership.
 pub(crate) fn group_key(pg: u32) -> String {
     format!("group-{pg:08}")
 }
 
-/// What is stored of the volume itself.
+/// The volume-wide entry in the metadata store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct VolumeRecord {
     pub(crate) volume: VolumeId,
-    /// Pages in each segment; fixed.
+    /// The number of pages in each segment. It never changes.
     pub(crate) segment_pages: u64,
-    /// How many LSNs may be above the allocation base; fixed, as every recovery voids that many.
+    /// How many LSNs may be allocated above the allocation base. It never changes, because every recovery truncates
+    /// that many.
     pub(crate) allocation_limit: u64,
     /// The newest writer's epoch.
     pub(crate) volume_epoch: VolumeEpoch,
-    /// The identity that the next segment gets. Raised before the segment is made: none is used twice.
+    /// The ID of the next segment. It is incremented before the segment is created, so no ID is used twice.
     pub(crate) next_segment: u64,
-    /// How many protection groups there are.
+    /// The number of protection groups.
     pub(crate) groups: u32,
-    /// The nodes that new groups are put on.
+    /// The nodes on which new groups are placed.
     pub(crate) nodes: Vec<(NodeId, Zone)>,
 }
 

@@ -1,7 +1,8 @@
-//! A second copy of the records that the segments cannot tell: a member never believes a store that is older than its copy.
+//! A local copy of the metadata that cannot be rebuilt from the segments. A cluster member never trusts a store that is
+//! older than its copy.
 //!
-//! A store's revisions are given out again after a restore, so each value carries its own version, in a trailer.
-//! A value without one, from an earlier release, has version zero.
+//! A store reuses revisions after it is restored, so each value carries its own version in a trailer. A value without a
+//! trailer comes from an earlier release and has version zero.
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,17 +11,19 @@ use std::time::UNIX_EPOCH;
 use crate::error::MetadataError;
 use crate::metadata::{MetadataStore, Revised};
 
-/// The keys that are copied. The layout is rebuilt from the segments; roles and addresses are announced again.
+/// The keys that are mirrored. The others need no copy: the layout is rebuilt from the segments, and roles and
+/// addresses are announced again.
 pub const MIRRORED_KEYS: &[&str] =
     &["registry", "credentials", "configuration", "origin", "archive", "archive-location", "reservation"];
 
 const MARK: &str = "\n#version ";
 const TRAILER_BYTES: usize = MARK.len() + 16 + 1 + 16;
 
-/// The number of changes, then the time of the last. Of two values with the same number, the later was made from a stale one.
+/// A value's change count and the time of its last change. If two values have the same count, the later one was derived
+/// from a stale value and ranks lower.
 type Version = (u64, Reverse<u64>);
 
-/// A store and this member's copy of it.
+/// A metadata store together with this cluster member's local copy of it.
 pub struct MirroredMetadata {
     store: Box<dyn MetadataStore>,
     copy: Box<dyn MetadataStore>,
@@ -28,15 +31,15 @@ pub struct MirroredMetadata {
 }
 
 impl MirroredMetadata {
-    /// Nothing is read yet.
+    /// Wraps `store` and `copy` without reading either.
     pub fn new(store: Box<dyn MetadataStore>, copy: Box<dyn MetadataStore>) -> Self {
         Self { store, copy, is_copy_failing: AtomicBool::new(false) }
     }
 
-    /// The newest value that this member has seen, without asking the store.
+    /// Returns the newest value that this member has seen, without contacting the store.
     ///
     /// # Errors
-    /// When the copy cannot be read, or has missed a change.
+    /// Fails if the copy cannot be read or has missed a change.
     pub fn read_copy(&self, key: &str) -> Result<Option<Vec<u8>>, MetadataError> {
         if self.is_copy_failing.load(Ordering::Relaxed) {
             return Err(MetadataError::Failed("this member's copy is out of date".into()));
@@ -44,18 +47,18 @@ impl MirroredMetadata {
         Ok(self.copy.read(key)?.map(|copied| without_version(&copied.value).to_vec()))
     }
 
-    /// Brings store and copy to the newer of their values, for every key.
+    /// For every mirrored key, updates the store or the copy to the newer of their two values.
     ///
     /// # Errors
-    /// When the store fails.
+    /// Fails if the store fails.
     pub fn synchronize(&self) -> Result<(), MetadataError> {
         MIRRORED_KEYS.iter().try_for_each(|key| self.newest(key).map(drop))
     }
 
-    /// With its trailer.
+    /// Returns the newer of the store's and the copy's value, including its trailer, and updates the other.
     fn newest(&self, key: &str) -> Result<Option<Revised>, MetadataError> {
         loop {
-            // The copy first: a sound store is then never the older one.
+            // Read the copy first, so that a healthy store never appears to be the older one.
             let (copied, stored) = (self.copy.read(key).ok().flatten(), self.store.read(key)?);
             let [copy_version, store_version] =
                 [&copied, &stored].map(|found| found.as_ref().map(version_of));
@@ -81,7 +84,8 @@ impl MirroredMetadata {
         }
     }
 
-    /// A failure is only logged: the store has the value, and the next read tries again.
+    /// Saves a value in the local copy. A failure is only logged, because the store has the value and the next read
+    /// retries.
     fn keep(&self, key: &str, stored: &Revised) {
         let attempt = || match self.copy.read(key)? {
             Some(copied) if version_of(&copied) > version_of(stored) => Ok(copied.revision),
@@ -127,7 +131,7 @@ impl MetadataStore for MirroredMetadata {
     }
 }
 
-/// A mirrored value as its owner wrote it, given the bytes in the underlying store.
+/// Strips the version trailer from the stored bytes of a mirrored value.
 pub fn without_version(stored: &[u8]) -> &[u8] {
     split(stored).map_or(stored, |(value, _)| value)
 }

@@ -1,4 +1,4 @@
-//! Making and opening a volume: the driver of the protocol's opening machine.
+//! Creates and opens volumes, by driving the protocol's `RecoveryCore`.
 
 mod headway;
 mod recovering;
@@ -26,34 +26,36 @@ use crate::transport::{Load, Transport};
 use crate::volume::Volume;
 use recovering::Recovery;
 
-/// An opening that the metadata store has misled begins again at most so often.
+/// The maximum number of times that recovery restarts after it was given stale metadata.
 const RETRIES: usize = 4;
 
-/// What a volume is made with; fixed for good.
+/// The parameters with which a volume is created. They never change.
 #[derive(Clone, Debug)]
 pub struct VolumeShape {
-    /// Random, unique.
+    /// The volume's random, unique ID.
     pub volume: VolumeId,
-    /// Pages in each segment.
+    /// The number of pages in each segment.
     pub segment_pages: u64,
-    /// How many LSNs may be above the allocation base.
+    /// How many LSNs may be allocated above the allocation base.
     pub allocation_limit: u64,
-    /// Zero, unless it is to be given another volume's pages. Then its records are numbered far above this.
+    /// Zero, unless the volume will be filled with another volume's pages. In that case its own LSNs start far above
+    /// this one.
     pub base_lsn: Lsn,
-    /// The nodes that every protection group has a segment on, and their zones.
+    /// The nodes on which every protection group has a segment, and their zones.
     pub nodes: Vec<(NodeId, Zone)>,
-    /// Whether only one segment in each zone keeps page images. It needs nodes with shards of their own.
+    /// Whether to use tail segments, so that only one segment per zone stores page images. Requires nodes with their
+    /// own shards.
     pub has_tails: bool,
-    /// Segments in each group. `nodes` must be in as many zones as that takes, and no others.
+    /// The number of segments in each group. `nodes` must span exactly the zones that this requires.
     pub copies: Copies,
 }
 
-/// How a volume is written.
+/// Limits on the records that a writer keeps in memory.
 #[derive(Clone, Copy, Debug)]
 pub struct WriterOptions {
-    /// The cap on bytes of records above VDL.
+    /// The maximum number of bytes of records above VDL.
     pub max_unacked_bytes: u64,
-    /// How many bytes that a write quorum holds are kept for slower segments.
+    /// The maximum number of bytes that are retained for slower segments after a write quorum has acknowledged them.
     pub max_straggler_bytes: u64,
 }
 
@@ -63,15 +65,16 @@ impl Default for WriterOptions {
     }
 }
 
-/// How a volume is opened.
+/// Options for opening a volume.
 #[derive(Clone, Debug, Default)]
 pub struct OpenOptions {
-    /// How it is written.
+    /// The writer's limits.
     pub writer: WriterOptions,
-    /// The nodes that have joined the cluster. Those that the volume's record names need not be among them.
+    /// The nodes that have joined the cluster. This need not include the nodes listed in the volume record.
     pub nodes: Vec<(NodeId, Zone)>,
-    /// An opening that takes long returns as soon as pages can be read, and goes on in the background. Commits wait for it, and
-    /// for this time more: the read lease that silent segments may have given to the writer before.
+    /// If set, `open` returns during a slow recovery as soon as pages can be read, and recovery continues in the
+    /// background. Commits wait for it to finish and also for this duration, the read lease that unreachable segments
+    /// may have granted to the previous writer.
     pub early_reads: Option<Duration>,
 }
 
@@ -81,8 +84,8 @@ impl From<WriterOptions> for OpenOptions {
     }
 }
 
-/// Where a transport hands in what nodes send. Clones share it. Made before the volume, because nodes answer
-/// while it is being opened.
+/// The handle through which a transport delivers messages from the nodes. Its clones share one state. It is created
+/// before the volume, because nodes already respond during recovery.
 #[derive(Clone, Default)]
 pub struct Receiver {
     shared: Arc<Shared>,
@@ -90,9 +93,9 @@ pub struct Receiver {
 
 #[derive(Default)]
 struct Shared {
-    /// Set once the volume is open; from then on messages go there.
+    /// Set once the volume is open. From then on, messages are delivered to it.
     core: OnceLock<Arc<Core>>,
-    /// On a reader: who gets the answers to its reads, also once it is promoted.
+    /// On a reader, the read-only volume that receives the responses to its page reads, even after promotion.
     reader: OnceLock<Arc<ReadOnlyVolume>>,
     early: Mutex<VecDeque<Message>>,
     arrived: Condvar,
@@ -102,7 +105,7 @@ struct Shared {
 }
 
 impl Receiver {
-    /// A receiver for a volume that is about to be opened.
+    /// Creates a receiver for a volume that is about to be opened.
     pub fn new() -> Self {
         Self::default()
     }
@@ -114,7 +117,7 @@ impl Receiver {
         Arc::clone(self.shared.reader.get_or_init(|| Arc::new(make(Arc::clone(&self.shared.unreachable)))))
     }
 
-    /// Takes messages in, and leaves the vector empty. Does not block for long.
+    /// Delivers received messages and leaves the vector empty. Does not block for long.
     pub fn deliver(&self, messages: &mut Vec<Message>) {
         if let Some(reader) = self.shared.reader.get() {
             messages.retain(|message| !reader.take(message));
@@ -127,7 +130,7 @@ impl Receiver {
             }
             messages.retain(|message| !core.take_while_recovering(message));
         }
-        // These notices answer nothing that an opening has asked, and are repeated.
+        // Drop these notices. They are not responses to the recovery, and the nodes repeat them.
         messages.retain(|message| {
             !crate::disk_full::is_low_notice(message) && redoubt_protocol::log_fill_of(message).is_none()
         });
@@ -135,7 +138,8 @@ impl Receiver {
         self.shared.arrived.notify_all();
     }
 
-    /// Hands `send` what is to be sent, under the volume's lock. Returns whether `max_bytes` kept something back.
+    /// Passes the outgoing messages to `send`, under the volume's lock. Returns whether some were left because of
+    /// `max_bytes`.
     pub fn load(&self, load: Load<'_>, send: &mut dyn FnMut(NodeId, Message)) -> bool {
         self.shared
             .core
@@ -143,19 +147,21 @@ impl Receiver {
             .is_some_and(|core| !core.is_recovering.load(Ordering::Acquire) && core.load(load, send))
     }
 
-    /// The lowest read point that may still be asked for.
+    /// The lowest read point that may still be requested.
     pub fn read_floor(&self) -> Lsn {
         self.shared.core.get().map_or(Lsn::ZERO, |core| core.read_floor())
     }
 
-    /// The nodes cannot free space before they know that VDL and read floor have reached `lsn`.
+    /// Requests an announcement once VDL and the read floor have reached `lsn`, because the nodes cannot free space
+    /// until then.
     pub fn positions_wanted(&self, lsn: Lsn) {
         if let Some(core) = self.shared.core.get() {
             core.positions_wanted(lsn);
         }
     }
 
-    /// A connection to a node stands, a new one perhaps: whatever was under way on an earlier one is lost.
+    /// Reports that a connection to a node is established. It may be a new one, so messages in flight on an earlier
+    /// connection count as lost.
     pub fn connected(&self, node: NodeId) {
         self.shared.unreachable.lock().remove(&node);
         if let Some(core) = self.shared.core.get() {
@@ -163,7 +169,7 @@ impl Receiver {
         }
     }
 
-    /// There is no connection to a node.
+    /// Reports that there is no connection to a node.
     pub fn disconnected(&self, node: NodeId) {
         self.shared.unreachable.lock().insert(node);
         if let Some(core) = self.shared.core.get() {
@@ -171,16 +177,16 @@ impl Receiver {
         }
     }
 
-    /// To be called at an interval of some round trips by a transport that can lose messages, or whose nodes
-    /// hear of positions only when they are told: announces positions that moved, asks whether this writer is
-    /// fenced, and with `resend` sends again what made no progress.
+    /// Announces positions that have advanced, checks whether this writer is fenced, and, with `resend`, resends
+    /// messages that made no progress. A transport must call this every few round trips if it can lose messages, or if
+    /// its nodes only learn positions from messages.
     pub fn tick(&self, resend: bool) {
         if let Some(core) = self.shared.core.get() {
             core.tick(resend);
         }
     }
 
-    /// The nodes are gone for good: whoever waits for the volume is told so.
+    /// Reports that the nodes are permanently gone. All threads that wait for the volume get an error.
     pub fn fail(&self, reason: String) {
         *self.shared.failed.lock() = Some(reason.clone());
         self.shared.arrived.notify_all();
@@ -189,14 +195,15 @@ impl Receiver {
         }
     }
 
-    /// Ends an opening that has not returned, and every later one.
+    /// Cancels an `open` that has not returned yet, and every later one.
     pub fn cancel_opening(&self) {
         if self.shared.core.get().is_none() {
             self.fail("the opening was cancelled".into());
         }
     }
 
-    /// For when the core can be found: who comes or goes from here on tells it.
+    /// Passes the currently unreachable nodes to `core`. Call this after `core` is published, because later changes are
+    /// reported to it directly.
     fn tell_unreachable(&self, core: &Core) {
         self.shared.unreachable.lock().iter().for_each(|node| core.set_reachable(*node, false));
     }
@@ -223,10 +230,10 @@ impl Receiver {
 }
 
 impl Volume {
-    /// Makes a volume with one protection group, and opens it.
+    /// Creates a volume with one protection group, and opens it.
     ///
     /// # Errors
-    /// `Exists`, or when the nodes or the metadata store do not answer.
+    /// Returns `Exists` if there is a volume already. Also fails if the nodes or the metadata store do not respond.
     pub fn create(
         shape: &VolumeShape,
         options: WriterOptions,
@@ -245,7 +252,7 @@ impl Volume {
         };
         match metadata.compare_and_set(VOLUME_KEY, None, &record.encode()) {
             Ok(_) => {}
-            // An attempt that did not get as far as its first group left nothing but this.
+            // An earlier attempt that failed before creating its first group has left only this record.
             Err(MetadataError::Conflict) => {
                 let (left, _) = read_volume(&*metadata).map_err(into_open_error)?;
                 if left.groups > 0 || left.nodes != record.nodes {
@@ -258,15 +265,16 @@ impl Volume {
         Self::open(options, metadata, transport, receiver)
     }
 
-    /// Whether the opening goes on in the background, so that nothing becomes durable yet.
+    /// Whether recovery is still running in the background, in which case nothing can become durable yet.
     pub fn is_recovering(&self) -> bool {
         self.core.is_recovering.load(Ordering::Acquire)
     }
 
-    /// Opens a volume: takes the next epoch, seals, recovers, voids. There is no redo replay.
+    /// Opens a volume: acquires the next epoch, seals the segments, finds the end of the log and truncates the rest.
+    /// There is no redo replay.
     ///
     /// # Errors
-    /// When there is no volume, another opener is faster, or too few segments answer.
+    /// Fails if there is no volume, another writer opens it with a newer epoch, or too few segments respond.
     pub fn open(
         options: impl Into<OpenOptions>,
         metadata: Arc<dyn MetadataStore>,
@@ -311,10 +319,10 @@ impl Volume {
     }
 }
 
-/// A volume that branches off another one leaves so many LSNs to that one, so that a position tells whose it is.
+/// A volume that branches off another skips this many LSNs, so that any LSN shows which of the two it belongs to.
 const BRANCH_GAP_LSNS: u64 = 1 << 40;
 
-/// Makes the segments of group 0 and names it.
+/// Creates the segments of group 0 and records the group in the metadata store.
 fn create_first_group(
     &VolumeShape { base_lsn, has_tails, copies, .. }: &VolumeShape,
     metadata: &dyn MetadataStore,
@@ -349,7 +357,7 @@ fn create_first_group(
     grow().map(drop).map_err(into_open_error)
 }
 
-/// Takes the next volume epoch, durably, before it is used.
+/// Durably acquires the next volume epoch. This must happen before the epoch is used.
 fn take_epoch(metadata: &dyn MetadataStore) -> Result<VolumeRecord, OpenError> {
     let stored = metadata.read(VOLUME_KEY)?.ok_or(OpenError::Absent)?;
     let mut record = VolumeRecord::decode(&stored.value)?;

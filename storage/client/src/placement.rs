@@ -1,4 +1,5 @@
-//! Which nodes are to hold segments. The volume's record lists them; the writer moves segments off all others.
+//! Segment placement. The volume record lists the nodes that should store segments, and the writer moves segments off
+//! all others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,41 +10,42 @@ use crate::error::{MetadataError, VolumeError};
 use crate::growth::{change_volume, find_group, read_groups};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 
-/// The drained nodes that the writer still counts in a quorum, two bytes each. A membership is named in the metadata store
-/// before it is in force, so the groups' keys alone would let a node go too early.
+/// The metadata key that lists the drained nodes still in one of the writer's quorums, at two bytes each. A membership
+/// is stored before it takes effect, so the groups' keys alone would release a node too early.
 const LEAVING_KEY: &str = "leaving";
 
-/// Where segments are, and where they may go.
+/// The number of segments on each node, and the nodes that may receive new ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
-    /// The nodes that get segments.
+    /// The active nodes, which receive new segments.
     pub nodes: Vec<(NodeId, Zone)>,
-    /// How many each node holds that is needed. Zero: the change that takes its last one away is not in force yet.
+    /// The number of needed segments on each node. Zero means that the change that removes the node's last segment has
+    /// not taken effect yet.
     pub segments: BTreeMap<NodeId, usize>,
-    /// How many of those are full.
+    /// The number of full (not tail) segments on each node.
     pub full_segments: BTreeMap<NodeId, usize>,
 }
 
 impl Placement {
-    /// Whether a volume has been made.
+    /// Whether a volume has been created.
     ///
     /// # Errors
-    /// When the metadata store fails.
+    /// Fails if the metadata store fails.
     pub fn exists(metadata: &dyn MetadataStore) -> Result<bool, MetadataError> {
         metadata
             .read(VOLUME_KEY)?
             .map_or(Ok(false), |stored| Ok(VolumeRecord::decode(&stored.value)?.groups > 0))
     }
 
-    /// Empty while there is no volume.
+    /// Reads the placement from the metadata store. It is empty if there is no volume.
     ///
     /// # Errors
-    /// When the metadata store fails.
+    /// Fails if the metadata store fails.
     pub fn read(metadata: &dyn MetadataStore) -> Result<Self, MetadataError> {
         let Some(stored) = metadata.read(VOLUME_KEY)? else { return Ok(Self::default()) };
         let record = VolumeRecord::decode(&stored.value)?;
         let Self { mut segments, full_segments, .. } = Self::of(&read_groups(metadata, record.groups)?);
-        // After the groups: a node is entered there before its first segment moves.
+        // Read this key after the groups, because a node is added to it before its first segment moves.
         let leaving = metadata.read(LEAVING_KEY)?.map(|stored| stored.value).unwrap_or_default();
         for node in leaving.as_chunks().0 {
             segments.entry(NodeId::new(u16::from_le_bytes(*node))).or_default();
@@ -51,7 +53,7 @@ impl Placement {
         Ok(Self { nodes: record.nodes, segments, full_segments })
     }
 
-    /// Without its nodes.
+    /// Counts the segments of `groups`. The `nodes` list is left empty.
     pub(crate) fn of(groups: &[Arc<Membership>]) -> Self {
         let mut placement = Self::default();
         groups.iter().for_each(|group| placement.count(group));
@@ -65,7 +67,7 @@ impl Placement {
         }
     }
 
-    /// The writer says which drained nodes it still needs.
+    /// Stores the list of drained nodes that the writer still needs.
     pub(crate) fn set_leaving(
         metadata: &dyn MetadataStore,
         nodes: &BTreeSet<NodeId>,
@@ -78,10 +80,10 @@ impl Placement {
         Ok(())
     }
 
-    /// Lets a node get segments.
+    /// Makes a node active, so that it receives segments.
     ///
     /// # Errors
-    /// When the volume is not in its zone, or the metadata store fails.
+    /// Fails if the volume does not use the node's zone, or the metadata store fails.
     pub fn add(metadata: &dyn MetadataStore, node: NodeId, zone: Zone) -> Result<(), VolumeError> {
         let add = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
             if nodes.iter().all(|(_, other)| *other != zone) {
@@ -94,10 +96,10 @@ impl Placement {
         change_volume(metadata, add).map(drop)
     }
 
-    /// Has the writer move a node's segments to others of its zone.
+    /// Marks a node as drained, so that the writer moves its segments to other nodes in its zone.
     ///
     /// # Errors
-    /// When too few would be left there, or the metadata store fails.
+    /// Fails if too few nodes would remain in the zone, or the metadata store fails.
     pub fn drain(metadata: &dyn MetadataStore, node: NodeId) -> Result<(), VolumeError> {
         let needed = Self::per_zone(metadata)?;
         let drain = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
@@ -113,7 +115,7 @@ impl Placement {
         Ok(find_group(metadata, 0)?.map(|first| first.membership.copies()).unwrap_or_default().per_zone())
     }
 
-    /// The nodes of a zone, the emptiest first.
+    /// The active nodes of a zone, ordered by ascending number of segments.
     fn emptiest(&self, zone: Zone) -> Vec<NodeId> {
         let mut nodes: Vec<_> =
             self.nodes.iter().filter(|(_, of)| *of == zone).map(|(node, _)| *node).collect();
@@ -121,13 +123,15 @@ impl Placement {
         nodes
     }
 
-    /// Where a new group goes. The first node of each zone gets the full segment: the one that has fewer.
+    /// Chooses the nodes for a new group. In each zone, the node with fewer full segments comes first and gets the full
+    /// segment.
     pub(crate) fn for_new_group(&self, pg: u32, copies: Copies, has_tails: bool) -> Vec<(NodeId, Zone)> {
         let is_chosen = |(node, zone): &(NodeId, Zone)| {
             self.emptiest(*zone).iter().take(copies.per_zone()).any(|n| n == node)
         };
         let mut chosen: Vec<_> = self.nodes.iter().copied().filter(is_chosen).collect();
-        // Ties go by a hash. Groups go round a node's shards, so strict turns would leave half of those only tails.
+        // Break ties by a hash. Groups go round-robin to a node's shards, so strict alternation would give half of the
+        // shards only tail segments.
         let mixed = pg.wrapping_mul(0x9e37_79b9);
         if has_tails && (mixed ^ mixed >> 15).wrapping_mul(0x85eb_ca6b) >> 31 == 1 {
             chosen.reverse();

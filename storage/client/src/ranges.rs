@@ -1,4 +1,5 @@
-//! Several pages at once. Neighbours share a request, and all are asked for before the first is waited for.
+//! Reads of several pages at once. Nearby pages share a request, and all requests are sent before waiting for the
+//! first.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,10 +11,10 @@ use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use crate::error::VolumeError;
 use crate::reads::{Asking, STRIPE_PAGES, Source, checked_page};
 
-/// A request has a bit for each.
+/// The maximum number of pages in one range request, whose page mask has one bit per page.
 const RANGE_PAGES: u64 = 64;
 
-/// A row filter, and what was read through it.
+/// A row filter, with statistics on the pages read through it.
 #[derive(Debug)]
 pub struct Filtering {
     filter: Arc<RowFilter>,
@@ -23,38 +24,38 @@ pub struct Filtering {
 }
 
 impl Filtering {
-    /// Nothing has been read yet.
+    /// Creates a scan whose counters are zero.
     pub fn new(filter: RowFilter) -> Self {
         Self { filter: Arc::new(filter), pages: 0.into(), bytes: 0.into(), folded_pages: 0.into() }
     }
 
-    /// The program.
+    /// The filter program that the nodes evaluate.
     pub fn filter(&self) -> &RowFilter {
         &self.filter
     }
 
-    /// How many pages nodes have filtered.
+    /// The number of pages that the nodes have filtered.
     pub fn pages(&self) -> u64 {
         self.pages.load(Ordering::Relaxed)
     }
 
-    /// How many of those they have aggregated.
+    /// The number of filtered pages that the nodes have also aggregated.
     pub fn folded_pages(&self) -> u64 {
         self.folded_pages.load(Ordering::Relaxed)
     }
 
-    /// How many bytes they have sent of those.
+    /// The number of bytes that the nodes have sent for the filtered pages.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 }
 
-/// Pages that were asked for. The call blocks until they have come, and returns them in order.
+/// A read whose requests have been sent. Calling it blocks until the pages arrive, and returns them in order.
 pub trait StartedRead: FnOnce() -> Vec<Result<Page, VolumeError>> + Send {}
 
 impl<F: FnOnce() -> Vec<Result<Page, VolumeError>> + Send> StartedRead for F {}
 
-/// The pages as of `at`, in order. Blocks.
+/// Reads the pages as of `at` and returns them in order. Blocks.
 pub(crate) fn read(
     source: &impl Source,
     pages: &[PageId],
@@ -73,7 +74,7 @@ pub(crate) fn start_shared<S: Source + Send + Sync>(
     move || ranges.finish(&*source, None)
 }
 
-/// Requests under way.
+/// The outstanding range requests of one multi-page read.
 struct Ranges {
     at: Lsn,
     begun: Instant,
@@ -84,7 +85,7 @@ impl Ranges {
     fn start(source: &impl Source, pages: &[PageId], at: Lsn, filtering: Option<&Filtering>) -> Self {
         let (segment_pages, begun, mut requests) = (source.segment_pages(), Instant::now(), Vec::new());
         let place = |page: &PageId| (page.get() / segment_pages, page.get() / RANGE_PAGES);
-        // Filtering is work that the nodes should share.
+        // Use short stripes for filtered reads, so that the nodes share the filtering work.
         let stripe_pages = if filtering.is_some() { RANGE_PAGES } else { STRIPE_PAGES };
         let mut begin = |range: &[PageId]| {
             let mut asking = source.begin_read(range[0], at, stripe_pages)?;
@@ -101,13 +102,14 @@ impl Ranges {
 
     fn finish(self, source: &impl Source, filtering: Option<&Filtering>) -> Vec<Result<Page, VolumeError>> {
         let (reads, mut read, mut unavailable) = (source.reads(), Vec::new(), None);
-        // A node works on several at once: the first answer may come when all others are made.
+        // Use the longest timeout: a node works on several requests at once, so the first response may arrive only when
+        // all are done.
         let patience = self.askings.iter().flat_map(|(_, asking)| asking).map(|asking| asking.patience).max();
-        // The last one first: by the time it has come the others are there, and nobody is woken for them.
+        // Wait for the last request first. The others have usually arrived by then, which saves wake-ups.
         for (range, asking) in self.askings.into_iter().rev() {
             let pages = asking.and_then(|mut asking| {
                 if let Some(error) = unavailable.clone() {
-                    // Each would wait as long again.
+                    // Fail at once, because each remaining request would wait for the same timeout again.
                     reads.forget(&asking);
                     return Err(error);
                 }
@@ -118,7 +120,7 @@ impl Ranges {
                 Ok(pages) => {
                     read.extend(pages.into_iter().rev().map(|page| reads.inheritance.complete(page)))
                 }
-                // Each segment may have lost another of the pages.
+                // Retry page by page, because a different page may be damaged on each segment.
                 Err(VolumeError::Corrupt { .. }) => {
                     read.extend(range.iter().rev().map(|page| source.read_page(*page, self.at)))
                 }

@@ -1,7 +1,7 @@
-//! The volume as a reader sees it: pages as of the positions that the writer's stream has reached.
+//! A reader's view of the volume: pages as of any LSN that the writer's replication stream has reached.
 //!
-//! It needs no writer to read. Epochs and memberships come from the metadata store, and are read again when the nodes refuse
-//! them: a durable position means the same under every later epoch.
+//! Reads do not need a running writer. Epochs and memberships come from the metadata store, and are reloaded when the
+//! nodes reject them. That is safe because a durable LSN means the same under every later epoch.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -19,12 +19,14 @@ use crate::ranges::{self, Filtering, StartedRead};
 use crate::reads::{GIVE_UP_AFTER, Question, Reads, Source, take_turns};
 use crate::transport::Transport;
 
-/// A reader's requests have this bit in their numbers: once it is promoted, both volumes share one transport.
+/// Set in the IDs of a reader's requests, because after promotion the read-only and the writable volume share one
+/// transport.
 const READER_REQUEST: u64 = 1 << 60;
-/// Between attempts while the nodes are being dialled, or a new writer opens the volume.
+/// The minimum delay between attempts while connections to the nodes are being made, or a new writer is opening the
+/// volume.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
-/// See the module.
+/// A volume opened by a reader instance, which can only read pages.
 pub struct ReadOnlyVolume {
     pub(crate) metadata: Arc<dyn MetadataStore>,
     transport: Arc<dyn Transport>,
@@ -41,7 +43,7 @@ struct Layout {
 }
 
 impl Layout {
-    /// Whether it comes from a stale store.
+    /// Whether this layout is older than `known`, which means that it came from a stale store.
     fn is_behind(&self, known: &Self) -> bool {
         (self.volume_epoch, self.groups.len()) < (known.volume_epoch, known.groups.len())
     }
@@ -54,10 +56,10 @@ impl Layout {
 }
 
 impl ReadOnlyVolume {
-    /// Fences nobody, and asks no node.
+    /// Opens the volume for reading, without fencing any writer or contacting any node.
     ///
     /// # Errors
-    /// When the metadata store fails, or has no volume.
+    /// Fails if the metadata store fails or has no volume.
     pub fn open(
         metadata: Arc<dyn MetadataStore>,
         transport: Arc<dyn Transport>,
@@ -74,7 +76,8 @@ impl ReadOnlyVolume {
         }))
     }
 
-    /// Notes durable records of groups. A read point is used only after all records up to it were noted.
+    /// Advances each group's tail LSN to the given durable records. A read point may only be used after all records up
+    /// to it were passed here.
     pub fn raise_tails(&self, records: impl Iterator<Item = (PgId, Lsn)>) {
         let mut tails = self.tails.write();
         for (pg, lsn) in records {
@@ -83,10 +86,10 @@ impl ReadOnlyVolume {
         }
     }
 
-    /// The page as of `at`. Blocks.
+    /// Reads the page as of `at`. Blocks.
     ///
     /// # Errors
-    /// When `at` is no longer kept, every copy is damaged, or no segment has answered for long.
+    /// Fails if `at` is below the read floor, every copy is damaged, or no segment responds before the timeout.
     pub fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
         let begun = Instant::now();
         loop {
@@ -102,7 +105,8 @@ impl ReadOnlyVolume {
         }
     }
 
-    /// Whether a full segment of each group is connected. If not, it asks the metadata store whether they have moved.
+    /// Whether every group has a connected full segment. If not, this checks in the metadata store whether the segments
+    /// have moved.
     pub fn is_readable(&self) -> bool {
         let reaches = |layout: &Layout| {
             let unreachable = self.unreachable.lock();
@@ -117,12 +121,12 @@ impl ReadOnlyVolume {
         as_known || Layout::read(&*self.metadata).is_ok_and(|layout| reaches(&layout))
     }
 
-    /// Asks for several pages, only once. The result waits for them.
+    /// Starts reading several pages, without the retries of `read_page`. Call the result to wait for them.
     pub fn start_read(self: Arc<Self>, pages: &[PageId], at: Lsn) -> impl StartedRead + use<> {
         ranges::start_shared(self, pages, at)
     }
 
-    /// Several pages with only what a filter leaves of them, asked for only once. Blocks.
+    /// Reads several pages through a row filter, without the retries of `read_page`. Blocks.
     pub fn read_filtered(
         &self,
         pages: &[PageId],
@@ -132,7 +136,7 @@ impl ReadOnlyVolume {
         ranges::read(self, pages, at, Some(filtering))
     }
 
-    /// Returns whether the message was an answer to this volume.
+    /// Handles a response to one of this volume's reads. Returns whether the message was such a response.
     pub(crate) fn take(&self, message: &Message) -> bool {
         match message {
             Message::PageReply(PageReply { request, .. })
@@ -151,7 +155,7 @@ impl ReadOnlyVolume {
 
 impl Source for ReadOnlyVolume {
     fn refresh_layout(&self) {
-        // Without the metadata store the layout cannot have changed.
+        // Ignore errors: while the metadata store is down, the layout cannot change.
         if let Ok(layout) = Layout::read(&*self.metadata)
             && !layout.is_behind(&self.layout.read())
         {

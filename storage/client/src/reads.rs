@@ -1,4 +1,4 @@
-//! Page reads under way: each waits for the first good answer of the segments it asked.
+//! Outstanding page reads. Each waits for the first valid response from the segments to which it was sent.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,29 +18,31 @@ use crate::error::VolumeError;
 use crate::inheriting::Inheritance;
 use crate::transport::Transport;
 
-/// A second segment is asked no sooner: a timer that runs out before the kernel's next tick costs every read its programming.
+/// The minimum delay before a read is hedged to a second segment. A timer shorter than the kernel's tick would have to
+/// be reprogrammed for every read.
 const HEDGE_AT_LEAST: Duration = Duration::from_millis(5);
 const HEDGE_AT_MOST: Duration = Duration::from_secs(1);
-/// So many neighbouring pages are asked of the same segment first: what its kernel reads ahead is then used.
+/// This many consecutive pages are requested from the same segment first, to benefit from its kernel's read-ahead.
 pub(crate) const STRIPE_PAGES: u64 = 4096;
-/// Stripes are shorter where a segment would have fewer than these.
+/// The minimum number of stripes per segment. Stripes are shortened for small segments.
 const LEAST_STRIPES: u64 = 64;
-/// All are asked once more after so long a silence, and then less and less often: a request is lost with its connection.
+/// After this long without a response, all segments are retried, at growing intervals. A request is lost if its
+/// connection breaks.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
-/// When nobody has answered for so long, the volume is not available.
+/// If no segment responds for this long, the volume is reported as unavailable.
 pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 
-/// Reads under way, and how long they usually take.
+/// The outstanding page reads, and their latency statistics.
 #[derive(Debug)]
 pub(crate) struct Reads {
     next: AtomicU64,
     waiting: Mutex<HashMap<RequestId, Arc<Pending>>>,
     balancer: Mutex<ReadBalancer>,
-    /// The zero of its clock.
+    /// The time from which `now_us` is measured.
     began: Instant,
-    /// Reads for which a second segment was asked.
+    /// The number of reads that were also sent to a second segment.
     pub(crate) hedged: AtomicU64,
-    /// Answers that were damaged, in transit or at the segment.
+    /// The number of responses that were damaged, in transit or at the segment.
     pub(crate) damaged: AtomicU64,
     pub(crate) inheritance: Inheritance,
 }
@@ -59,7 +61,7 @@ impl Default for Reads {
     }
 }
 
-/// One read, which may have asked several segments.
+/// The shared state of one read, which may have been sent to several segments.
 #[derive(Debug, Default)]
 struct Pending {
     state: Mutex<Answers>,
@@ -68,24 +70,24 @@ struct Pending {
 
 #[derive(Debug, Default)]
 struct Answers {
-    /// Not checked yet: that is left to the thread that waits.
+    /// Replies that have not been validated yet. The waiting thread validates them.
     replies: Vec<(Address, SharedBytes)>,
-    /// Who has refused since it was last decided whom to ask again.
+    /// The segments that have rejected the read since the last decision on which to retry.
     refusers: Vec<(Address, Refusal)>,
     refusals: Vec<Refusal>,
     ended: Option<VolumeError>,
 }
 
-/// Whom to ask, in this order, and with what.
+/// The segments from which to request a page, in order of preference, with the epochs and group tail to send.
 pub(crate) struct Question {
     pub(crate) targets: Vec<(Address, NodeId, Epochs)>,
-    /// How many of the first are equally likely to have the page.
+    /// The number of leading `targets` that are equally likely to have the page.
     pub(crate) equals: usize,
     pub(crate) pg_tail: Lsn,
 }
 
 impl Reads {
-    /// Whose requests all have this bit in their numbers.
+    /// Creates a tracker whose request IDs all have `bit` set.
     pub(crate) fn marked(bit: u64) -> Self {
         Self { next: AtomicU64::new(bit), ..Self::default() }
     }
@@ -94,7 +96,7 @@ impl Reads {
         self.began.elapsed().as_micros() as u64
     }
 
-    /// Nobody waits for the answers to this read any more.
+    /// Unregisters a read's requests, so that late responses are ignored.
     pub(crate) fn forget(&self, asking: &Asking) {
         let mut waiting = self.waiting.lock();
         for request in &asking.requests {
@@ -102,7 +104,7 @@ impl Reads {
         }
     }
 
-    /// Takes an answer in.
+    /// Passes a response to the read that is waiting for it.
     pub(crate) fn answer(&self, request: RequestId, message: &Message) {
         match message {
             Message::Refused(_) => self.balancer.lock().on_refusal(request, self.now_us()),
@@ -120,7 +122,7 @@ impl Reads {
         pending.answered.notify_all();
     }
 
-    /// Nobody answers any more.
+    /// Fails all outstanding reads with `error`.
     pub(crate) fn end(&self, error: &VolumeError) {
         for pending in self.waiting.lock().drain().map(|(_, pending)| pending) {
             pending.state.lock().ended = Some(error.clone());
@@ -134,7 +136,7 @@ impl Reads {
         state.refusals.push(reason);
     }
 
-    /// Waits until someone has answered well, or all who were asked have refused, or until then.
+    /// Waits until a valid response arrives, all requested segments have rejected the read, or `until` passes.
     fn wait_for_one<T>(
         &self,
         asking: &Asking,
@@ -160,20 +162,20 @@ impl Reads {
     }
 }
 
-/// Takes an answer apart; nothing when it is damaged.
+/// Validates and decodes a response. Returns `None` if it is damaged.
 type Check<'a, T> = &'a dyn Fn(&[u8]) -> Option<T>;
 
-/// Checked here, whatever the node said: a page that rotted on the way is caught as well.
+/// Decodes and verifies a page. The client verifies it again so that corruption in transit is also detected.
 pub(crate) fn checked_page(id: PageId, image: &[u8]) -> Option<Page> {
     redoubt_protocol::served_page(Some(id), image, crate::decompress)
 }
 
-/// A read that has begun: whom it has asked, and whom it may ask yet.
+/// A read in progress: the requests sent so far, and the segments that remain to be tried.
 pub(crate) struct Asking {
     page: PageId,
-    /// The pages from that one on, and their filter, unless it is asked for alone.
+    /// For a range read, the mask of requested pages starting at `page`, and the row filter. `None` for a single page.
     pub(crate) range: Option<(u64, Option<Arc<RowFilter>>)>,
-    /// How long the segment that was asked last is waited for.
+    /// How long to wait for the segment to which the last request was sent.
     pub(crate) patience: Duration,
     at: Lsn,
     question: Question,
@@ -181,7 +183,7 @@ pub(crate) struct Asking {
     requests: Vec<RequestId>,
 }
 
-/// A volume that pages are read from: the writer's, or a reader's.
+/// A volume from which pages are read: the writer's or a reader's.
 pub(crate) trait Source {
     fn reads(&self) -> &Reads;
     fn transport(&self) -> &dyn Transport;
@@ -189,10 +191,10 @@ pub(crate) trait Source {
     fn ended(&self) -> Option<VolumeError>;
     fn question(&self, page: PageId, at: Lsn, stripe: u64) -> Result<Question, VolumeError>;
 
-    /// Looks for newer epochs and memberships, before all segments are asked once more.
+    /// Reloads the epochs and memberships. Called before all segments are retried.
     fn refresh_layout(&self) {}
 
-    /// The page as of `at`. Blocks.
+    /// Reads the page as of `at`. Blocks.
     fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
         let begun = Instant::now();
         let mut asking = self.begin_read(page, at, STRIPE_PAGES)?;
@@ -220,7 +222,7 @@ pub(crate) trait Source {
         })
     }
 
-    /// Now and then asks a second segment at once, to measure its node.
+    /// Occasionally sends the read to a second segment right away, to measure that node's latency.
     fn probe(&self, asking: &mut Asking) {
         if !self.transport().is_network() {
             return;
@@ -232,7 +234,7 @@ pub(crate) trait Source {
         asking.patience = patience;
     }
 
-    /// Waits for a read whose first segment was asked at `begun`.
+    /// Waits for a read whose first request was sent at `begun`.
     fn finish_read<T>(
         &self,
         mut asking: Asking,
@@ -246,7 +248,7 @@ pub(crate) trait Source {
         result
     }
 
-    /// Asks the next segment, if there is one left.
+    /// Sends the read to the next segment. Returns false if there is none left.
     fn ask_next(&self, asking: &mut Asking) -> bool {
         self.next_request(asking).map(|(node, request)| self.transport().send(node, request)).is_some()
     }
@@ -276,7 +278,7 @@ pub(crate) trait Source {
         })
     }
 
-    /// Waits for one segment after the other, and asks the next when the last one refuses or is slow.
+    /// Waits for a response, and tries the next segment whenever the last one rejects the read or is slow.
     fn wait_in_turn<T>(
         &self,
         asking: &mut Asking,
@@ -285,7 +287,7 @@ pub(crate) trait Source {
     ) -> Result<T, VolumeError> {
         let (mut all_asked_at, mut repeat_at) = (None, None);
         while !asking.requests.is_empty() {
-            // Who ends the reads may have done so before this one was entered.
+            // The volume may have failed all reads before this one was registered.
             if let Some(error) = self.ended() {
                 return Err(error);
             }
@@ -313,8 +315,9 @@ pub(crate) trait Source {
         Err(why_not(&refusals, asking.page, asking.at))
     }
 
-    /// All have been asked. Those whose reason will pass get another turn after a moment, under the epochs of then: of three
-    /// full segments, the only one that could have answered may just have died.
+    /// Called once all segments were tried. After a short delay, requeues those whose rejection is transient, with the
+    /// current epochs: the only one of three full segments that could have served the read may just have died. Returns
+    /// whether a response is still possible.
     fn has_hope(&self, asking: &mut Asking) -> Result<bool, VolumeError> {
         let mut state = asking.pending.state.lock();
         let again: Vec<_> = state.refusers.drain(..).filter(|(_, reason)| Self::will_pass(*reason)).collect();
@@ -328,14 +331,14 @@ pub(crate) trait Source {
         Ok(true)
     }
 
-    /// Whether asking again is all that a refusal takes.
+    /// Whether a rejection is transient, so that a retry is enough.
     fn will_pass(reason: Refusal) -> bool {
         matches!(reason, Refusal::Behind { .. })
     }
 }
 
 impl Source for Core {
-    /// A writer brings the epochs of its segments and its own into step.
+    /// For a writer, epoch mismatches are also transient, because it synchronizes its segments' epochs with its own.
     fn will_pass(reason: Refusal) -> bool {
         use Refusal::{Behind, NeedHistory, NeedMembership, StaleMembership};
         matches!(reason, Behind { .. } | NeedHistory { .. } | NeedMembership { .. } | StaleMembership { .. })
@@ -370,7 +373,8 @@ impl Source for Core {
         assert!(at <= writer.vdl(), "page {page} is read at {at}, which is not durable");
         let needed = pg_tail.min(at);
         let mut views: Vec<_> = writer.segments(pg).collect();
-        // Who is known to be complete goes first; the rest may still be asked. Among equals take turns.
+        // Segments known to be complete come first, but the rest may still be tried. Equally good segments alternate by
+        // stripe.
         let is_tail = |segment| writer.membership(pg).is_some_and(|members| !members.is_full(segment));
         let is_away =
             |segment| writing.nodes.get(&segment).is_none_or(|node| writing.unreachable.contains(node));
@@ -387,7 +391,7 @@ impl Source for Core {
     }
 }
 
-/// Orders segments by rank, and counts the best. Of those, the one whose turn it is with this stripe comes first.
+/// Sorts segments by rank, and rotates those of the best rank by `stripe`. Returns the number of segments of that rank.
 pub(crate) fn take_turns<T, R: Ord>(segments: &mut [T], stripe: u64, rank: impl Fn(&T) -> R) -> usize {
     segments.sort_by_key(&rank);
     let Some(best) = segments.chunk_by_mut(|a, b| rank(a) == rank(b)).next() else { return 0 };
@@ -395,7 +399,7 @@ pub(crate) fn take_turns<T, R: Ord>(segments: &mut [T], stripe: u64, rank: impl 
     best.len()
 }
 
-/// The error that the refusals of all segments amount to.
+/// Converts the rejections from all segments into one error.
 fn why_not(refusals: &[Refusal], page: PageId, at: Lsn) -> VolumeError {
     for refusal in refusals {
         match refusal {

@@ -1,6 +1,7 @@
-//! Budgets that are reserved in advance, so that a small mini-transaction takes the writer's lock only to append.
+//! A pool of append budgets that are reserved in advance, so that a small mini-transaction takes the writer's lock only
+//! to append.
 //!
-//! The budgets stay under that lock. An atomic counter says how many of them are unclaimed.
+//! The budgets themselves are protected by that lock. An atomic counter tracks how many are still available.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -8,25 +9,27 @@ use redoubt_protocol::Budget;
 
 use crate::core::Writing;
 
-/// How many are kept unclaimed.
+/// The target number of available budgets in the pool.
 const BUDGETS: usize = 32;
-/// Each is enough to change a row or an index entry, or to commit.
+/// The size of each budget, which is enough to change a row or an index entry, or to commit.
 const RECORDS: u32 = 4;
 const BYTES: u32 = 16 << 10;
 
-/// The counter.
+/// The number of pooled budgets that are still available.
 #[derive(Default)]
 pub(crate) struct Stock(AtomicUsize);
 
 impl Stock {
-    /// Whether the caller may take one of the budgets when it next has the lock.
+    /// Tries to reserve a pooled budget without locking. On success, the caller takes the budget when it next holds the
+    /// lock.
     pub(crate) fn claim(&self, records: u32, bytes: u32) -> bool {
         records <= RECORDS
             && bytes <= BYTES
             && self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |count| count.checked_sub(1)).is_ok()
     }
 
-    /// Leave to append for who has no claim, unless too much is not durable yet or disks are full.
+    /// Reserves a budget outside the pool. Returns `None` if too many records are not durable yet or the disks are
+    /// full.
     pub(crate) fn reserve(&self, writing: &mut Writing, records: u32, bytes: u32) -> Option<Budget> {
         if !writing.disk_full.admits(writing.writer.unacked_bytes()) {
             return None;
@@ -37,7 +40,7 @@ impl Stock {
         })
     }
 
-    /// Reserves more once half are claimed, as far as the writer's limits and the disks allow.
+    /// Refills the pool once half of it is used, as far as the writer's limits and the disks allow.
     pub(crate) fn refill(&self, Writing { stocked, writer, disk_full, .. }: &mut Writing) {
         if self.0.load(Ordering::Acquire) <= BUDGETS / 2 && disk_full.admits_all() {
             let before = stocked.len();
@@ -46,14 +49,15 @@ impl Stock {
         }
     }
 
-    /// Gives the unclaimed ones back: room is short, and each reservation has to be judged.
+    /// Returns the available budgets to the writer. Used when capacity is low, so that every reservation is checked
+    /// individually.
     pub(crate) fn release(&self, Writing { stocked, writer, .. }: &mut Writing) {
         let claimed = stocked.len() - self.0.swap(0, Ordering::AcqRel);
         stocked.drain(claimed..).for_each(|budget| writer.release(budget));
     }
 }
 
-/// What a reservation holds.
+/// The budget behind a reservation: its own, or one from the pool.
 #[derive(Debug)]
 pub(crate) enum Reserved {
     Own(Budget),

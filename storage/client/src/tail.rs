@@ -1,4 +1,4 @@
-//! The records that were appended last, of all groups in one order, kept for those who follow the log.
+//! The most recently appended records of all groups, in LSN order, retained in memory for log followers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
@@ -10,42 +10,42 @@ use crate::following::{STRETCH_BYTES, Stretch};
 use crate::throttle::Backpressure;
 use crate::volume::PendingRecord;
 
-/// About so much is allocated, copied under the volume's lock, and freed at a time.
+/// The approximate unit in which records are allocated, copied under the volume's lock, and freed.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// What one follower wants.
+/// One follower's requirements.
 pub(crate) struct Wants {
-    /// The records above this one,
+    /// The follower needs the records above this LSN.
     pub(crate) after: Lsn,
-    /// unless they are more than this.
+    /// The maximum number of bytes to retain for the follower.
     pub(crate) limit_bytes: usize,
-    /// The read floor is to stay at or below this.
+    /// The read floor must stay at or below this LSN.
     pub(crate) floor: Lsn,
-    /// How it slows writers, and until when.
+    /// How the follower slows down writers, and when that expires.
     pub(crate) backpressure: Option<(Backpressure, Instant)>,
     pub(crate) bell: Box<dyn Fn() + Send>,
 }
 
-/// See the module. Empty while nobody follows.
+/// The recently appended records that are retained for followers. Empty while there are no followers.
 #[derive(Default)]
 pub(crate) struct Tail {
     pub(crate) followers: BTreeMap<u64, Wants>,
-    /// The read points of the comparisons under way. They hold the read floor as followers do.
+    /// The read points of the page comparisons in progress. They pin the read floor as followers do.
     pub(crate) compared_at: Vec<Lsn>,
     chunks: VecDeque<Chunk>,
     bytes: usize,
-    /// All that was ever appended.
+    /// The total number of bytes ever appended.
     appended_bytes: u64,
     unrung_bytes: usize,
 }
 
-/// Whole mini-transactions.
+/// A buffer of complete mini-transactions.
 struct Chunk {
     after: Lsn,
-    /// How much was appended before it.
+    /// The total number of bytes appended before this chunk.
     offset_bytes: u64,
     records: Vec<u8>,
-    /// Each one's last record, and where that ends.
+    /// For each mini-transaction, the LSN of its last record and its end offset in `records`.
     ends: Vec<(Lsn, usize)>,
 }
 
@@ -54,7 +54,7 @@ impl Chunk {
         self.ends.last().map_or(self.after, |(lsn, _)| *lsn)
     }
 
-    /// The last consistency point at or below `lsn`, and where it ends.
+    /// The last consistency point at or below `lsn`, and its end offset in `records`.
     fn end_at(&self, lsn: Lsn) -> (Lsn, usize) {
         let count = self.ends.partition_point(|(end, _)| *end <= lsn);
         self.ends[..count].last().copied().unwrap_or((self.after, 0))
@@ -62,7 +62,7 @@ impl Chunk {
 }
 
 impl Tail {
-    /// Keeps a mini-transaction that begins with `first` and follows `last`.
+    /// Adds a mini-transaction whose first LSN is `first` and which follows the record `last`.
     pub(crate) fn push(&mut self, mut last: Lsn, first: Lsn, records: &[PendingRecord], segment_pages: u64) {
         if self.chunks.back().is_none_or(|chunk| chunk.records.len() >= CHUNK_BYTES - CHUNK_BYTES / 16) {
             self.trim();
@@ -95,7 +95,7 @@ impl Tail {
         }
     }
 
-    /// How the followers that are behind slow writers.
+    /// The backpressure from each follower that is lagging.
     pub(crate) fn pressures(&self, now: Instant) -> impl Iterator<Item = Pressure> {
         self.followers.values().filter_map(move |wants| {
             match wants.backpressure.filter(|(_, expires)| now < *expires)?.0 {
@@ -107,7 +107,7 @@ impl Tail {
         })
     }
 
-    /// Drops what nobody wants. The chunk that is being filled stays while anybody follows.
+    /// Drops the chunks that no follower needs. The chunk being filled is retained as long as there are followers.
     pub(crate) fn trim(&mut self) {
         while self.chunks.len() > usize::from(!self.followers.is_empty()) {
             let oldest = &self.chunks[0];
@@ -123,13 +123,13 @@ impl Tail {
         }
     }
 
-    /// About how much is kept above `after`.
+    /// The approximate number of bytes retained above `after`.
     pub(crate) fn bytes_above(&self, after: Lsn) -> usize {
         let first = self.chunks.partition_point(|chunk| chunk.upto() <= after);
         self.chunks.get(first).map_or(0, |chunk| (self.appended_bytes - chunk.offset_bytes) as usize)
     }
 
-    /// Lengthens a stretch by one chunk's records up to `upto`. Returns whether there were any.
+    /// Extends a range with the records of one chunk, up to `upto`. Returns whether any were added.
     pub(crate) fn extend(&self, stretch: &mut Stretch, upto: Lsn) -> bool {
         let at = self.chunks.partition_point(|chunk| chunk.upto() <= stretch.upto);
         let Some(chunk) = self.chunks.get(at) else { return false };

@@ -1,4 +1,5 @@
-//! Drives the protocol's [`Throttle`]: counts what each session appends, and makes it wait for admission.
+//! Drives the protocol's [`Throttle`]: counts the bytes that each session appends, and makes sessions wait for
+//! admission.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -18,23 +19,23 @@ use crate::core::{Core, Writing};
 use crate::disk_full::FreeingSpace;
 use crate::volume::{STANDSTILL, Volume};
 
-/// A thread that has appended so much without asking for admission waits at its next reservation.
+/// A thread that has appended this many bytes without requesting admission waits at its next reservation.
 const OVERDUE_BYTES: u32 = 16 * PORTION_BYTES;
-/// For how long a node's notice of its log's fill counts. The node repeats it every second.
+/// How long a node's report of its log usage stays in effect. The node repeats it every second.
 const LOG_FILL_LIFETIME: Duration = Duration::from_millis(2500);
 
 thread_local! {
-    /// The account of the session that this thread works for, or else the thread's own.
+    /// The recent writes of the session that this thread is running, or else those of the thread itself.
     static WRITES: Cell<RecentWrites> = const { Cell::new(RecentWrites::NONE) };
     static DEFERRALS: Cell<u32> = const { Cell::new(0) };
 }
 
-/// A session's account with the throttle, while no thread works for the session.
+/// Stores a session's recent-write counters while no thread is running the session.
 #[derive(Debug, Default)]
 pub struct SessionWrites(AtomicU64);
 
 impl SessionWrites {
-    /// Charges this session for what the thread appends while `run` runs.
+    /// Runs `run`, and attributes the bytes that this thread appends meanwhile to this session.
     #[inline]
     pub fn charge<T>(&self, run: impl FnOnce() -> T) -> T {
         let outer = WRITES.replace(RecentWrites::from_bits(self.0.load(Ordering::Relaxed)));
@@ -44,21 +45,23 @@ impl SessionWrites {
     }
 }
 
-/// How a follower slows writers.
+/// How a follower slows down writers.
 #[derive(Clone, Copy, Debug)]
 pub enum Backpressure {
-    /// By how much of its memory is in use, down to this many bytes per second for all sessions together.
+    /// By how much of the follower's memory limit is in use, down to this many bytes per second for all sessions
+    /// together.
     Archive(NonZeroU64),
     /// By a lag that the follower measures itself.
     Measured(Pressure),
 }
 
-/// While it lives, this thread does not wait for the throttle. For holders of a mutex that other sessions need; they pay later.
+/// A guard that exempts this thread from throttle waits. Use it while holding a mutex that other sessions need. The
+/// wait happens later instead.
 #[derive(Debug)]
 pub struct DeferredThrottle(PhantomData<*const ()>);
 
 impl DeferredThrottle {
-    /// Deferrals nest.
+    /// Defers throttling until the guard is dropped. Guards can be nested.
     #[must_use]
     pub fn begin() -> Self {
         DEFERRALS.set(DEFERRALS.get() + 1);
@@ -72,19 +75,19 @@ impl Drop for DeferredThrottle {
     }
 }
 
-/// Whether this thread has to ask for admission before it writes more rows.
+/// Whether this thread must request admission before it writes more rows.
 #[inline]
 pub fn is_throttle_due() -> bool {
     WRITES.get().is_due() && DEFERRALS.get() == 0
 }
 
-/// Whether this thread gets no reservation before it has been admitted.
+/// Whether this thread must be admitted before it gets another reservation.
 #[inline]
 pub fn is_throttle_overdue() -> bool {
     WRITES.get().unpaid_bytes() >= OVERDUE_BYTES && DEFERRALS.get() == 0
 }
 
-/// Notes that this thread's transaction has ended, and calls `wait` if the session has to ask for admission now.
+/// Records that this thread's transaction has ended, and calls `wait` if the session must request admission now.
 #[inline]
 pub fn throttle_between_transactions(wait: impl FnOnce()) {
     if WRITES.get().is_due_between_transactions() && DEFERRALS.get() == 0 {
@@ -98,13 +101,13 @@ pub(crate) fn count_appended(bytes: u64) {
     WRITES.set(WRITES.get().appended(bytes as u32));
 }
 
-/// The throttle, its clock, and what the nodes have reported to it.
+/// The throttle state machine, its clock, and the log usage that the nodes have reported.
 pub(crate) struct Throttling {
     pub(crate) machine: Throttle,
     started: Instant,
-    /// The sessions that sleep, by ticket. Only the next one in the queue is woken.
+    /// The sleeping sessions, by ticket number. Only the next one in the queue is woken.
     sleepers: BTreeMap<u64, Arc<Condvar>>,
-    /// The fill of each shard's log, by the segment that reported it.
+    /// How full each shard's log is, keyed by the segment that reported it.
     log_fills: BTreeMap<SegmentId, LogFill>,
 }
 
@@ -124,7 +127,8 @@ impl Throttling {
         }
     }
 
-    /// The clock begins at a second, so that a session that has never been admitted does not look fast.
+    /// The throttle's clock. It starts at one second, so that a session that was never admitted does not appear to be a
+    /// fast writer.
     pub(crate) fn time_us(&self, now: Instant) -> u64 {
         1_000_000 + now.duration_since(self.started).as_micros() as u64
     }
@@ -134,7 +138,8 @@ impl Throttling {
         self.sleepers.get(&self.machine.next_in_queue()?).cloned()
     }
 
-    /// The fill that slows writers. A quorum does without one slow node, so the fullest is left out if there are others.
+    /// The log usage, in thousandths, that drives throttling. A quorum tolerates one slow node, so with
+    /// `has_spare_node` the fullest node is ignored.
     fn log_fill(&mut self, now: Instant, has_spare_node: bool) -> u16 {
         self.log_fills.retain(|_, fill| now < fill.expires);
         let fullest = self.log_fills.values().max_by_key(|fill| fill.permille).map(|fill| fill.node);
@@ -143,7 +148,7 @@ impl Throttling {
     }
 }
 
-/// Releases the volume's lock, and has the next session in the throttle's queue ask again.
+/// Releases the volume's lock, and wakes the next session in the throttle's queue so that it retries.
 pub(crate) fn unlock_and_notify(writing: MutexGuard<'_, Writing>) {
     let next = writing.throttling.next_sleeper();
     drop(writing);
@@ -170,7 +175,7 @@ impl Core {
         Pressure::strongest(writing.tail.pressures(now).chain(of_log))
     }
 
-    /// Queues this thread's session.
+    /// Adds this thread's session to the admission queue.
     fn request_admission(&self) -> Ticket {
         let mut writing = self.writing.lock();
         let now = Instant::now();
@@ -185,14 +190,15 @@ impl Core {
         ticket
     }
 
-    /// Waits for at most `timeout`. Returns the ticket unless the session was admitted.
+    /// Waits up to `timeout` for admission. Returns `None` if the session was admitted, and otherwise the ticket.
     fn wait_for_admission(&self, ticket: Ticket, timeout: Duration) -> Option<Ticket> {
         let mut writing = self.writing.lock();
         let mut now = Instant::now();
         let deadline = now + timeout;
         loop {
             let now_us = writing.throttling.time_us(now);
-            // The reservation fails or waits in the first two cases. Work that frees space must not wait while that is short.
+            // In the first two cases the reservation itself fails or waits. Work that frees space must not be throttled
+            // while space is low.
             if self.waiters.ended().is_some()
                 || writing.disk_full.since.is_some()
                 || FreeingSpace::is_active() && !writing.disk_full.admits_all()
@@ -229,7 +235,7 @@ impl Core {
     }
 }
 
-/// A session's place in the throttle's queue. Dropping it gives the place up.
+/// A session's position in the throttle's queue. Dropping it leaves the queue.
 #[must_use = "the session has not been admitted yet"]
 pub struct ThrottleWait<'a> {
     core: &'a Core,
@@ -237,10 +243,10 @@ pub struct ThrottleWait<'a> {
 }
 
 impl ThrottleWait<'_> {
-    /// Waits for a moment at most, so that the caller can look for a cancel. Returns whether the session was admitted.
+    /// Waits only briefly, so that the caller can check for cancellation. Returns whether the session was admitted.
     pub fn wait_briefly(&mut self) -> bool {
         if self.ticket.is_some() {
-            // The backlog may end in records that nobody has sent.
+            // The end of the backlog may consist of buffered records that have not been sent.
             self.core.send_gathered();
         }
         self.ticket = self.ticket.take().and_then(|ticket| self.core.wait_for_admission(ticket, STANDSTILL));
@@ -257,13 +263,14 @@ impl Drop for ThrottleWait<'_> {
 }
 
 impl Volume {
-    /// Asks for admission for what this thread's session has appended. Returns nothing if the session may go on at once.
+    /// Requests admission for the bytes that this thread's session has appended. Returns `None` if the session may
+    /// continue at once.
     pub fn request_admission(&self) -> Option<ThrottleWait<'_>> {
         let ticket = self.core.wait_for_admission(self.core.request_admission(), Duration::ZERO)?;
         Some(ThrottleWait { core: &self.core, ticket: Some(ticket) })
     }
 
-    /// The backlog in time, and why and for how long sessions have waited.
+    /// The backlog as a duration, and why and for how long sessions have waited.
     pub fn throttle_status(&self) -> ThrottleStatus {
         let throttling = &self.core.writing.lock().throttling;
         throttling.machine.status(throttling.time_us(Instant::now()))

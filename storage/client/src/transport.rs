@@ -1,56 +1,59 @@
-//! The way between a writer and the nodes, as the writer sees it.
+//! The interface through which a writer sends messages to the storage nodes.
 
 use redoubt_page::PgId;
 use redoubt_protocol::{Message, NodeId, Pace};
 
-/// Carries messages to nodes. What comes back is handed to the [`crate::Receiver`] the transport was made
-/// with, from any thread.
+/// Sends messages to nodes. Responses are delivered, from any thread, to the [`crate::Receiver`] with which the
+/// transport was created.
 pub trait Transport: Send + Sync {
-    /// Sends a message to a node. It may be lost; it may not be changed.
+    /// Sends a message to a node. The message may be lost, but must not be altered.
     fn send(&self, node: NodeId, message: Message);
 
-    /// As `send` for each. A network puts those for one shard together.
+    /// Sends several messages. A network transport batches those for the same shard.
     fn send_all(&self, messages: Vec<(NodeId, Message)>) {
         messages.into_iter().for_each(|(node, message)| self.send(node, message));
     }
 
-    /// Sends several page reads, those for one node together.
+    /// Sends several page reads, batched by node.
     fn send_reads(&self, messages: Vec<(NodeId, Message)>) {
         messages.into_iter().for_each(|(node, message)| self.send(node, message));
     }
 
-    /// Whether the nodes are other processes. Those of this process share threads and disks, so none is quicker.
+    /// Whether the nodes are separate processes. In-process nodes share threads and disks, so none is faster than
+    /// another.
     fn is_network(&self) -> bool {
         false
     }
 
-    /// Whether the nodes are so far away that it keeps several batches under way.
+    /// Whether the latency to the nodes is so high that the transport keeps several batches in flight.
     fn is_distant(&self) -> bool {
         false
     }
 
-    /// False if the node with this group is of a release that serves ranges only as pages.
+    /// Whether the node that stores this group supports page comparison requests. Older releases do not.
     fn reports_copies(&self, _node: NodeId, _pg: PgId) -> bool {
         true
     }
 
-    /// There is something to fetch with [`crate::Receiver::load`]. The transport fetches it when it can really
-    /// send: until then it gathers.
+    /// Signals that there are messages to collect with [`crate::Receiver::drain_outgoing`]. The transport collects them
+    /// when it is ready to send, and until then they accumulate.
     fn ring(&self);
 
-    /// As `ring`, by a caller that holds no lock and is about to wait: the transport may fetch and send on its thread.
+    /// Like `notify_outgoing`, for a caller that holds no lock and is about to wait. The transport may collect and send
+    /// on the caller's thread.
     fn ring_and_lend_thread(&self) {
         self.ring();
     }
 }
 
-/// What a transport fetches with [`crate::Receiver::load`].
+/// Selects the messages that a transport collects with [`crate::Receiver::drain_outgoing`].
 #[derive(Clone, Copy)]
 pub struct Load<'a> {
-    /// Whether it takes what is for a node's segment of a group.
+    /// Whether the transport currently accepts messages for a node's segment of a group.
     pub wanted: &'a dyn Fn(NodeId, PgId) -> bool,
-    /// Which batches leave.
+    /// The pacing, which determines the batches that are sent.
     pub pace: Pace,
-    /// About the most bytes of records, every copy counted; with zero, only what carries no records.
+    /// The approximate limit on bytes of records, counting every copy. With zero, only messages without records are
+    /// collected.
     pub max_bytes: usize,
 }

@@ -1,4 +1,4 @@
-//! The volume as the engine sees it.
+//! The writer's handle to a volume, as used by the engine.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,22 +17,21 @@ use crate::throttle::{count_appended, is_throttle_overdue};
 
 pub use redoubt_protocol::AppendedMtr;
 
-/// A log in which nothing has become durable for so long stands still.
+/// The log counts as stalled if nothing has become durable for this long.
 pub(crate) const STANDSTILL: Duration = Duration::from_millis(80);
 
-/// A record of a mini-transaction before it has a number: the page, the version of the page it changes, and
-/// what it changes.
+/// A record of a mini-transaction that has no LSN yet: the page, the page version that it applies to, and the changes.
 #[derive(Debug, Default)]
 pub struct PendingRecord {
-    /// The page.
+    /// The page that the record changes.
     pub page: PageId,
     /// The LSN of the page before this record.
     pub prev_page_lsn: Lsn,
-    /// The operations; at least one.
+    /// The page operations. There is at least one.
     pub ops: OpsBuf,
 }
 
-/// Leave to append one mini-transaction. Given back when it is dropped unused.
+/// Permission to append one mini-transaction. It is released if it is dropped unused.
 #[must_use = "a reservation is used by `append`"]
 pub struct Reservation {
     core: Arc<Core>,
@@ -40,7 +39,8 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Whether a page with this LSN is a clone's origin's. Its record must be a full image, for which there is room.
+    /// Whether a page with this LSN is inherited from a clone's origin. Its record must then be a full image, which the
+    /// reservation has space for.
     #[inline]
     pub fn is_inherited(&self, page_lsn: Lsn) -> bool {
         page_lsn <= self.core.reads.inheritance.lsn() && page_lsn > Lsn::ZERO
@@ -66,7 +66,7 @@ impl std::fmt::Debug for Reservation {
     }
 }
 
-/// A volume that this process writes. Clones share it.
+/// A volume that this process writes to. Cloning the handle shares the volume.
 #[derive(Clone)]
 pub struct Volume {
     pub(crate) core: Arc<Core>,
@@ -83,37 +83,37 @@ impl Volume {
         Self { core }
     }
 
-    /// The page as of `at`, a durable position that this instance has established. A page that no record up
-    /// to there has changed is absent: not initialised, LSN zero. Blocks.
+    /// Reads the page as of `at`, which must be an LSN that this instance knows to be durable. A page that no record up
+    /// to `at` has changed is absent: uninitialised, with LSN zero. Blocks.
     ///
     /// # Errors
-    /// When this instance is fenced, when no segment can answer, or when every copy is damaged.
+    /// Fails if this instance is fenced, no segment can serve the page, or every copy is damaged.
     ///
     /// # Panics
-    /// When `at` is above the durable end of the log.
+    /// Panics if `at` is above VDL.
     pub fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
         self.core.read_page(page, at)
     }
 
-    /// Several pages, each as [`Volume::read_page`] gives it, asked for together. Blocks.
+    /// Like [`Volume::read_page`] for several pages, which are requested together. Blocks.
     ///
     /// # Panics
-    /// As [`Volume::read_page`].
+    /// Same as [`Volume::read_page`].
     pub fn read_pages(&self, pages: &[PageId], at: Lsn) -> Vec<Result<Page, VolumeError>> {
         ranges::read(&*self.core, pages, at, None)
     }
 
-    /// As `read_pages`, but it returns once they are asked for. The result waits for them.
+    /// Like `read_pages`, but returns as soon as the requests are sent. Call the result to wait for the pages.
     pub fn start_read(&self, pages: &[PageId], at: Lsn) -> impl ranges::StartedRead + use<> {
         ranges::start_shared(self.core.clone(), pages, at)
     }
 
-    /// Whether commits wait for the network rather than for processors.
+    /// Whether commit latency is dominated by the network rather than by the CPU.
     pub fn is_distant(&self) -> bool {
         self.core.transport.is_distant()
     }
 
-    /// As `read_pages`, but the pages have only what a filter leaves of them.
+    /// Like `read_pages`, but the pages contain only the data that passes a row filter.
     pub fn read_filtered(
         &self,
         pages: &[PageId],
@@ -123,12 +123,12 @@ impl Volume {
         ranges::read(&*self.core, pages, at, Some(filtering))
     }
 
-    /// Leave to append one mini-transaction of up to so many records with so many encoded bytes of operations.
-    /// This is where back-pressure is felt: it blocks while too much is not durable yet, so it is asked
-    /// for before any page is latched.
+    /// Reserves capacity for one mini-transaction of up to `records` records and `bytes` encoded bytes of operations.
+    /// This applies backpressure: it blocks while too many records are not durable yet, so call it before latching any
+    /// page.
     ///
     /// # Errors
-    /// When this instance is fenced, its volume has failed, or the nodes' disks have been full for too long.
+    /// Fails if this instance is fenced, its volume has failed, or the nodes' disks have been full for too long.
     pub fn reserve(&self, records: u32, bytes: u32) -> Result<Reservation, VolumeError> {
         if is_throttle_overdue()
             && let Some(mut wait) = self.request_admission()
@@ -142,11 +142,11 @@ impl Volume {
         }
     }
 
-    /// As `reserve`, but nothing when the log has stood still for a moment: the caller may have a reason to give up. The
-    /// caller also asks the throttle itself.
+    /// Like `reserve`, but returns `None` when the log stalls briefly, so that the caller can check for cancellation.
+    /// The caller must request throttle admission itself.
     ///
     /// # Errors
-    /// As `reserve`.
+    /// Same as `reserve`.
     pub fn reserve_while_moving(&self, records: u32, bytes: u32) -> Result<Option<Reservation>, VolumeError> {
         let mut writing = self.core.writing.lock();
         loop {
@@ -161,7 +161,7 @@ impl Volume {
             if writing.disk_full.is_overdue() {
                 return Err(VolumeError::DiskFull);
             }
-            // Room comes from records that became durable, and some may not have been sent.
+            // Capacity is freed when records become durable, and some may not have been sent yet.
             self.core.ring();
             if self.core.room.wait_for(&mut writing, STANDSTILL).timed_out() {
                 return Ok(None);
@@ -174,10 +174,10 @@ impl Volume {
         self.core.writing.lock().disk_full.patience = patience;
     }
 
-    /// As `reserve`, but nothing instead of waiting.
+    /// Like `reserve`, but returns `None` instead of waiting.
     ///
     /// # Errors
-    /// As `reserve`.
+    /// Same as `reserve`.
     pub fn try_reserve(&self, records: u32, bytes: u32) -> Result<Option<Reservation>, VolumeError> {
         if let Some(error) = self.core.waiters.ended() {
             return Err(error);
@@ -193,19 +193,18 @@ impl Volume {
         Ok(budget.map(|budget| Reservation { core: Arc::clone(&self.core), budget: Some(budget) }))
     }
 
-    /// On a clone any record may become a full image.
+    /// The number of bytes to reserve. On a clone, this allows for any record to become a full page image.
     fn room_bytes(&self, records: u32, bytes: u32) -> u32 {
         bytes + self.origin_lsn().map_or(0, |_| records * (PAGE_BYTES as u32 + 16))
     }
 
-    /// Appends one mini-transaction: contiguous numbers, the last one a consistency point. Calls `stamp` with
-    /// each record's place and number, in order and before any of them can be durable. Called with the pages
-    /// latched: waits for nothing but the other appenders, and cannot fail. The records are sent when somebody waits for
-    /// them to be durable, or when enough have gathered.
+    /// Appends one mini-transaction. Its records get consecutive LSNs, and the last is a consistency point. Calls
+    /// `stamp` with each record's index and LSN, in order and before any of them can be durable. It is called with the
+    /// pages latched, so it waits only for other appenders and cannot fail. The records are sent when a caller waits
+    /// for them to be durable, or when enough are buffered.
     ///
     /// # Panics
-    /// When there are no records, more than were reserved, or one for a page that `reserve_pages` has not
-    /// been asked about.
+    /// Panics if there are no records, more than were reserved, or one for a page that `reserve_pages` has not covered.
     pub fn append(
         &self,
         mut reservation: Reservation,
@@ -250,84 +249,86 @@ impl Volume {
         appended
     }
 
-    /// Has up to `limit_bytes` of what is appended from now on kept in memory, until the follower forgets it. No append waits
-    /// for a follower, unless it sets backpressure. `bell` is rung under the volume's lock after every [`crate::STRETCH_BYTES`].
+    /// Registers a log follower. Up to `limit_bytes` of the records appended from now on are retained in memory until
+    /// the follower releases them. Appends never wait for a follower unless it sets backpressure. `waker` is called
+    /// under the volume's lock after every [`crate::RECORD_RANGE_BYTES`].
     pub fn follow(&self, limit_bytes: usize, bell: impl Fn() + Send + 'static) -> Follower {
         Follower::new(Arc::clone(&self.core), limit_bytes, Box::new(bell))
     }
 
-    /// The durable end of the log: the highest consistency point that no crash can lose. One atomic load.
+    /// The durable end of the log: the highest consistency point that no crash can lose. Costs one atomic load.
     #[inline]
     pub fn vdl(&self) -> Lsn {
         self.core.waiters.vdl()
     }
 
-    /// Waits until the durable end has reached `lsn`.
+    /// Waits until VDL has reached `lsn`.
     ///
     /// # Errors
-    /// When this instance is fenced or its volume has failed. That never means that `lsn` was not made
-    /// durable: whoever waits is left in doubt.
+    /// Fails if this instance is fenced or its volume has failed. The outcome is then unknown: `lsn` may still have
+    /// become durable.
     pub async fn wait_durable(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.send_up_to(lsn);
         self.watch_durable(lsn).await
     }
 
-    /// The first half of `wait_durable`: has everything up to `lsn` sent. May make system calls.
+    /// The first half of `wait_durable`: triggers sending of all records up to `lsn`. May make system calls.
     pub fn send_up_to(&self, lsn: Lsn) {
         self.core.send_for(lsn);
     }
 
-    /// The second half: waits, and leaves the sending to others.
+    /// The second half of `wait_durable`: waits without triggering a send.
     ///
     /// # Errors
-    /// As `wait_durable`.
+    /// Same as `wait_durable`.
     pub async fn watch_durable(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.waiters.wait(lsn).await
     }
 
-    /// As `watch_durable`, for a client that is not to wait for ever.
+    /// Like `watch_durable`, for a client that must not wait forever.
     ///
     /// # Errors
-    /// As `wait_durable`, and when the nodes' disks have been full for too long.
+    /// Same as `wait_durable`. Also fails if the nodes' disks have been full for too long.
     pub async fn watch_commit(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.waiters.wait_for_commit(lsn).await
     }
 
-    /// As `wait_durable`, blocking the thread.
+    /// Like `wait_durable`, but blocks the thread.
     ///
     /// # Errors
-    /// As `watch_commit`.
+    /// Same as `watch_commit`.
     pub fn wait_durable_blocking(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.send_for(lsn);
         if crate::FreeingSpace::is_active() && lsn > self.vdl() {
             self.core.writing.lock().disk_full.note_need(lsn);
-            // Other waiters may have been given up already. This one waits for the reserve first.
+            // Other waiters may already have timed out. This thread frees space, so it first waits for the disk
+            // reserve.
             drop(self.reserve(1, 0)?);
         }
         self.core.waiters.wait_blocking(lsn)
     }
 
-    /// Sends what nobody has waited for since it was appended. It goes by itself before long; this is for who is about to
-    /// stop.
+    /// Sends the buffered records that no caller has waited for. They would be sent shortly anyway, so this is for use
+    /// before shutdown.
     pub fn send(&self) {
         self.core.send_gathered();
     }
 
-    /// Why this instance is over, if it is: fenced, say.
+    /// The error that terminated this writer, such as being fenced, or `None` if it is still running.
     pub fn ended(&self) -> Option<VolumeError> {
         self.core.waiters.ended()
     }
 
-    /// Promises that this instance reads no page at a position below `lsn` any more. It never falls.
+    /// Declares that this instance will no longer read pages as of an LSN below `lsn`. The read floor never decreases.
     pub fn set_read_floor(&self, lsn: Lsn) {
         self.core.set_read_floor(lsn);
     }
 
-    /// Makes sure that there is a protection group for every page up to and including `up_to`. Blocks when one
-    /// has to be made.
+    /// Ensures that there is a protection group for every page up to and including `up_to`. Blocks if one has to be
+    /// created.
     ///
     /// # Errors
-    /// When the volume cannot grow, or this instance is fenced.
+    /// Fails if the volume cannot grow, or this instance is fenced.
     pub fn reserve_pages(&self, up_to: PageId) -> Result<(), VolumeError> {
         if up_to.get() < self.core.page_count.load(Ordering::Acquire) {
             return Ok(());
@@ -335,39 +336,40 @@ impl Volume {
         self.core.grow(up_to)
     }
 
-    /// How many pages there is a protection group for.
+    /// The number of pages covered by the existing protection groups.
     pub fn page_count(&self) -> u64 {
         self.core.page_count.load(Ordering::Acquire)
     }
 
-    /// For how long another writer may have had the volume. Over a network the nodes are asked four times a second.
+    /// The time since a quorum last confirmed that this writer is not fenced. Over a network, the nodes are polled four
+    /// times a second.
     pub fn unconfirmed_for(&self) -> Duration {
         self.core.confirmation.age()
     }
 
-    /// Asks them now.
+    /// Immediately requests confirmation from the nodes that this writer is not fenced.
     pub fn ask_for_confirmation(&self) {
         self.core.tick(false);
     }
 
-    /// Reads which nodes are to hold segments, and moves those of all others from now on.
+    /// Reads the list of active nodes, and from now on moves segments off all other nodes.
     ///
     /// # Errors
-    /// When the metadata store fails.
+    /// Fails if the metadata store fails.
     pub fn follow_placement(&self) -> Result<(), VolumeError> {
         self.core.restore_layout()?;
         self.core.follow_placement()
     }
 
-    /// The writer's incarnation.
+    /// This writer's volume epoch.
     pub fn volume_epoch(&self) -> VolumeEpoch {
         self.core.writing.lock().writer.volume_epoch()
     }
 
-    /// Where everything stands.
+    /// The current status of the volume, its groups and their segments.
     pub fn status(&self) -> VolumeStatus {
         let count = self.core.writing.lock().writer.group_count() as u32;
-        // Changes come before `writing` in the order of locks.
+        // The membership lock comes before `write_state` in the lock order.
         let changes: Vec<_> = (0..count).map(|pg| self.core.changes.of(PgId::new(pg))).collect();
         let writing = self.core.writing.lock();
         let writer = &writing.writer;
@@ -408,61 +410,61 @@ impl Volume {
     }
 }
 
-/// Where a volume stands.
+/// A snapshot of a volume's state, for monitoring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeStatus {
-    /// The segments that each group should have.
+    /// The number of segments that each group should have.
     pub copies: Copies,
-    /// Groups that are not quiescent.
+    /// The number of groups that are not quiescent.
     pub awake_groups: usize,
-    /// The writer's incarnation.
+    /// This writer's volume epoch.
     pub volume_epoch: VolumeEpoch,
     /// The durable end of the log.
     pub vdl: Lsn,
-    /// Up to where every record is durable.
+    /// The LSN up to which every record is durable.
     pub vcl: Lsn,
-    /// The number the next record gets.
+    /// The LSN that the next record will get.
     pub next_lsn: Lsn,
-    /// The lowest read point that may still be asked for.
+    /// The lowest read point that may still be requested.
     pub read_floor: Lsn,
     /// Bytes of records above VDL.
     pub unacked_bytes: u64,
-    /// Bytes of changes appended since the volume was opened: what each copy's records hold.
+    /// Bytes of page changes appended since the volume was opened, counted once rather than per copy.
     pub redo_bytes: u64,
-    /// Reads for which a second segment was asked because the first was slow or refused.
+    /// The number of reads that were sent to a second segment because the first was slow or rejected them.
     pub hedged_reads: u64,
-    /// Answers to reads that were damaged.
+    /// The number of read responses that were damaged.
     pub damaged_reads: u64,
-    /// The protection groups.
+    /// The status of each protection group.
     pub groups: Vec<GroupStatus>,
 }
 
-/// Where a protection group stands.
+/// The status of a protection group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// The group.
+    /// The group's ID.
     pub pg: PgId,
-    /// What a write quorum holds.
+    /// The LSN up to which a write quorum has all of the group's records.
     pub pgcl: Lsn,
-    /// Its last record at or below the durable end.
+    /// The group's last record at or below VDL.
     pub tail: Lsn,
-    /// Its membership's epoch.
+    /// The epoch of the group's membership.
     pub membership_epoch: u64,
-    /// The change of membership under way.
+    /// The membership change in progress, if any.
     pub change: Option<ChangeStatus>,
-    /// Its segments.
+    /// The status of each of the group's segments.
     pub segments: Vec<SegmentStatus>,
 }
 
-/// Where a segment stands, as the writer knows it.
+/// The status of a segment, as known to the writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentStatus {
-    /// Its node.
+    /// The node that stores the segment.
     pub node: NodeId,
-    /// Its identity, SCL, and whether it takes records.
+    /// The segment's ID and SCL, and whether it accepts records.
     pub view: SegmentView,
-    /// Whether it has to keep page images.
+    /// Whether this is a full segment, which must store page images.
     pub is_full: bool,
-    /// Why it does not, if it said so.
+    /// Why the segment does not accept records, if it has reported a reason.
     pub failed: Option<String>,
 }

@@ -1,8 +1,8 @@
-//! Those who wait for a record to be durable, in the order of the records.
+//! The queue of tasks that wait for a record to become durable, ordered by LSN.
 //!
-//! The durable end of the log is one atomic number. Whoever finds it too low queues a waker under the
-//! number it waits for; whoever raises it takes exactly the wakers that are due off the queue and wakes
-//! them, lowest first. Nobody is woken to find that it must go on waiting.
+//! VDL is a single atomic. A task that finds it too low queues a waker under the LSN that it needs. The thread that
+//! advances VDL removes exactly the wakers that are satisfied and wakes them, lowest LSN first. No task is woken only
+//! to continue waiting.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -17,21 +17,21 @@ use redoubt_page::Lsn;
 
 use crate::error::VolumeError;
 
-/// The durable end of the log and who waits for it.
+/// The current VDL, and the tasks that wait for it to advance.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     vdl: AtomicU64,
-    /// Why nothing becomes durable any more. Set before the queue is emptied.
+    /// The error after which nothing more becomes durable. It is set before the queue is emptied.
     ended: OnceLock<VolumeError>,
     queue: Mutex<Queue>,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// By record, then by order of arrival.
+    /// The wakers, ordered by LSN and then by arrival.
     waiting: VecDeque<((Lsn, u64), Waker)>,
     arrivals: u64,
-    /// Full disks have kept the end from moving for too long.
+    /// Whether full disks have prevented VDL from advancing for too long.
     is_stalled: bool,
 }
 
@@ -49,13 +49,13 @@ impl Queue {
     }
 }
 
-/// Those whose record is durable now.
+/// Wakers that were removed from the queue and must be woken.
 #[must_use = "who is due waits to be woken"]
 #[derive(Debug, Default)]
 pub(crate) struct Due(Vec<Waker>);
 
 impl Due {
-    /// Wakes them, lowest record first. Not under a lock that they may want.
+    /// Wakes the tasks, lowest LSN first. Do not call this under a lock that they may need.
     pub(crate) fn wake(self) {
         self.0.into_iter().for_each(Waker::wake);
     }
@@ -72,7 +72,7 @@ impl Waiters {
         Lsn::new(self.vdl.load(Ordering::Acquire))
     }
 
-    /// Raises the durable end, and takes those who waited for it off the queue. Calls come in rising order.
+    /// Advances VDL and dequeues the waiters that it satisfies. Must be called with ascending values.
     pub(crate) fn advance(&self, vdl: Lsn) -> Due {
         self.vdl.store(vdl.get(), Ordering::Release);
         let mut queue = self.queue.lock();
@@ -80,14 +80,15 @@ impl Waiters {
         queue.take_up_to(vdl)
     }
 
-    /// Commits wait no longer, until the end moves again. Everyone has to look whether that concerns them.
+    /// Makes commit waits fail until VDL advances again. Dequeues all waiters, so that each checks whether it is
+    /// affected.
     pub(crate) fn stall(&self) -> Due {
         let mut queue = self.queue.lock();
         queue.is_stalled = true;
         queue.take_up_to(Lsn::MAX)
     }
 
-    /// Nothing becomes durable any more: everyone is told why.
+    /// Records that nothing more will become durable, and wakes all waiters with `error`.
     pub(crate) fn end(&self, error: VolumeError) {
         self.ended.get_or_init(|| error);
         let mut queue = self.queue.lock();
@@ -96,22 +97,22 @@ impl Waiters {
         all.wake();
     }
 
-    /// Why nothing becomes durable any more, if that is so.
+    /// The error after which nothing more becomes durable, if there is one.
     pub(crate) fn ended(&self) -> Option<VolumeError> {
         self.ended.get().cloned()
     }
 
-    /// Waits until the durable end has reached `lsn`.
+    /// Waits until VDL has reached `lsn`.
     pub(crate) fn wait(&self, lsn: Lsn) -> DurableWait<'_> {
         DurableWait { waiters: self, lsn, place: None, gives_up: false }
     }
 
-    /// As `wait`, but not beyond a stall.
+    /// Like `wait`, but fails if full disks stall the log.
     pub(crate) fn wait_for_commit(&self, lsn: Lsn) -> DurableWait<'_> {
         DurableWait { waiters: self, lsn, place: None, gives_up: true }
     }
 
-    /// As `wait_for_commit`, blocking the thread.
+    /// Like `wait_for_commit`, but blocks the thread.
     pub(crate) fn wait_blocking(&self, lsn: Lsn) -> Result<(), VolumeError> {
         if self.vdl() >= lsn {
             return Ok(());
@@ -128,7 +129,7 @@ impl Waiters {
     }
 }
 
-/// Wakes a thread.
+/// A waker that unparks a thread.
 struct Unpark(Thread);
 
 impl Wake for Unpark {
@@ -137,7 +138,7 @@ impl Wake for Unpark {
     }
 }
 
-/// See [`Waiters::wait`]. Takes itself off the queue when dropped.
+/// The future returned by [`Waiters::wait`]. It removes itself from the queue when dropped.
 pub(crate) struct DurableWait<'a> {
     waiters: &'a Waiters,
     lsn: Lsn,
@@ -153,7 +154,8 @@ impl Future for DurableWait<'_> {
             return Poll::Ready(Ok(()));
         }
         let mut queue = self.waiters.queue.lock();
-        // The end is raised before the queue is looked through: either this look or that one finds the other.
+        // Check again under the lock. VDL is advanced before the queue is scanned, so either this check or that scan
+        // sees the other.
         if self.waiters.vdl() >= self.lsn {
             return Poll::Ready(Ok(()));
         }
@@ -178,7 +180,7 @@ impl Future for DurableWait<'_> {
 
 impl Drop for DurableWait<'_> {
     fn drop(&mut self) {
-        // Whoever has raised the end that far takes this one off.
+        // If VDL has reached the LSN, the thread that advanced it removes this entry.
         if let Some(place) = self.place.filter(|_| self.waiters.vdl() < self.lsn) {
             let mut queue = self.waiters.queue.lock();
             if let Ok(at) = queue.find((self.lsn, place)) {

@@ -1,4 +1,4 @@
-//! How long the operations take, in nanoseconds each, on pages that are in the processor's cache.
+//! Measures the time of each page operation in nanoseconds, on pages that are in the CPU cache.
 //!
 //! `cargo run --release -p redoubt-page --example apply_speed`
 

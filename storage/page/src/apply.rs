@@ -1,8 +1,8 @@
-//! Changing pages. The writer, the nodes and the readers all come through here.
+//! Applies changes to pages. The writer, the nodes and the readers all use this code.
 //!
-//! Everything is a pure function of the page's bytes and the operation: no clock, no I/O, no allocation, so that
-//! nodes at the same LSN hold identical bytes. The one place where an implementation could be tempted to
-//! differ, the packing of items, happens at a point and in an order that the bytes alone decide.
+//! The result is a pure function of the page's bytes and the operation, with no clock, I/O or allocation, so that nodes
+//! at the same LSN have identical bytes. That includes compaction: when it happens and how it orders the items depend
+//! only on the page's bytes.
 
 use core::ops::Range;
 
@@ -16,88 +16,88 @@ use crate::page::{
 };
 use crate::record::RecordRef;
 
-/// What [`apply`] did.
+/// The outcome of [`apply`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// The page is now at the record's LSN.
+    /// The record was applied, and the page is now at its LSN.
     Done,
-    /// The page was at or above it already; nothing was changed.
+    /// The page was already at or above the record's LSN, and is unchanged.
     AlreadyIn,
 }
 
-/// Why a page cannot take a change. The page is as it was before.
+/// Why a change cannot be applied to a page. The page is left unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// The record belongs to another page.
     #[error("record for page {record_page} applied to page {page}")]
     WrongPage {
-        /// The page at hand.
+        /// The ID of the page being changed.
         page: PageId,
-        /// The page in the record's header, or in a full image.
+        /// The page ID in the record's header or in its full image.
         record_page: u64,
     },
-    /// The record was made for another version of the page.
+    /// The record applies to a different version of the page.
     #[error("record {lsn} follows {prev_page_lsn} on page {page}, which is at {page_lsn}")]
     ChainBroken {
-        /// The page.
+        /// The ID of the page being changed.
         page: PageId,
-        /// The version at hand.
+        /// The page's current LSN.
         page_lsn: Lsn,
-        /// The record.
+        /// The record's LSN.
         lsn: Lsn,
-        /// The version the record was made for.
+        /// The page LSN that the record expects.
         prev_page_lsn: Lsn,
     },
-    /// Only an initialisation or a full image makes a page out of nothing.
+    /// The page is not initialised, and the operation is not one that initialises it.
     #[error("the page is not initialised")]
     NotInitialised,
-    /// The slot lies beyond those there are, or beyond where one may be added.
+    /// The slot does not exist, or is beyond the position at which one can be added.
     #[error("slot {slot} of a page with {slot_count}")]
     NoSuchSlot {
-        /// What was asked for.
+        /// The requested slot.
         slot: u16,
-        /// How many there are.
+        /// The number of slots on the page.
         slot_count: u16,
     },
-    /// The operation needs an item, and the slot holds none.
+    /// The operation needs an item, but the slot is unused.
     #[error("slot {0} is unused")]
     SlotUnused(u16),
-    /// The operation needs an unused slot, and there is an item.
+    /// The operation needs an unused slot, but the slot contains an item.
     #[error("slot {0} is in use")]
     SlotInUse(u16),
-    /// Not enough space, even after packing.
+    /// The page has too little free space, even after compaction.
     #[error("{needed_bytes} bytes needed, {available_bytes} available")]
     NoSpace {
-        /// Item and slot.
+        /// The space needed for the item and its slot.
         needed_bytes: usize,
-        /// What packing would make available.
+        /// The free space that there would be after compaction.
         available_bytes: usize,
     },
-    /// A patch that ends outside its target.
+    /// A patch extends beyond the end of its target.
     #[error("patch of bytes {start}..{end} in {len_bytes}")]
     PatchOutside {
-        /// The first byte.
+        /// The offset of the patch's first byte.
         start: usize,
-        /// One past the last byte.
+        /// The offset just past the patch's last byte.
         end: usize,
         /// The target's length.
         len_bytes: usize,
     },
-    /// A delta that makes no item of the one in this slot.
+    /// The delta is not valid for the source item in this slot.
     #[error("the delta does not fit the item in slot {0}")]
     BadDelta(u16),
-    /// A special area longer than a page has room for.
+    /// The special area is too long to fit on a page.
     #[error("a special area of {0} bytes")]
     SpecialTooLong(usize),
-    /// The page, or a full image, contradicts itself.
+    /// The page or a full image is internally inconsistent.
     #[error("{0}")]
     Damaged(#[from] PageError),
 }
 
-/// Applies a record: checks that it belongs here, applies its operations, and moves the page's LSN.
+/// Checks that a record belongs to this page and version, applies its operations, and advances the page's LSN.
 ///
 /// # Errors
-/// [`ApplyError`]; the page is then unchanged, even if an operation in the middle was the one refused.
+/// Returns an [`ApplyError`] and leaves the page unchanged, even if the failing operation was not the first.
 pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<Applied, ApplyError> {
     let header = record.header();
     if page.page_id() != header.page_id {
@@ -129,7 +129,8 @@ pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<Applied, ApplyEr
     Ok(Applied::Done)
 }
 
-/// Whether the rest are patches that fit now, and `first` leaves every item its slot and length. Commits and most updates are so.
+/// Whether the remaining operations are patches that already fit, and `first` preserves every item's slot and length.
+/// This is true of commits and most updates.
 fn only_first_can_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
     let Ok(space) = Space::load(page) else { return false };
     matches!(first, Op::PatchBytes { .. } | Op::CopyItem { .. } | Op::InsertItem { shift: false, .. })
@@ -141,7 +142,7 @@ fn only_first_can_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
         })
 }
 
-/// One operation is atomic by itself. For several, this keeps the page to go back to: a half-applied page would pass
+/// Applies several operations atomically, by restoring a copy of the page on failure. A half-applied page would pass
 /// every later check.
 #[inline(never)]
 fn apply_or_restore(page: &mut Page, mut ops: Ops<'_>) -> Result<(), ApplyError> {
@@ -149,10 +150,10 @@ fn apply_or_restore(page: &mut Page, mut ops: Ops<'_>) -> Result<(), ApplyError>
     ops.try_for_each(|op| apply_op(page, &op)).inspect_err(|_| *page.bytes_mut() = before)
 }
 
-/// Moves the page to `lsn`, after the operations of that record were applied one by one.
+/// Sets the page's LSN after the record's operations were applied one by one.
 ///
 /// # Panics
-/// When the page is at or above `lsn`, or not initialised: whoever assigned the LSN got the order wrong.
+/// Panics if the page is uninitialised or already at or above `lsn`, which means that LSNs were assigned out of order.
 pub fn finish(page: &mut Page, lsn: Lsn) {
     assert!(page.lsn() < lsn, "page {} is at {} and cannot go to {lsn}", page.page_id(), page.lsn());
     assert!(page.is_initialised(), "page {} goes to {lsn} and is not initialised", page.page_id());
@@ -160,10 +161,10 @@ pub fn finish(page: &mut Page, lsn: Lsn) {
     page.put_u32(AT_CHECKSUM, 0);
 }
 
-/// Applies one operation. The page's LSN stays; [`finish`] moves it.
+/// Applies one operation without changing the page's LSN. Call [`finish`] to set it.
 ///
 /// # Errors
-/// [`ApplyError`]; the page is then unchanged.
+/// Returns an [`ApplyError`] and leaves the page unchanged.
 pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
     match *op {
         Op::Initialise { kind, special } => initialise(page, kind.get(), special),
@@ -190,7 +191,7 @@ fn copy_item(page: &mut Page, slot: u16, source: u16, delta: &[u8]) -> Result<()
     let len = visit_steps(source_bytes, delta, |_, _| ()).ok_or(ApplyError::BadDelta(source))?;
     let mut at = space.insert(page, slot, len, false)?.start;
     space.store(page);
-    // Making room may have moved the source.
+    // The insertion may have compacted the page and moved the source item.
     let (from, _) = space.item(page, source)?;
     let bytes = page.bytes_mut();
     visit_steps(source_bytes, delta, |literal, part| {
@@ -231,7 +232,7 @@ fn replace_item(page: &mut Page, slot: u16, item: &[u8]) -> Result<(), ApplyErro
     let (offset, old_len) = space.item(page, slot)?;
     let index = usize::from(slot);
     if item.len() <= old_len {
-        // The freed tail stays behind the item as garbage; the item does not move.
+        // The item does not move. The bytes freed at its end become garbage.
         space.garbage =
             space.garbage.checked_add(old_len - item.len()).filter(|&g| g <= PAGE_BYTES).ok_or(COUNTERS)?;
         page.bytes_mut()[offset..offset + item.len()].copy_from_slice(item);
@@ -288,7 +289,7 @@ fn truncate_items(page: &mut Page, from_slot: u16) -> Result<(), ApplyError> {
     Ok(())
 }
 
-// Not inlined, so that the other operations do not pay for its stack.
+// Not inlined, so that the other operations do not pay for its large stack frame.
 #[inline(never)]
 fn full_image(page: &mut Page, image: &[u8; PAGE_BYTES]) -> Result<(), ApplyError> {
     let before: [u8; PAGE_BYTES] = *page.bytes();
@@ -306,9 +307,10 @@ fn full_image(page: &mut Page, image: &[u8; PAGE_BYTES]) -> Result<(), ApplyErro
 
 const COUNTERS: ApplyError = ApplyError::Damaged(PageError::Structure("counters"));
 
-/// The header's numbers about space, loaded and checked once per operation, stored once at its end.
+/// A working copy of the page header's free-space fields. It is loaded and checked at the start of an operation and
+/// stored at the end.
 ///
-/// An operation works on this copy and fails before it writes to the page; that is how it stays atomic.
+/// An operation updates this copy and fails before it writes to the page, which makes it atomic.
 struct Space {
     slot_count: usize,
     unused_slots: usize,
@@ -376,7 +378,7 @@ impl Space {
         self.free_start = PAGE_HEADER_BYTES + slot_count * SLOT_BYTES;
     }
 
-    /// Where the item of a slot below the slot count is, or nothing when the slot is unused.
+    /// The offset and length of a slot's item, or `None` if the slot is unused. `index` must be below the slot count.
     #[inline(always)]
     fn slot(&self, page: &Page, index: usize) -> Result<Option<(usize, usize)>, ApplyError> {
         assert!(index < self.slot_count, "callers check the slot");
@@ -390,7 +392,7 @@ impl Space {
         Ok(Some((offset, len)))
     }
 
-    /// Where the item of any slot is; an error when there is none.
+    /// The offset and length of a slot's item. Fails if the slot does not exist or is unused.
     #[inline(always)]
     fn item(&self, page: &Page, slot: u16) -> Result<(usize, usize), ApplyError> {
         if usize::from(slot) >= self.slot_count {
@@ -399,7 +401,7 @@ impl Space {
         self.slot(page, usize::from(slot))?.ok_or(ApplyError::SlotUnused(slot))
     }
 
-    /// The bytes of the page that a patch overwrites.
+    /// The byte range of the page that a patch overwrites.
     #[inline(always)]
     fn patched(
         &self,
@@ -420,7 +422,8 @@ impl Space {
         Ok(target_start + start..target_start + end)
     }
 
-    /// Adds an item of `len` bytes, which the caller writes where the answer says.
+    /// Allocates space and a slot for an item of `len` bytes. Returns the byte range into which the caller must write
+    /// it.
     #[inline(always)]
     fn insert(
         &mut self,
@@ -449,7 +452,7 @@ impl Space {
         Ok(self.place(page, index, len))
     }
 
-    /// Gives an item's bytes back: to the free space when they border on it, else to the garbage.
+    /// Frees an item's bytes. They join the free space if they are adjacent to it, and otherwise count as garbage.
     #[inline]
     fn release(&mut self, offset: usize, len: usize) -> Result<(), ApplyError> {
         if offset == self.free_end {
@@ -461,8 +464,8 @@ impl Space {
         if self.garbage > self.special_start - self.free_end { Err(COUNTERS) } else { Ok(()) }
     }
 
-    /// Makes `needed_bytes` contiguously free, packing only when there is no other way. The slot `without`, whose
-    /// item has been released, is left out of the packing.
+    /// Ensures `needed_bytes` of contiguous free space, compacting only if necessary. The slot `without`, whose item
+    /// has been released, is left out of the compaction.
     #[inline]
     fn make_room(
         &mut self,
@@ -481,9 +484,9 @@ impl Space {
         self.compact(page, without)
     }
 
-    /// Packs the items against the special area, in slot order from the page's end, and clears the rest.
+    /// Packs the items against the special area, in slot order from the end of the page, and zeroes the free space.
     ///
-    /// Clearing keeps deleted rows from outliving a compaction, and images compressible.
+    /// Zeroing ensures that deleted rows do not survive a compaction, and keeps page images compressible.
     #[inline(never)]
     fn compact(&mut self, page: &mut Page, without: Option<usize>) -> Result<(), ApplyError> {
         let mut before: [u8; PAGE_BYTES] = *page.bytes();
@@ -505,10 +508,10 @@ impl Space {
         Ok(())
     }
 
-    /// Moves the items and points their slots to them; returns where they begin. Nothing for a damaged page, which is
-    /// then changed in part.
+    /// Moves the items, updates their slots, and returns the offset at which the items now begin. Returns `None` for a
+    /// damaged page, which may be left partly changed.
     ///
-    /// Most items still follow each other as the last compaction left them. Such a run is checked and moved as one.
+    /// Most items are still contiguous from the last compaction. Each such run is checked and moved as a whole.
     fn pack(&self, before: &[u8; PAGE_BYTES], page: &mut [u8; PAGE_BYTES]) -> Option<usize> {
         let Self { free_start, free_end, special_start, garbage, .. } = *self;
         let (front, items) = page.split_at_mut(free_start);
@@ -531,26 +534,26 @@ impl Space {
                 run.end = offset + len;
             }
             (run.start, end) = (offset, end.checked_sub(len)?);
-            // Both are within the page; the cast is exact.
+            // Both offsets are within the page, so the cast is lossless.
             new[..2].copy_from_slice(&(if len == 0 { special_start } else { end } as u16).to_le_bytes());
         }
         move_run(run, end)?;
-        // Exact unless items overlap or the counters are wrong; either would make nodes differ from here on.
+        // The totals match unless items overlap or the counters are wrong. Either would make the nodes' copies diverge.
         (end == free_end + garbage).then_some(end)
     }
 
-    /// Takes an item's bytes from the free space, which has room, and points its slot there.
+    /// Allocates an item's bytes from the free space, which must be large enough, and points its slot at them.
     #[inline(always)]
     fn place(&mut self, page: &mut Page, index: usize, len: usize) -> Range<usize> {
         self.free_end -= len;
         assert!(self.free_start <= self.free_end, "room was made");
-        // An item without bytes could be passed by the free space when its neighbours go, and would then
-        // seem to lie outside the items; at their end it cannot.
+        // An empty item points at the end of the item area. Anywhere else, the free space could grow past it when its
+        // neighbours are deleted, and it would appear to lie outside the item area.
         put_slot(page, index, if len == 0 { self.special_start } else { self.free_end }, len);
         self.free_end..self.free_end + len
     }
 
-    /// Drops unused slots from the array's end; a page without slots has all its space back.
+    /// Removes unused slots from the end of the slot array. A page left without slots regains all its space.
     #[inline]
     fn trim(&mut self, page: &Page) {
         while self.slot_count > 0 && matches!(page.slot_at(to_u16(self.slot_count - 1)), Some((0, _))) {
@@ -571,7 +574,7 @@ fn put_slot(page: &mut Page, index: usize, offset: usize, len: usize) {
     page.bytes_mut()[at..at + SLOT_BYTES].copy_from_slice(&[offset[0], offset[1], len[0], len[1]]);
 }
 
-/// Offsets, lengths and counts within a page are at most [`PAGE_BYTES`]; the cast is exact.
+/// Converts an offset, length or count within a page. These are at most [`PAGE_BYTES`], so the cast is lossless.
 #[inline]
 fn to_u16(value: usize) -> u16 {
     assert!(value <= PAGE_BYTES, "the number is within a page");

@@ -1,4 +1,4 @@
-//! An item described by its difference from another: the content of [`crate::Op::CopyItem`].
+//! Encodes an item as its difference from another item, for [`crate::Op::CopyItem`].
 //!
 //! A delta is a sequence of steps. Each has literal bytes (length, bytes), then a range of the source (offset, length).
 
@@ -8,14 +8,15 @@ use core::ops::Range;
 use crate::page::MAX_ITEM_BYTES;
 use crate::varint::{Reader, put_varint};
 
-/// A shorter match would not pay for its step.
+/// The shortest match that is encoded. A shorter one would save less than its step costs.
 const MIN_MATCH_BYTES: usize = 8;
 
-/// Appends the delta that makes `item` of `source`. It finds what has kept its distance from the start or from the end.
+/// Appends a delta that turns `source` into `item`. It only finds matches at the same offset from the start or from the
+/// end.
 pub fn encode_delta(source: &[u8], item: &[u8], out: &mut Vec<u8>) {
     let (mut literal_start, mut at) = (0, 0);
     while let Some(wanted) = item[at..].first_chunk::<MIN_MATCH_BYTES>() {
-        // No match begins at or before the last byte that differs, so that many bytes are passed over.
+        // No match can begin at or before the last differing byte, so skip past it.
         let bytes_to_skip = |offset: usize| match source.get(offset..).and_then(<[u8]>::first_chunk) {
             Some(found) => {
                 let difference = u64::from_le_bytes(*found) ^ u64::from_le_bytes(*wanted);
@@ -43,8 +44,8 @@ pub fn encode_delta(source: &[u8], item: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Shows each step, and returns the item's length. Nothing when the delta is malformed, reaches outside the source, or
-/// makes too long an item.
+/// Calls `visit` for each step of a delta and returns the resulting item's length. Returns `None` if the delta is
+/// malformed, refers to bytes outside the source, or produces too long an item.
 #[inline]
 pub(crate) fn visit_steps(
     source_bytes: usize,

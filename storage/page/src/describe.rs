@@ -1,4 +1,4 @@
-//! Records and pages in words, for people who inspect a log or a page.
+//! Human-readable descriptions of records and pages, for inspecting a log or a page.
 
 use alloc::format;
 use alloc::string::String;
@@ -11,7 +11,7 @@ use crate::record::RecordRef;
 /// How many bytes of an item are shown.
 const SHOWN_BYTES: usize = 16;
 
-/// A record: one line for its header, one for each operation.
+/// Describes a record, with one line for its header and one for each operation.
 pub fn describe(record: &RecordRef<'_>) -> String {
     let header = record.header();
     let mut text = format!(
@@ -32,7 +32,7 @@ pub fn describe(record: &RecordRef<'_>) -> String {
     text
 }
 
-/// One operation, on one line.
+/// Describes one operation on one line.
 pub fn describe_op(op: &Op<'_>) -> String {
     match *op {
         Op::Initialise { kind, special } => format!("initialise kind {kind} special {}", hex(special)),
@@ -57,7 +57,7 @@ pub fn describe_op(op: &Op<'_>) -> String {
     }
 }
 
-/// A page: one line for its header, one for the special area if there is one, one for each slot.
+/// Describes a page, with one line for its header, one for the special area if there is one, and one for each slot.
 pub fn describe_page(page: &Page) -> String {
     let mut text = format!("page {} lsn {}", page.page_id(), page.lsn());
     if !page.is_initialised() {
@@ -93,7 +93,7 @@ fn shifted(shift: bool) -> &'static str {
     if shift { " shifting" } else { "" }
 }
 
-/// The length, and the first bytes in hexadecimal.
+/// Formats the length of `bytes`, followed by the first few in hexadecimal.
 fn hex(bytes: &[u8]) -> String {
     let mut text = format!("{} bytes", bytes.len());
     for (at, byte) in bytes.iter().take(SHOWN_BYTES).enumerate() {

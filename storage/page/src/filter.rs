@@ -1,7 +1,8 @@
-//! Row filters: programs by which a node leaves out the rows and fields of a page that a scan has no use for.
+//! Row filters: small programs that a node runs to omit the rows and fields of a page that a scan does not need.
 //!
-//! A program describes the rows itself, so storage knows neither tables nor types. Its jumps only go forward. A test that
-//! cannot be decided passes, so whoever gets the rows checks them again. `storage/protocol/MESSAGES.md` has the bytes.
+//! A program includes the row layout, so storage needs no knowledge of tables or types. Its jumps only go forward. A
+//! test that cannot be evaluated passes, so the client must recheck the rows. See `storage/protocol/MESSAGES.md` for
+//! the encoding.
 
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
@@ -15,68 +16,68 @@ mod fold;
 pub use compare::Comparison;
 pub use fold::{Folding, Group, MAX_TOTALS, Role, Total};
 
-/// The most tests of a program.
+/// The maximum number of tests in a program.
 pub const MAX_TESTS: usize = 128;
-/// The longest operand.
+/// The maximum length of a test's operand.
 pub const MAX_OPERAND_BYTES: usize = 255;
-/// In [`RowLayout::lengths`]: a varint with the length follows the tag.
+/// In [`RowLayout::lengths`], marks a tag that is followed by a varint with the value's length.
 pub const COUNTED: u8 = 0xfe;
-/// In [`RowLayout::lengths`]: no field has this tag.
+/// In [`RowLayout::lengths`], marks a tag that no field uses.
 pub const NO_FIELD: u8 = 0xff;
-/// A jump that keeps the row.
+/// The jump target that keeps the row.
 pub const KEEP: u8 = 0xfe;
-/// A jump that leaves it out.
+/// The jump target that drops the row.
 pub const DROP: u8 = 0xff;
-/// An outcome: the field is below the operand.
+/// The outcome bit for a field that is less than the operand.
 pub const LESS: u8 = 1;
-/// It equals the operand.
+/// The outcome bit for a field that equals the operand.
 pub const EQUAL: u8 = 2;
-/// It is above.
+/// The outcome bit for a field that is greater than the operand.
 pub const GREATER: u8 = 4;
-/// It has the tag zero, and no value.
+/// The outcome bit for a NULL field, which has tag zero and no value.
 pub const NULL: u8 = 8;
 
-/// A row is a header, then fields to its end, each beginning with a tag.
+/// Describes how rows are encoded: a header, then fields up to the end of the row, each beginning with a tag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowLayout {
-    /// Pages of other kinds are not filtered.
+    /// The kind of page that contains such rows. Pages of other kinds are not filtered.
     pub kind: PageKind,
-    /// Shorter items are no rows.
+    /// The length of a row's header. Shorter items are not rows.
     pub header_bytes: u8,
-    /// By tag, how many bytes follow it.
+    /// The length of the value that follows each tag, indexed by tag.
     pub lengths: [u8; 256],
 }
 
-/// One instruction.
+/// One instruction of a filter program: it compares a field with an operand and jumps according to the outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Test {
-    /// Counted from zero.
+    /// The zero-based number of the field to test.
     pub field: u16,
     /// The tags of values that can be compared.
     pub tags: RangeInclusive<u8>,
-    /// How.
+    /// How the field and the operand are compared.
     pub comparison: Comparison,
-    /// With what: a value without its tag and length.
+    /// The value to compare with, without its tag and length.
     pub operand: Vec<u8>,
-    /// The outcomes that pass, as bits.
+    /// A bit mask of the outcomes that pass the test.
     pub passing: u8,
-    /// The number of a later test, [`KEEP`] or [`DROP`].
+    /// The jump target if the test passes: the index of a later test, [`KEEP`] or [`DROP`].
     pub on_pass: u8,
-    /// Likewise.
+    /// The jump target if the test fails, in the same form as `on_pass`.
     pub on_fail: u8,
 }
 
-/// A program that has been checked.
+/// A validated filter program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowFilter {
     layout: RowLayout,
     tests: Vec<Test>,
-    /// A bit for each field that is wanted.
+    /// A bitmap of the fields to return.
     wanted: Vec<u8>,
     folding: Option<Folding>,
 }
 
-/// What the tests say of a row.
+/// The result of running the tests on a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Fails,
@@ -85,13 +86,13 @@ enum Verdict {
 }
 
 impl RowLayout {
-    /// Takes the first field off, and returns its tag and value.
+    /// Removes the first field from `fields`, and returns its tag and value.
     #[inline]
     pub fn take_field<'a>(&self, fields: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
         let tag = *fields.split_off_first()?;
         let length = match self.lengths[usize::from(tag)] {
             NO_FIELD => return None,
-            // Two digits count more bytes than a page has.
+            // Two varint bytes suffice for any length within a page.
             COUNTED => match usize::from(*fields.split_off_first()?) {
                 low @ ..0x80 => low,
                 low => low & 0x7f | usize::from(*fields.split_off_first()?) << 7,
@@ -103,7 +104,8 @@ impl RowLayout {
 }
 
 impl RowFilter {
-    /// Nothing when a jump does not go forward, or a limit is passed. `wanted` has a bit for each field, lowest first.
+    /// Creates a filter. Returns `None` if a jump does not go forward or a limit is exceeded. `field_mask` has one bit
+    /// per field to return, lowest bit first.
     pub fn new(layout: RowLayout, tests: Vec<Test>, wanted: Vec<u8>) -> Option<Self> {
         let is_sound = |(at, test): (usize, &Test)| {
             let goes_on = |to: u8| to >= KEEP || (at + 1..tests.len()).contains(&usize::from(to));
@@ -118,8 +120,9 @@ impl RowFilter {
         })
     }
 
-    /// Appends slot, length and bytes of the rows that pass, with NULL for the fields that are not wanted. That is less than a
-    /// page. Returns false, and appends nothing, for a page that is not as the layout says, or would hardly shrink.
+    /// Filters a page, and appends the slot, length and bytes of each passing row, with NULL for unrequested fields.
+    /// The output is smaller than a page. Returns false and appends nothing if the page does not match the layout or
+    /// would hardly shrink.
     pub fn run(&self, page: &Page, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let has_flag =
@@ -138,7 +141,8 @@ impl RowFilter {
         is_done
     }
 
-    /// A page with the rows that [`RowFilter::run`] gave in their slots, and a zero byte in those between.
+    /// Builds a page from the output of [`RowFilter::run`], with each row in its slot and a single zero byte in the
+    /// slots between.
     pub fn page_of(&self, id: PageId, mut rows: &[u8]) -> Option<Page> {
         let mut page = Page::absent(id);
         let special = if rows.starts_with(&fold::MARK) { rows.split_off(..fold::MARK.len())? } else { &[] };
@@ -154,7 +158,7 @@ impl RowFilter {
         Some(page)
     }
 
-    /// How many of these rows of a page, from the first on, certainly fail.
+    /// Counts how many of the leading `rows` definitely fail the filter.
     pub fn count_failing<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) -> usize {
         let mut seen = Vec::with_capacity(16);
         let fields = rows.map_while(|row| row.get(usize::from(self.layout.header_bytes)..));
@@ -199,7 +203,7 @@ impl RowFilter {
         Some(())
     }
 
-    /// Fields are taken apart into `seen`, as far as the tests come.
+    /// Runs the tests on a row. Fields are decoded into `seen` only as far as the tests need them.
     fn judge<'a>(&self, mut fields: &'a [u8], seen: &mut Vec<(u8, &'a [u8])>) -> Option<Verdict> {
         let (mut next, mut verdict) = (0, Verdict::Passes);
         seen.clear();

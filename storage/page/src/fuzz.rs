@@ -1,4 +1,4 @@
-//! Bodies of fuzz targets, as plain functions, so that a test can smoke-run them and a fuzzer can link them.
+//! The bodies of the fuzz targets. They are plain functions so that both a smoke test and a fuzzer can call them.
 
 use crate::apply::{Applied, apply};
 use crate::describe::{describe, describe_page};
@@ -7,16 +7,16 @@ use crate::op::OpsBuf;
 use crate::page::{PAGE_BYTES, Page};
 use crate::record::{RecordRef, encode_record, records};
 
-/// Decodes `bytes` as concatenated records and applies what decodes, in order, to a page that each record's header
-/// fits. Whatever the bytes are: no panic, what decodes encodes to the same bytes, a refused
-/// record leaves the page alone, and the page stays sound.
+/// Decodes `bytes` as concatenated records and applies them in order to one page, adjusting each header to match it.
+/// For any input, nothing may panic, a decoded record must re-encode to the same bytes, a rejected record must leave
+/// the page unchanged, and the page must stay valid.
 pub fn fuzz_decode_and_apply(bytes: &[u8]) {
     let mut page = Page::absent(PageId::new(0));
     for record in records(bytes) {
         let Ok(record) = record else { return };
         check_round_trip(&record);
         let _ = describe(&record);
-        // The header is as random as the rest. Aim it at the page, or almost nothing would ever be applied.
+        // The header is random too. Make it match the page, or almost no record would ever be applied.
         let mut aimed = *record.header();
         aimed.page_id = page.page_id();
         aimed.prev_page_lsn = page.lsn();
@@ -35,8 +35,8 @@ pub fn fuzz_decode_and_apply(bytes: &[u8]) {
     }
 }
 
-/// Takes `bytes` as a page image, however damaged, reads all of it, and applies records taken from the
-/// rest. A damaged page may be refused or changed, but nothing panics.
+/// Treats `bytes` as a possibly damaged page image, reads all of it, and applies operations decoded from the remaining
+/// bytes. An operation on a damaged page may fail or succeed, but must not panic.
 pub fn fuzz_damaged_page(bytes: &[u8]) {
     let (image, rest) = bytes.split_at(bytes.len().min(PAGE_BYTES));
     let mut whole = [0; PAGE_BYTES];

@@ -10,7 +10,7 @@ macro_rules! number {
         pub struct $name($inner);
 
         impl $name {
-            /// The bare number.
+            /// Returns the raw value.
             #[inline]
             pub const fn get(self) -> $inner {
                 self.0
@@ -28,7 +28,7 @@ macro_rules! number {
 macro_rules! unrestricted {
     ($name:ident($inner:ty)) => {
         impl $name {
-            /// Wraps the bare number; every value is allowed.
+            /// Wraps a raw value. Every value is allowed.
             #[inline]
             pub const fn new(value: $inner) -> Self {
                 Self(value)
@@ -38,22 +38,22 @@ macro_rules! unrestricted {
 }
 
 number! {
-    /// A record's number in the volume's single redo stream. LSNs count records, not bytes; the
-    /// first record is 1, and [`Lsn::ZERO`] means "nothing yet".
+    /// A log sequence number: a record's position in the volume's single redo stream. LSNs count records, not bytes.
+    /// The first record is 1, and [`Lsn::ZERO`] means "no record yet".
     Lsn(u64)
 }
 unrestricted!(Lsn(u64));
 
 impl Lsn {
-    /// Before the first record.
+    /// The position before the first record.
     pub const ZERO: Self = Self(0);
-    /// Above every record that can exist.
+    /// A position above every possible record.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// The number after this one.
+    /// The next LSN.
     ///
     /// # Panics
-    /// When the numbers are exhausted, which at a billion records a second takes five centuries.
+    /// Panics if the LSNs are exhausted, which takes five centuries at a billion records a second.
     #[inline]
     pub const fn next(self) -> Self {
         match self.0.checked_add(1) {
@@ -62,7 +62,7 @@ impl Lsn {
         }
     }
 
-    /// This number moved up by `count` records, or nothing on overflow.
+    /// Adds `count` records, or returns `None` on overflow.
     #[inline]
     pub const fn checked_add(self, count: u64) -> Option<Self> {
         match self.0.checked_add(count) {
@@ -71,7 +71,7 @@ impl Lsn {
         }
     }
 
-    /// This number moved down by `count` records, or nothing below zero.
+    /// Subtracts `count` records, or returns `None` if the result would be negative.
     #[inline]
     pub const fn checked_sub(self, count: u64) -> Option<Self> {
         match self.0.checked_sub(count) {
@@ -80,7 +80,7 @@ impl Lsn {
         }
     }
 
-    /// How many records lie in `(earlier, self]`; zero when `earlier` is not earlier.
+    /// The number of records in `(earlier, self]`, or zero if `earlier` is not below `self`.
     #[inline]
     pub const fn records_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
@@ -88,18 +88,18 @@ impl Lsn {
 }
 
 number! {
-    /// A page's number in the volume; below 2^48, so that it fits beside a tag in one word.
+    /// A page's number in the volume. It is below 2^48, so that it fits in one word together with a tag.
     PageId(u64)
 }
 
 impl PageId {
-    /// The highest page number there can be.
+    /// The highest possible page number.
     pub const MAX: Self = Self((1 << 48) - 1);
 
-    /// Wraps a number known to be in range.
+    /// Wraps a number that is known to be in range.
     ///
     /// # Panics
-    /// When `value` is 2^48 or more; numbers that come from outside go through [`PageId::try_new`].
+    /// Panics if `value` is 2^48 or more. Use [`PageId::try_new`] for untrusted input.
     #[inline]
     pub const fn new(value: u64) -> Self {
         match Self::try_new(value) {
@@ -108,7 +108,7 @@ impl PageId {
         }
     }
 
-    /// Wraps a number, or refuses it when it is 2^48 or more.
+    /// Wraps a number, or returns `None` if it is 2^48 or more.
     #[inline]
     pub const fn try_new(value: u64) -> Option<Self> {
         if value <= Self::MAX.0 { Some(Self(value)) } else { None }
@@ -116,19 +116,19 @@ impl PageId {
 }
 
 number! {
-    /// A protection group's number: the PG of a page is its id divided by the pages in a segment.
+    /// A protection group's number. A page's group is its page ID divided by the number of pages in a segment.
     PgId(u32)
 }
 unrestricted!(PgId(u32));
 
 number! {
-    /// The volume's fencing number: one per writer incarnation, persisted before it is used.
+    /// The volume's fencing token. Each new writer increments it, and persists it before using it.
     VolumeEpoch(u64)
 }
 unrestricted!(VolumeEpoch(u64));
 
 number! {
-    /// A protection group's fencing number: one per change of its members.
+    /// A protection group's fencing token. Each membership change increments it.
     MembershipEpoch(u64)
 }
 unrestricted!(MembershipEpoch(u64));
@@ -139,10 +139,10 @@ macro_rules! epoch {
             /// The epoch of a volume that was never opened.
             pub const ZERO: Self = Self(0);
 
-            /// The epoch after this one.
+            /// The next epoch.
             ///
             /// # Panics
-            /// When the numbers are exhausted.
+            /// Panics if the epochs are exhausted.
             #[inline]
             pub const fn next(self) -> Self {
                 match self.0.checked_add(1) {
@@ -157,7 +157,7 @@ epoch!(VolumeEpoch);
 epoch!(MembershipEpoch);
 
 number! {
-    /// What the engine keeps in a page. Opaque to storage: it is carried, shown, and never interpreted.
+    /// The type of content that the engine stores in a page. Storage carries and displays it, but never interprets it.
     PageKind(u8)
 }
 unrestricted!(PageKind(u8));

@@ -1,12 +1,11 @@
-//! Pages, redo records, and the one function that turns the second into the first.
+//! Pages, redo records, and the one function that applies records to pages.
 //!
-//! A page is 8 KiB, slotted, and identical to the byte on every node that has applied the same records.
-//! A [`RecordRef`] is one change to one page: a header that chains it to its predecessors in the
-//! protection group, in the page and in the volume, and one or more [`Op`]s out of a closed set. The writer,
-//! the storage nodes and the readers all change a page through [`apply_op`]; there is no second path
-//! ("the log is the database", Verbitski and others, SIGMOD 2017, section 3).
+//! A page is 8 KiB, slotted, and byte-identical on every node that has applied the same records. A [`RecordRef`] is one
+//! change to one page. It has a header that links it to its predecessors in the protection group, the page and the
+//! volume, and one or more [`Op`]s from a fixed set. The writer, the storage nodes and the readers all change pages
+//! only through [`apply_op`] ("the log is the database", Verbitski and others, SIGMOD 2017, section 3).
 //!
-//! This crate knows nothing of heaps, B-trees, clocks, files, sockets or random numbers.
+//! This crate does not depend on heaps, B-trees, clocks, files, sockets or random numbers.
 #![no_std]
 
 extern crate alloc;

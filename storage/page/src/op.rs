@@ -1,6 +1,6 @@
-//! The closed set of page operations and their encoded form.
+//! The fixed set of page operations, and their encoding.
 //!
-//! Adding one is a format change: a node that does not know an operation cannot make its page.
+//! Adding an operation is a format change, because a node that does not support it cannot reconstruct the page.
 
 use alloc::vec::Vec;
 
@@ -8,78 +8,79 @@ use crate::ids::PageKind;
 use crate::page::{MAX_ITEM_BYTES, MAX_SPECIAL_BYTES, PAGE_BYTES};
 use crate::varint::{DecodeError, Reader, put_varint};
 
-/// Where a [`Op::PatchBytes`] writes.
+/// The part of a page that an [`Op::PatchBytes`] writes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatchTarget {
-    /// Into the item of this slot.
+    /// The item in this slot.
     Slot(u16),
-    /// Into the special area.
+    /// The special area.
     Special,
 }
 
-/// One change to one page. Borrows its bytes from whoever builds it or from the encoded record.
+/// One change to one page. It borrows its bytes from the caller or from the encoded record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op<'a> {
-    /// The whole page becomes empty, of this kind, with this special area.
+    /// Resets the page to an empty one with this kind and special area.
     Initialise {
-        /// What the engine will keep here.
+        /// The type of content that the engine will store in the page.
         kind: PageKind,
-        /// The special area, at most [`MAX_SPECIAL_BYTES`]; its length is fixed until the next initialisation.
+        /// The special area, at most [`MAX_SPECIAL_BYTES`] long. Its length is fixed until the next initialisation.
         special: &'a [u8],
     },
     /// Adds an item.
     InsertItem {
-        /// Its slot: with `shift` at most the slot count; without, an unused slot or the slot count.
+        /// The item's slot. With `shift`, it is at most the slot count. Otherwise it is an unused slot or the slot
+        /// count.
         slot: u16,
-        /// The item; may be empty.
+        /// The item, which may be empty.
         bytes: &'a [u8],
-        /// Whether the slots from `slot` on move up by one (B-tree) or must not be in the way (heap).
+        /// Whether the slots from `slot` on move up by one (B-tree), or `slot` must be free (heap).
         shift: bool,
     },
-    /// Gives an item new bytes: in place when they are no longer than the old ones, else moved.
+    /// Replaces an item's bytes. The item stays in place unless it grows.
     ReplaceItem {
-        /// A slot in use.
+        /// The item's slot, which must be in use.
         slot: u16,
         /// The new item.
         bytes: &'a [u8],
     },
-    /// Removes an item. Unused slots at the end of the array go as well, whatever made them so.
+    /// Removes an item. All unused slots at the end of the slot array are removed as well.
     DeleteItem {
-        /// A slot in use.
+        /// The item's slot, which must be in use.
         slot: u16,
-        /// Whether the slots above move down by one, or `slot` stays, unused.
+        /// Whether the higher slots move down by one. Otherwise `slot` remains as an unused slot.
         shift: bool,
     },
     /// Overwrites some bytes of an item or of the special area; lengths do not change.
     PatchBytes {
-        /// What to write into.
+        /// The item or special area to write to.
         target: PatchTarget,
-        /// The first byte to overwrite, counted from the target's start.
+        /// The offset of the first byte to overwrite, from the start of the target.
         offset: u16,
-        /// What to write; must end within the target.
+        /// The bytes to write. They must end within the target.
         bytes: &'a [u8],
     },
-    /// Drops the items of all slots from this one on (a B-tree split's left half).
+    /// Removes the items in all slots from `from_slot` on, as for the left half of a B-tree split.
     TruncateItems {
         /// The new slot count, at most the old one.
         from_slot: u16,
     },
-    /// Packs the items and clears the space between. Slot numbers do not change.
+    /// Packs the items together and zeroes the free space. Slot numbers do not change.
     Compact,
-    /// Replaces the whole page. The image carries the same page number; its LSN and checksum do not count.
+    /// Replaces the whole page. The image must have the same page ID. Its LSN and checksum are ignored.
     FullImage {
-        /// A sound image, see [`crate::Page::validate`].
+        /// The image, which must pass [`crate::Page::validate`].
         bytes: &'a [u8; PAGE_BYTES],
     },
-    /// The page's contents are not needed any more: it becomes [`crate::Page::blank`].
+    /// Discards the page's contents, which are no longer needed. The page becomes [`crate::Page::blank`].
     Discard,
-    /// Adds an item that is made of another one on the page. No slot shifts.
+    /// Adds an item that is built from another item on the page and a delta. No slots are shifted.
     CopyItem {
-        /// An unused slot or the slot count.
+        /// The new item's slot: an unused slot or the slot count.
         slot: u16,
-        /// A slot in use.
+        /// The source item's slot, which must be in use.
         source: u16,
-        /// What [`crate::encode_delta`] gives.
+        /// The difference from the source item, as produced by [`crate::encode_delta`].
         delta: &'a [u8],
     },
 }
@@ -94,7 +95,7 @@ const TAG_COMPACT: u8 = 7;
 const TAG_FULL_IMAGE: u8 = 8;
 const TAG_DISCARD: u8 = 9;
 const TAG_COPY: u8 = 10;
-/// Added to a tag: `shift` of an insertion or deletion, the special area of a patch.
+/// A flag in a tag. It means `shift` for an insertion or deletion, and the special area for a patch.
 const TAG_VARIANT: u8 = 0x10;
 
 impl<'a> Op<'a> {
@@ -150,7 +151,7 @@ impl<'a> Op<'a> {
         }
     }
 
-    /// Reads one operation off the front.
+    /// Decodes the next operation from `reader`.
     #[inline(always)]
     pub(crate) fn decode(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
         const SHIFTED_INSERT: u8 = TAG_INSERT | TAG_VARIANT;
@@ -194,27 +195,27 @@ impl<'a> Op<'a> {
     }
 }
 
-/// The encoded operations of one record to be, appended one after the other into one buffer.
+/// A buffer in which the encoded operations of a new record are accumulated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpsBuf {
     bytes: Vec<u8>,
 }
 
 impl OpsBuf {
-    /// An empty buffer, which allocates at its first operation.
+    /// Creates an empty buffer, which allocates when the first operation is pushed.
     pub const fn new() -> Self {
         Self { bytes: Vec::new() }
     }
 
-    /// An empty buffer with room for `capacity_bytes`.
+    /// Creates an empty buffer with a capacity of `capacity_bytes`.
     pub fn with_capacity(capacity_bytes: usize) -> Self {
         Self { bytes: Vec::with_capacity(capacity_bytes) }
     }
 
-    /// Takes encoded operations, checking each.
+    /// Wraps encoded operations after validating each.
     ///
     /// # Errors
-    /// What is wrong with the first bytes that are not an operation.
+    /// Returns the error for the first invalid operation.
     pub fn from_encoded(bytes: Vec<u8>) -> Result<Self, DecodeError> {
         Ops::checked(&bytes)?;
         Ok(Self { bytes })
@@ -223,19 +224,20 @@ impl OpsBuf {
     /// Appends one operation.
     ///
     /// # Panics
-    /// When an item or special area is longer than a page can hold; such an operation could not be applied.
+    /// Panics if an item or special area is too long to fit on a page, because such an operation could never be
+    /// applied.
     #[inline]
     pub fn push(&mut self, op: &Op<'_>) {
         op.encode(&mut self.bytes);
     }
 
-    /// Whether nothing was pushed.
+    /// Whether the buffer contains no operations.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// The encoded length; a record takes up to [`crate::MAX_OPS_BYTES`].
+    /// The encoded length. One record can contain up to [`crate::MAX_OPS_BYTES`].
     #[inline]
     pub fn len_bytes(&self) -> usize {
         self.bytes.len()
@@ -252,7 +254,7 @@ impl OpsBuf {
         Ops::trusted(&self.bytes)
     }
 
-    /// Forgets the operations and keeps the allocation.
+    /// Removes all operations but keeps the allocation.
     #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
@@ -268,14 +270,14 @@ impl<'a> IntoIterator for &'a OpsBuf {
     }
 }
 
-/// The operations of a record, in order. Exists only over bytes that were checked or that we encoded.
+/// An iterator over a record's operations. It is only created for bytes that were validated or that this crate encoded.
 #[derive(Clone, Debug)]
 pub struct Ops<'a> {
     reader: Reader<'a>,
 }
 
 impl<'a> Ops<'a> {
-    /// Walks all operations once, so that iterating later cannot fail.
+    /// Validates all operations once, so that iterating later cannot fail.
     pub(crate) fn checked(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         while !reader.is_empty() {
@@ -284,7 +286,7 @@ impl<'a> Ops<'a> {
         Ok(Self::trusted(bytes))
     }
 
-    /// Over bytes that [`Ops::checked`] has accepted before.
+    /// Creates an iterator over bytes that [`Ops::checked`] has accepted before.
     #[inline]
     pub(crate) const fn trusted(bytes: &'a [u8]) -> Self {
         Self { reader: Reader::new(bytes) }

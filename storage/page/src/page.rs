@@ -1,6 +1,6 @@
-//! The slotted page: its layout, and reading it. What changes a page is in `apply.rs`.
+//! The layout of a slotted page, and read access to it. Changes to pages are in `apply.rs`.
 //!
-//! `storage/page/FORMAT.md` draws the layout. All integers are little endian.
+//! See `storage/page/FORMAT.md` for a diagram. All integers are little endian.
 
 use alloc::boxed::Box;
 use alloc::vec;
@@ -9,17 +9,17 @@ use core::fmt;
 use crate::checksum::page_checksum;
 use crate::ids::{Lsn, PageId, PageKind};
 
-/// The unit of reading, caching and checksumming.
+/// The size of a page, which is the unit of reading, caching and checksumming.
 pub const PAGE_BYTES: usize = 8192;
-/// The header before the slot array.
+/// The size of the page header, which precedes the slot array.
 pub const PAGE_HEADER_BYTES: usize = 40;
-/// One slot: the item's offset and length, `u16` each; offset 0 marks a slot that holds nothing.
+/// The size of a slot: the item's offset and length, each a `u16`. Offset 0 marks an unused slot.
 pub const SLOT_BYTES: usize = 4;
-/// The longest special area, which leaves no room for items.
+/// The maximum size of the special area, which leaves no space for items.
 pub const MAX_SPECIAL_BYTES: usize = PAGE_BYTES - PAGE_HEADER_BYTES;
-/// The longest item: the only one of a page without a special area.
+/// The maximum size of an item, when it is alone on a page without a special area.
 pub const MAX_ITEM_BYTES: usize = MAX_SPECIAL_BYTES - SLOT_BYTES;
-/// The layout written by this version; 0 marks a page that was never initialised.
+/// The page layout version that this release writes. Version 0 marks a page that was never initialised.
 pub const PAGE_VERSION: u8 = 1;
 
 /// The kind of a discarded page.
@@ -39,32 +39,32 @@ pub(crate) const AT_GARBAGE: usize = 32;
 pub(crate) const AT_UNUSED_SLOTS: usize = 34;
 pub(crate) const AT_RESERVED: usize = 36;
 
-/// What is wrong with a page's bytes.
+/// Why a page image is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PageError {
-    /// Not 8 KiB.
+    /// The image is not exactly 8 KiB long.
     #[error("a page has {PAGE_BYTES} bytes, not {0}")]
     Length(usize),
-    /// The checksum does not match: rot, or a torn write.
+    /// The checksum does not match, because of bit rot or a torn write.
     #[error("page checksum mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Checksum {
-        /// What the page holds.
+        /// The checksum stored in the page.
         stored: u32,
-        /// What its bytes sum to.
+        /// The checksum computed from the page's bytes.
         computed: u32,
     },
-    /// Another page's bytes: a misdirected write or read.
+    /// The image belongs to another page, because of a misdirected write or read.
     #[error("page {found} found where page {wanted} should be")]
     WrongPage {
-        /// The page that was asked for.
+        /// The ID of the requested page.
         wanted: PageId,
-        /// The number in the bytes.
+        /// The page ID stored in the image.
         found: u64,
     },
-    /// A layout this version does not know.
+    /// The layout version is unknown to this release.
     #[error("unknown page layout version {0}")]
     Version(u8),
-    /// The header's numbers contradict each other or the slots.
+    /// The header's fields are inconsistent with each other or with the slots.
     #[error("page structure damaged: {0}")]
     Structure(&'static str),
 }
@@ -76,14 +76,15 @@ pub struct Page {
 }
 
 impl Page {
-    /// A page that no record has touched: LSN 0, not initialised.
+    /// Creates a page that no record has touched: uninitialised, with LSN 0.
     pub fn absent(page_id: PageId) -> Self {
         let mut page = Self { bytes: zeroed() };
         page.put_u64(AT_PAGE_ID, page_id.get());
         page
     }
 
-    /// A page that was discarded at `lsn`. Unlike an absent one it is initialised, and its next record follows that LSN.
+    /// Creates a page that was discarded at `lsn`. Unlike an absent page it is initialised, and its next record follows
+    /// that LSN.
     pub fn blank(page_id: PageId, lsn: Lsn) -> Self {
         let mut page = Self::absent(page_id);
         crate::apply_op(&mut page, &crate::Op::Discard).expect("any page can be discarded");
@@ -91,7 +92,7 @@ impl Page {
         page
     }
 
-    /// Whether [`Page::blank`] makes this page of its number and LSN, apart from a seal.
+    /// Whether this page equals [`Page::blank`] for its ID and LSN, ignoring the checksum.
     pub fn is_blank(&self) -> bool {
         self.bytes[AT_KIND] == BLANK_KIND
             && self.slot_count() == 0
@@ -99,15 +100,17 @@ impl Page {
             && self.bytes[PAGE_HEADER_BYTES..] == [0; MAX_SPECIAL_BYTES]
     }
 
-    /// Takes bytes as they are; call [`Page::verify`] or [`Page::unseal`] when they come from a disk or a peer.
+    /// Wraps bytes without validation. Call [`Page::verify`] or [`Page::verify_and_clear_checksum`] if they come from a
+    /// disk or a peer.
     pub fn from_box(bytes: Box<[u8; PAGE_BYTES]>) -> Self {
         Self { bytes }
     }
 
-    /// Copies bytes as they are; call [`Page::verify`] or [`Page::unseal`] when they come from a disk or a peer.
+    /// Copies bytes without validation. Call [`Page::verify`] or [`Page::verify_and_clear_checksum`] if they come from
+    /// a disk or a peer.
     ///
     /// # Errors
-    /// [`PageError::Length`] when there are not exactly 8 KiB.
+    /// Returns [`PageError::Length`] if the slice is not exactly 8 KiB long.
     pub fn from_slice(image: &[u8]) -> Result<Self, PageError> {
         match Box::<[u8]>::from(image).try_into() {
             Ok(bytes) => Ok(Self { bytes }),
@@ -120,7 +123,7 @@ impl Page {
         self.bytes.copy_from_slice(&other.bytes[..]);
     }
 
-    /// The same contents under another page's number, for an [`crate::Op::FullImage`] of a copied page.
+    /// Returns a copy with a different page ID, for use in an [`crate::Op::FullImage`] of a copied page.
     pub fn relabelled(&self, page_id: PageId) -> Self {
         let mut copy = self.clone();
         copy.put_u64(AT_PAGE_ID, page_id.get());
@@ -128,18 +131,18 @@ impl Page {
         copy
     }
 
-    /// The whole image.
+    /// The complete page image.
     #[inline]
     pub fn bytes(&self) -> &[u8; PAGE_BYTES] {
         &self.bytes
     }
 
-    /// Gives up the image.
+    /// Converts the page into its image.
     pub fn into_box(self) -> Box<[u8; PAGE_BYTES]> {
         self.bytes
     }
 
-    /// The last record applied; [`Lsn::ZERO`] when none was.
+    /// The LSN of the last record applied, or [`Lsn::ZERO`] if there is none.
     #[inline]
     pub fn lsn(&self) -> Lsn {
         Lsn::new(self.u64_at(AT_LSN))
@@ -148,11 +151,11 @@ impl Page {
     /// The page's number.
     #[inline]
     pub fn page_id(&self) -> PageId {
-        // The mask keeps damaged bytes from panicking here; `verify` reports them.
+        // The mask prevents a panic on damaged bytes. `verify` reports them.
         PageId::new(self.u64_at(AT_PAGE_ID) & PageId::MAX.get())
     }
 
-    /// What the engine keeps here.
+    /// The type of content that the engine stores in this page.
     #[inline]
     pub fn kind(&self) -> PageKind {
         PageKind::new(self.bytes[AT_KIND])
@@ -164,19 +167,19 @@ impl Page {
         self.bytes[AT_VERSION] != 0
     }
 
-    /// How many slots there are, unused ones included.
+    /// The number of slots, including unused ones.
     #[inline]
     pub fn slot_count(&self) -> u16 {
         self.u16_at(AT_SLOT_COUNT)
     }
 
-    /// How many of the slots hold nothing.
+    /// The number of unused slots.
     #[inline]
     pub fn unused_slot_count(&self) -> u16 {
         self.u16_at(AT_UNUSED_SLOTS)
     }
 
-    /// The item in `slot`; nothing when the slot is unused, does not exist, or points outside the page.
+    /// The item in `slot`, or `None` if the slot is unused, does not exist, or points outside the page.
     #[inline]
     pub fn item(&self, slot: u16) -> Option<&[u8]> {
         if slot >= self.slot_count() {
@@ -192,7 +195,7 @@ impl Page {
         self.slots().iter().enumerate().filter_map(|(slot, &entry)| {
             let (offset, len) = split_slot(entry);
             let item = self.bytes.get(offset..offset + len).filter(|_| offset >= PAGE_HEADER_BYTES)?;
-            // There are no more slots than their count says; the cast is exact.
+            // The slot count is a `u16`, so the cast is lossless.
             Some((slot as u16, item))
         })
     }
@@ -218,40 +221,40 @@ impl Page {
         self.free_bytes() + usize::from(self.u16_at(AT_GARBAGE))
     }
 
-    /// Whether an item of `len` bytes and a slot for it fit, possibly after a compaction, which the
-    /// insertion then does by itself.
+    /// Whether an item of `len` bytes and its slot fit, possibly after a compaction, which the insertion performs
+    /// automatically.
     #[inline]
     pub fn fits(&self, len: usize) -> bool {
         self.is_initialised() && len.saturating_add(SLOT_BYTES) <= self.reclaimable_free_bytes()
     }
 
-    /// The lowest slot that holds nothing, if there is one below the slot count. Costs nothing when there is none.
+    /// The lowest unused slot below the slot count, if any. Returns at once if there is none.
     pub fn first_unused_slot(&self) -> Option<u16> {
         if self.unused_slot_count() == 0 {
             return None;
         }
         const GROUP: usize = 16;
         let (slots, is_unused) = (self.slots(), |entry: &[u8; SLOT_BYTES]| split_slot(*entry).0 == 0);
-        // A group is tested without a branch for each slot.
+        // Test a group of slots at a time, to avoid a branch per slot.
         let is_full = |group: &&[_; GROUP]| group.iter().fold(true, |all, entry| all & !is_unused(entry));
         let first = GROUP * slots.as_chunks().0.iter().take_while(is_full).count();
         slots[first..].iter().position(is_unused).map(|at| (first + at) as u16)
     }
 
-    /// Writes the checksum; the last step before the image leaves memory.
+    /// Writes the checksum. This is the last step before the image is stored or sent.
     ///
     /// # Panics
-    /// When the page is not `page_id`: the caller is about to write it to the wrong place.
+    /// Panics if the page's ID is not `page_id`, because the caller is about to write it to the wrong location.
     pub fn seal(&mut self, page_id: PageId) {
         assert_eq!(self.page_id(), page_id, "a page is sealed under its own number");
         let checksum = page_checksum(&self.bytes);
         self.put_u32(AT_CHECKSUM, checksum);
     }
 
-    /// Checks a sealed image: checksum, page number, layout version, header.
+    /// Verifies a checksummed image: its checksum, page ID, layout version and header.
     ///
     /// # Errors
-    /// The first thing found wrong. A caller repairs from a peer; it never treats the page as absent.
+    /// Returns the first problem found. The caller must repair the page from a peer, and never treat it as absent.
     pub fn verify(&self, page_id: PageId) -> Result<(), PageError> {
         let (stored, computed) = (self.u32_at(AT_CHECKSUM), page_checksum(&self.bytes));
         if stored != computed {
@@ -261,21 +264,21 @@ impl Page {
         self.check_header()
     }
 
-    /// [`Page::verify`], then back to the form in memory, whose checksum field is zero.
+    /// Calls [`Page::verify`], then zeroes the checksum field, as it is for pages in memory.
     ///
     /// # Errors
-    /// As [`Page::verify`]; the page is unchanged then.
+    /// Same as [`Page::verify`]. The page is then unchanged.
     pub fn unseal(&mut self, page_id: PageId) -> Result<(), PageError> {
         self.verify(page_id)?;
         self.put_u32(AT_CHECKSUM, 0);
         Ok(())
     }
 
-    /// Checks everything that the bytes say about themselves, except the checksum: the header, every
-    /// slot, that no two items overlap, and that the free-space counters are exact.
+    /// Checks the page's internal consistency, except for the checksum: the header, every slot, that no two items
+    /// overlap, and that the free-space counters are exact.
     ///
     /// # Errors
-    /// [`PageError::Version`] or [`PageError::Structure`].
+    /// Returns [`PageError::Version`] or [`PageError::Structure`].
     pub fn validate(&self) -> Result<(), PageError> {
         self.check_header()?;
         if !self.is_initialised() {
@@ -325,11 +328,11 @@ impl Page {
         if found == page_id.get() { Ok(()) } else { Err(PageError::WrongPage { wanted: page_id, found }) }
     }
 
-    /// The header alone: known version, and boundaries in their order.
+    /// Checks only the header: that the version is known and the boundaries are in order.
     fn check_header(&self) -> Result<(), PageError> {
         match self.bytes[AT_VERSION] {
             0 => {
-                // A page that was never initialised has nothing but its number.
+                // A page that was never initialised contains only its page ID.
                 let number = AT_PAGE_ID..AT_PAGE_ID + 8;
                 let blank = self
                     .bytes
@@ -361,14 +364,14 @@ impl Page {
         }
     }
 
-    /// The raw slot: offset (0 when unused) and length. `slot` must be below the slot count of a sound page.
+    /// A slot's raw offset (0 if unused) and length. `slot` must be below the slot count of a valid page.
     #[inline]
     pub(crate) fn slot_at(&self, slot: u16) -> Option<(usize, usize)> {
         let at = PAGE_HEADER_BYTES + usize::from(slot) * SLOT_BYTES;
         Some(split_slot(self.bytes.get(at..at + SLOT_BYTES)?.try_into().ok()?))
     }
 
-    /// The slot array, as far as it lies on the page.
+    /// The slot array, cut off at the end of the page if the slot count is too large.
     #[inline]
     pub(crate) fn slots(&self) -> &[[u8; SLOT_BYTES]] {
         let all = self.bytes[PAGE_HEADER_BYTES..].as_chunks().0;
@@ -426,14 +429,14 @@ impl fmt::Debug for Page {
     }
 }
 
-/// A slot's offset and length.
+/// Splits a slot entry into its offset and length.
 #[inline]
 pub(crate) fn split_slot(entry: [u8; SLOT_BYTES]) -> (usize, usize) {
     let word = u32::from_le_bytes(entry);
     ((word & 0xffff) as usize, (word >> 16) as usize)
 }
 
-/// Zeroes on the heap directly, without 8 KiB of stack in unoptimised builds.
+/// Allocates a zeroed page directly on the heap, which avoids 8 KiB of stack in unoptimised builds.
 fn zeroed() -> Box<[u8; PAGE_BYTES]> {
     match vec![0; PAGE_BYTES].into_boxed_slice().try_into() {
         Ok(bytes) => bytes,

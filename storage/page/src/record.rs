@@ -1,4 +1,4 @@
-//! Redo records: one header and the operations on one page, encoded so that they delimit themselves.
+//! Redo records. Each has a header and the operations on one page, in a self-delimiting encoding.
 //!
 //! ```text
 //! length  varint   bytes that follow
@@ -16,15 +16,15 @@ use crate::ids::{Lsn, PageId, PgId};
 use crate::op::{Op, Ops};
 use crate::varint::{DecodeError, MAX_VARINT_BYTES, Reader, put_varint, varint_len, write_varint};
 
-/// The longest encoded record, length field included.
+/// The maximum size of an encoded record, including the length field.
 pub const MAX_RECORD_BYTES: usize = 64 * 1024;
-/// The longest encoded header, length field included: three bytes of length, flags, and six numbers.
+/// The maximum size of an encoded header: three bytes of length, the flags, and six numbers.
 pub const MAX_RECORD_HEADER_BYTES: usize = 3 + 1 + MAX_VARINT_BYTES + 7 + 5 + 3 * MAX_VARINT_BYTES;
-/// The most encoded operations that one record takes, whatever its header.
+/// The maximum size of a record's encoded operations that fits with any header.
 pub const MAX_OPS_BYTES: usize = MAX_RECORD_BYTES - MAX_RECORD_HEADER_BYTES;
-/// The most pages that one mini-transaction changes; larger work is several of them.
+/// The maximum number of pages that one mini-transaction changes. Larger work is split into several.
 pub const MAX_MTR_PAGES: usize = 64;
-/// The most encoded bytes of one mini-transaction.
+/// The maximum encoded size of one mini-transaction.
 pub const MAX_MTR_BYTES: usize = 1024 * 1024;
 
 /// A record's flags.
@@ -34,7 +34,7 @@ pub struct RecordFlags(u8);
 impl RecordFlags {
     /// No flag.
     pub const NONE: Self = Self(0);
-    /// The last record of its mini-transaction: the volume is consistent at this LSN.
+    /// Marks the last record of a mini-transaction. The volume is consistent at its LSN.
     pub const CPL: Self = Self(1);
 
     /// Whether this is a consistency point.
@@ -43,35 +43,36 @@ impl RecordFlags {
         self.0 & Self::CPL.0 != 0
     }
 
-    /// The encoded form.
+    /// The flags as an encoded byte.
     pub const fn bits(self) -> u8 {
         self.0
     }
 
-    /// Decodes; nothing when a bit is set that this version does not know.
+    /// Decodes the flags. Returns `None` if an unknown bit is set.
     pub const fn from_bits(bits: u8) -> Option<Self> {
         if bits & !Self::CPL.0 == 0 { Some(Self(bits)) } else { None }
     }
 }
 
-/// Where a record stands: in the volume, in its protection group, and in its page.
+/// A record's position in the volume, in its protection group, and in its page's history.
 ///
-/// Every previous LSN lies below `lsn`; [`Lsn::ZERO`] says that there is none.
+/// Every previous LSN is below `lsn`. [`Lsn::ZERO`] means that there is no previous record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RecordHeader {
-    /// The record's number, at least 1.
+    /// The record's LSN, at least 1.
     pub lsn: Lsn,
-    /// The page it changes.
+    /// The page that the record changes.
     pub page_id: PageId,
-    /// The protection group of that page.
+    /// The protection group of the record's page.
     pub pg: PgId,
-    /// The record before in the same protection group: a segment finds its gaps by it.
+    /// The previous record in the same protection group. A segment uses it to detect gaps.
     pub prev_pg_lsn: Lsn,
-    /// The record before on the same page: the page version this change is made to.
+    /// The previous record for the same page, which is the page version that this change applies to.
     pub prev_page_lsn: Lsn,
-    /// The record before in the volume: recovery walks it. Not always `lsn - 1`, because of voided ranges.
+    /// The previous record in the volume. Recovery follows this chain. It is not always `lsn - 1`, because of truncated
+    /// ranges.
     pub prev_volume_lsn: Lsn,
-    /// See [`RecordFlags`].
+    /// The record's flags.
     pub flags: RecordFlags,
 }
 
@@ -89,7 +90,7 @@ impl RecordHeader {
     }
 }
 
-/// The bytes that [`encode_record`] will append.
+/// The number of bytes that [`encode_record`] will append.
 pub fn encoded_len(header: &RecordHeader, ops_bytes: usize) -> usize {
     let body = header.body_bytes() + ops_bytes;
     varint_len(body as u64) + body
@@ -98,8 +99,8 @@ pub fn encoded_len(header: &RecordHeader, ops_bytes: usize) -> usize {
 /// Appends a record made of `header` and encoded operations ([`crate::OpsBuf::as_bytes`]).
 ///
 /// # Panics
-/// When a previous LSN is not below the record's own, when there is no operation, or when the record exceeds
-/// [`MAX_RECORD_BYTES`]: the writer's invariants are broken, and nothing it sends can be trusted any more.
+/// Panics if a previous LSN is not below the record's own, there is no operation, or the record exceeds
+/// [`MAX_RECORD_BYTES`]. The writer's invariants are then broken, and nothing that it sends can be trusted.
 pub fn encode_record(header: &RecordHeader, ops: &[u8], out: &mut Vec<u8>) {
     assert!(!ops.is_empty(), "record {} has no operation", header.lsn);
     assert!(
@@ -126,7 +127,7 @@ pub fn encode_record(header: &RecordHeader, ops: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(ops);
 }
 
-/// A decoded view of one encoded record. Every operation has been checked to be one.
+/// A decoded view of one encoded record. All its operations have been validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordRef<'a> {
     header: RecordHeader,
@@ -135,44 +136,45 @@ pub struct RecordRef<'a> {
 }
 
 impl<'a> RecordRef<'a> {
-    /// Where it stands.
+    /// The record's header.
     #[inline]
     pub const fn header(&self) -> &RecordHeader {
         &self.header
     }
 
-    /// Its number.
+    /// The record's LSN.
     #[inline]
     pub const fn lsn(&self) -> Lsn {
         self.header.lsn
     }
 
-    /// The page it changes.
+    /// The page that the record changes.
     #[inline]
     pub const fn page_id(&self) -> PageId {
         self.header.page_id
     }
 
-    /// Its operations, in order; at least one.
+    /// The record's operations, in order. There is at least one.
     #[inline]
     pub fn ops(&self) -> Ops<'a> {
         Ops::trusted(self.ops)
     }
 
-    /// Whether it applies to any older version of its page: a discard, or a clone's first record for an inherited page.
+    /// Whether the record applies to any older version of its page. This is true of a discard, and of a clone's first
+    /// record for an inherited page.
     #[inline]
     pub fn stands_alone(&self) -> bool {
         self.header.prev_page_lsn == Lsn::ZERO
             && matches!(self.ops().next(), Some(Op::FullImage { .. } | Op::Discard))
     }
 
-    /// Whether all it does is to discard its page.
+    /// Whether the record does nothing but discard its page.
     #[inline]
     pub fn is_discard(&self) -> bool {
         self.ops.len() == 1 && self.stands_alone()
     }
 
-    /// Its operations as they are encoded.
+    /// The record's operations in encoded form.
     #[inline]
     pub const fn ops_bytes(&self) -> &'a [u8] {
         self.ops
@@ -188,34 +190,35 @@ impl<'a> RecordRef<'a> {
 /// Decodes exactly one record.
 ///
 /// # Errors
-/// What is wrong with the bytes; [`DecodeError::Trailing`] when something follows the record.
+/// Fails if the encoding is invalid, or with [`DecodeError::Trailing`] if bytes follow the record.
 pub fn decode_record(bytes: &[u8]) -> Result<RecordRef<'_>, DecodeError> {
     let (record, rest) = decode_record_prefix(bytes)?;
     if rest.is_empty() { Ok(record) } else { Err(DecodeError::Trailing(rest.len())) }
 }
 
-/// Decodes the record at the front and returns what follows it.
+/// Decodes the first record in `bytes`, and returns it with the remaining bytes.
 ///
 /// # Errors
-/// What is wrong with the bytes.
+/// Fails if the encoding is invalid.
 pub fn decode_record_prefix(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), DecodeError> {
     let (record, rest) = delimit_record(bytes)?;
     Ops::checked(record.ops)?;
     Ok((record, rest))
 }
 
-/// What an index of records needs of one.
+/// The information about a record that is needed to index it.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordOutline {
-    /// Its header.
+    /// The record's header.
     pub header: RecordHeader,
-    /// Its encoded length.
+    /// The record's encoded length.
     pub len_bytes: usize,
-    /// As [`RecordRef::is_discard`].
+    /// Same as [`RecordRef::is_discard`].
     pub is_discard: bool,
 }
 
-/// The outlines of concatenated records, up to the first that cannot be delimited. Their operations are not checked.
+/// Iterates over summaries of concatenated records, and stops at the first with an invalid length or header. Operations
+/// are not validated.
 pub fn outlines(mut bytes: &[u8]) -> impl Iterator<Item = RecordOutline> {
     core::iter::from_fn(move || {
         let record;
@@ -225,7 +228,7 @@ pub fn outlines(mut bytes: &[u8]) -> impl Iterator<Item = RecordOutline> {
     })
 }
 
-/// The operations of the result are not checked yet.
+/// Splits off the first record without validating its operations.
 #[inline]
 fn delimit_record(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), DecodeError> {
     let mut outer = Reader::new(bytes);
@@ -253,7 +256,7 @@ fn decode_header(reader: &mut Reader<'_>) -> Result<RecordHeader, DecodeError> {
     }
     let page = reader.varint()?;
     let page_id = PageId::try_new(page).ok_or(DecodeError::OutOfRange { field: "page id", value: page })?;
-    // The bound makes the cast exact.
+    // The bound makes the cast lossless.
     let pg = PgId::new(reader.bounded("protection group", u64::from(u32::MAX))? as u32);
     Ok(RecordHeader {
         lsn,
@@ -273,13 +276,13 @@ fn decode_previous(reader: &mut Reader<'_>, lsn: Lsn, field: &'static str) -> Re
     prev.ok_or(DecodeError::OutOfRange { field, value: distance })
 }
 
-/// Iterates over concatenated encoded records. After an error, which says that the bytes cannot be
-/// delimited or trusted any further, it ends.
+/// Iterates over concatenated encoded records. Iteration ends after an error, because the remaining bytes cannot be
+/// delimited or trusted.
 pub fn records(bytes: &[u8]) -> Records<'_> {
     Records { rest: bytes }
 }
 
-/// See [`records`].
+/// The iterator returned by [`records`].
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     rest: &'a [u8],

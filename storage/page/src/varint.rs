@@ -1,11 +1,11 @@
-//! The integers of the encoded form: LEB128, canonical, little end first.
+//! Variable-length integers in canonical LEB128, least significant byte first.
 //!
-//! Canonical means that a number has exactly one encoding, so that decoding and encoding again gives the
-//! same bytes, and two nodes can compare records by comparing bytes.
+//! Canonical means that a number has exactly one encoding. Decoding and re-encoding thus gives the same bytes, and two
+//! nodes can compare records by comparing bytes.
 
 use alloc::vec::Vec;
 
-/// Why bytes are not a record or not an operation.
+/// Why bytes cannot be decoded as a record or an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes end inside a field.
@@ -14,15 +14,15 @@ pub enum DecodeError {
     /// Bytes are left over where there should be none.
     #[error("{0} bytes are left over")]
     Trailing(usize),
-    /// An integer has more digits than it needs or than fit into 64 bits.
+    /// An integer is not in its shortest form, or does not fit in 64 bits.
     #[error("an integer is not in its shortest form, or exceeds 64 bits")]
     BadInteger,
-    /// A field holds a number that its kind does not allow.
+    /// A field's value is outside its allowed range.
     #[error("{field} is out of range: {value}")]
     OutOfRange {
         /// The field's name.
         field: &'static str,
-        /// What was found.
+        /// The value that was found.
         value: u64,
     },
     /// The tag of an operation is unknown, or has a flag which that operation does not have.
@@ -39,11 +39,11 @@ pub enum DecodeError {
 /// The longest encoding of a `u64`.
 pub(crate) const MAX_VARINT_BYTES: usize = 10;
 
-/// How many bytes `value` takes.
+/// The encoded length of `value` in bytes.
 #[inline]
 pub(crate) const fn varint_len(value: u64) -> usize {
     let bits = 64 - (value | 1).leading_zeros() as usize;
-    // A seventh, rounded up, without a division; exact up to 64.
+    // Computes `bits / 7`, rounded up, without a division. Exact for up to 64 bits.
     (bits * 9 + 64) / 64
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, value: u64) {
     write_varint(value, |byte| out.push(byte));
 }
 
-/// Hands over the bytes of `value`.
+/// Calls `put` with each byte of the encoding of `value`.
 #[inline(always)]
 pub(crate) fn write_varint(mut value: u64, mut put: impl FnMut(u8)) {
     while value >= 0x80 {
@@ -114,7 +114,8 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    /// A number of more than one byte, and what follows it. It takes a copy, so that the caller's cursor can stay in registers.
+    /// Decodes a multi-byte varint, and returns it with the remaining bytes. Takes `self` by value so that the caller's
+    /// cursor can stay in registers.
     #[inline(never)]
     fn long_varint(mut self) -> Result<(u64, &'a [u8]), DecodeError> {
         let mut value = u64::from(self.byte()? & 0x7f);
@@ -128,14 +129,14 @@ impl<'a> Reader<'a> {
             }
             value |= digit << shift;
             if byte < 0x80 {
-                // A zero in the last place is a digit that need not be there.
+                // A final zero byte is redundant, so the encoding is not canonical.
                 return if byte == 0 { Err(DecodeError::BadInteger) } else { Ok((value, self.rest)) };
             }
             shift += 7;
         }
     }
 
-    /// A number of at most `max`.
+    /// Reads a varint that must be at most `max`.
     #[inline(always)]
     pub(crate) fn bounded(&mut self, field: &'static str, max: u64) -> Result<u64, DecodeError> {
         let value = self.varint()?;
@@ -144,11 +145,11 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     pub(crate) fn u16(&mut self, field: &'static str) -> Result<u16, DecodeError> {
-        // The bound makes the cast exact.
+        // The bound makes the cast lossless.
         Ok(self.bounded(field, u64::from(u16::MAX))? as u16)
     }
 
-    /// A length of at most `max`, then that many bytes.
+    /// Reads a length of at most `max`, then that many bytes.
     #[inline(always)]
     pub(crate) fn slice(&mut self, field: &'static str, max: usize) -> Result<&'a [u8], DecodeError> {
         let len = self.bounded(field, max as u64)? as usize;

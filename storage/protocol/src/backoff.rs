@@ -1,17 +1,17 @@
-//! When a request is repeated whose answer is long (rule 30). Each repetition is answered too, so on a slow link a fixed interval
-//! fills the link with duplicates.
+//! Retry timing for requests with large responses (rule 30). Every retry gets a response too, so on a slow link a fixed
+//! interval would fill the link with duplicates.
 
-/// The longest interval.
+/// The maximum retry interval.
 const MAX_TICKS: u32 = 64;
 
-/// The timer of a series of requests, of which one is open at a time. The interval grows with each repetition, and the next
-/// request begins with twice the time that the last one took.
+/// The retry timer for a series of requests, of which one is outstanding at a time. The interval grows with each retry.
+/// The next request starts with twice the time that the last one took.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     interval_ticks: u32,
-    /// Since the request was first sent.
+    /// Ticks since the request was first sent.
     open_ticks: u32,
-    /// Since it was last sent.
+    /// Ticks since the request was last sent.
     waited_ticks: u32,
 }
 
@@ -22,7 +22,7 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// A tick has passed without an answer. Returns whether to repeat the request now.
+    /// Records a tick without a response. Returns whether to resend the request now.
     pub fn on_tick(&mut self) -> bool {
         self.open_ticks = self.open_ticks.saturating_add(1);
         self.waited_ticks += 1;
@@ -34,13 +34,13 @@ impl Backoff {
         is_due
     }
 
-    /// The request has been answered. Returns how many ticks that took.
+    /// Records that the response has arrived. Returns how many ticks it took.
     pub fn on_answer(&mut self) -> u32 {
         let interval_ticks = (2 * self.open_ticks.min(self.interval_ticks)).clamp(1, MAX_TICKS);
         core::mem::replace(self, Self { interval_ticks, ..Self::default() }).open_ticks
     }
 
-    /// Shortens the interval, for a request whose silence says nothing about the link.
+    /// Caps the interval. Used for a request for which no response does not indicate a slow link.
     pub fn limit(&mut self, ticks: u32) {
         self.interval_ticks = self.interval_ticks.min(ticks);
     }

@@ -1,8 +1,8 @@
-//! A batch: consecutive records of one protection group, with a summary that makes handling it cost the
-//! same for one record as for a thousand.
+//! Record batches. A batch contains consecutive records of one protection group, and a summary that makes the cost of
+//! handling it independent of the number of records.
 //!
-//! The summary is computed once, by the writer as it encodes or by whoever decodes the batch from a peer,
-//! and shared by all who hold the batch. A segment links, accounts and reports by summaries alone.
+//! The summary is computed once, when the writer encodes the batch or a receiver decodes it, and is shared by all
+//! clones of the batch. A segment uses only summaries to link, count and report records.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,26 +10,28 @@ use redoubt_page::{DecodeError, Lsn, PgId, RecordHeader, encode_record, records}
 
 use crate::bytes::SharedBytes;
 
-/// The most encoded bytes of one batch that is accepted from a peer.
+/// The maximum encoded size of a batch that is accepted from a peer.
 pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
 
-/// Room for the mini-transactions of a short transaction.
+/// The initial capacity of a summary's CPL list, enough for the mini-transactions of a short transaction.
 const USUAL_CPLS: usize = 16;
-/// A batch may be so much longer than the one before it without being moved.
+/// Extra capacity, so that a batch can be this much longer than the previous one without a reallocation.
 const SPARE_BYTES: usize = 256;
 
-/// Records of one protection group whose LSNs rise by one, each following the one before it in the volume.
+/// A run of records of one protection group with consecutive LSNs, each directly following the previous one in the
+/// volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LsnRun {
-    /// What the first record follows in the volume: not always the LSN below, because of voided ranges.
+    /// The record that precedes the first one in the volume. It is not always the next lower LSN, because of truncated
+    /// ranges.
     pub prev_volume: Lsn,
-    /// The first record.
+    /// The LSN of the first record.
     pub first: Lsn,
-    /// The last record.
+    /// The LSN of the last record.
     pub last: Lsn,
 }
 
-/// What a batch holds, without its bytes.
+/// A description of a batch's records, without their bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchSummary {
     pg: PgId,
@@ -41,22 +43,22 @@ pub struct BatchSummary {
     record_count: u32,
 }
 
-/// Why bytes are not a batch.
+/// Why bytes are not a valid batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// A record cannot be decoded.
     #[error("a record cannot be decoded: {0}")]
     Record(#[from] DecodeError),
-    /// There is no record in it.
+    /// The batch contains no records.
     #[error("a batch without records")]
     Empty,
-    /// Longer than `MAX_BATCH_BYTES`.
+    /// The batch is longer than `MAX_BATCH_BYTES`.
     #[error("a batch of {0} bytes is too long")]
     TooLong(usize),
-    /// Records of two protection groups.
+    /// The batch contains records of two protection groups.
     #[error("record {0} belongs to another protection group than its batch")]
     MixedGroups(Lsn),
-    /// A record does not follow the one before it in the protection group, or in the volume.
+    /// A record does not link to its predecessor in the protection group or in the volume.
     #[error("record {0} does not follow the one before it")]
     BrokenLink(Lsn),
 }
@@ -87,7 +89,7 @@ impl BatchSummary {
         }
         let run = self.runs.last_mut().expect("a summary has at least one run");
         if header.lsn == last.next() {
-            // Nothing lies between two neighbouring numbers, so the later one follows the earlier.
+            // No record can lie between two consecutive LSNs, so this record extends the run.
             run.last = header.lsn;
         } else {
             self.push_run(header);
@@ -114,32 +116,32 @@ impl BatchSummary {
         self.pg
     }
 
-    /// What the first record follows in the protection group.
+    /// The record that precedes the batch's first record in the protection group.
     pub fn prev_pg_lsn(&self) -> Lsn {
         self.prev_pg_lsn
     }
 
-    /// The first record.
+    /// The LSN of the first record.
     pub fn first(&self) -> Lsn {
         self.first
     }
 
-    /// The last record.
+    /// The LSN of the last record.
     pub fn last(&self) -> Lsn {
         self.last
     }
 
-    /// The records, as runs of neighbouring LSNs in rising order; at least one.
+    /// The records as runs of consecutive LSNs, in ascending order. There is at least one run.
     pub fn runs(&self) -> &[LsnRun] {
         &self.runs
     }
 
-    /// Which of the records end a mini-transaction, in rising order.
+    /// The LSNs of the records that end a mini-transaction, in ascending order.
     pub fn cpls(&self) -> &[Lsn] {
         &self.cpls
     }
 
-    /// How many records there are; at least one.
+    /// The number of records, at least one.
     pub fn record_count(&self) -> u32 {
         self.record_count
     }
@@ -158,11 +160,12 @@ impl BatchSummary {
     }
 }
 
-/// Consecutive encoded records of one protection group. Cloning shares bytes and summary.
+/// Consecutive encoded records of one protection group. Clones share the bytes and the summary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordBatch(Arc<BatchContents>);
 
-/// The summary is counted separately: segments keep it longer than the bytes.
+/// The shared contents of a [`RecordBatch`]. The summary has its own reference count, because segments retain it longer
+/// than the bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct BatchContents {
     bytes: SharedBytes,
@@ -175,11 +178,11 @@ impl RecordBatch {
         RecordBatch(Arc::new(BatchContents { bytes, summary, packed: None }))
     }
 
-    /// Reads a batch from untrusted bytes, decoding every record and checking that each follows the one
-    /// before it in the protection group.
+    /// Parses a batch from untrusted bytes. Decodes every record, and checks that each links to the previous one in the
+    /// protection group.
     ///
     /// # Errors
-    /// When the bytes are anything else.
+    /// Fails if the bytes are not a valid batch.
     pub fn parse(bytes: SharedBytes) -> Result<RecordBatch, BatchError> {
         if bytes.len() > MAX_BATCH_BYTES {
             return Err(BatchError::TooLong(bytes.len()));
@@ -196,38 +199,38 @@ impl RecordBatch {
         Ok(RecordBatch::new(bytes, summary))
     }
 
-    /// The encoded records, one after the other.
+    /// The encoded records, concatenated.
     #[inline]
     pub fn bytes(&self) -> &SharedBytes {
         &self.0.bytes
     }
 
-    /// Notes the blocks that the batch was unpacked from, which a log can store as they are.
+    /// Attaches the compressed blocks that the batch was unpacked from, which a log can store unchanged.
     pub fn with_packed(mut self, blocks: SharedBytes) -> RecordBatch {
         Arc::make_mut(&mut self.0).packed = Some(blocks);
         self
     }
 
-    /// See [`RecordBatch::with_packed`].
+    /// The compressed blocks attached by [`RecordBatch::with_packed`], if any.
     #[inline]
     pub fn packed(&self) -> Option<&SharedBytes> {
         self.0.packed.as_ref()
     }
 
-    /// Whether both are the same bytes in memory, as the copies of a batch in one process are.
+    /// Whether both batches refer to the same bytes in memory, as copies of a batch within one process do.
     #[inline]
     pub fn shares_bytes_with(&self, other: &RecordBatch) -> bool {
         Arc::ptr_eq(&self.0, &other.0) || core::ptr::eq(self.0.bytes.as_slice(), other.0.bytes.as_slice())
     }
 
-    /// What the batch holds.
+    /// The summary of the batch's records.
     #[inline]
     pub fn summary(&self) -> &Arc<BatchSummary> {
         &self.0.summary
     }
 
-    /// The part of the batch above `after` and at or below `upto`, or nothing when no record lies there.
-    /// Shares the bytes; walks the records only when something is cut off.
+    /// The part of the batch in `(after, upto]`, or `None` if no record is in that range. It shares the bytes, and only
+    /// scans the records if some are cut off.
     pub fn slice(&self, after: Lsn, upto: Lsn) -> Option<RecordBatch> {
         if after < self.0.summary.first() && upto >= self.0.summary.last() {
             return Some(self.clone());
@@ -267,7 +270,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A builder with room for `capacity` bytes of records.
+    /// Creates a builder with space for `capacity` bytes of records.
     pub fn with_capacity(capacity: usize) -> BatchBuilder {
         BatchBuilder { bytes: Vec::with_capacity(capacity), summary: None }
     }
@@ -275,7 +278,7 @@ impl BatchBuilder {
     /// Appends a record made of a header and encoded operations.
     ///
     /// # Panics
-    /// When the record does not follow the one before it: the writer's own order is broken.
+    /// Panics if the record does not link to the previous one, which means that the writer's ordering is broken.
     pub fn push(&mut self, header: &RecordHeader, ops: &[u8]) {
         encode_record(header, ops, &mut self.bytes);
         match &mut self.summary {
@@ -295,8 +298,8 @@ impl BatchBuilder {
         self.summary.is_none()
     }
 
-    /// Takes the batch out and leaves the builder empty, with room for as many bytes again; nothing when
-    /// no record was appended.
+    /// Returns the batch, or `None` if no record was appended. The builder is left empty, with capacity for a batch of
+    /// the same size.
     pub fn take(&mut self) -> Option<RecordBatch> {
         let summary = Arc::new(self.summary.take()?);
         let capacity = self.bytes.len() + SPARE_BYTES;

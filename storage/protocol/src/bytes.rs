@@ -1,4 +1,5 @@
-//! Bytes shared between the six sends of a batch, and between a received frame and what was found in it.
+//! A byte buffer that is shared between the six sends of a batch, and between a received frame and the values decoded
+//! from it.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,10 +14,10 @@ pub struct SharedBytes {
 }
 
 impl SharedBytes {
-    /// The bytes of `range`, counted from the start of this slice, sharing the same buffer.
+    /// Returns the bytes in `range`, relative to this slice, sharing the same buffer.
     ///
     /// # Panics
-    /// When the range ends after the slice does or starts after it ends.
+    /// Panics if the range is reversed or extends beyond the slice.
     pub fn slice(&self, range: Range<usize>) -> SharedBytes {
         assert!(range.start <= range.end && range.end <= self.len(), "a slice lies inside its bytes");
         SharedBytes {
@@ -25,19 +26,19 @@ impl SharedBytes {
         }
     }
 
-    /// How many bytes there are.
+    /// The length in bytes.
     #[inline]
     pub fn len(&self) -> usize {
         self.range.len()
     }
 
-    /// Whether there are none.
+    /// Whether the length is zero.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.range.is_empty()
     }
 
-    /// The bytes.
+    /// The bytes as a slice.
     #[inline]
     pub fn as_slice(&self) -> &[u8] {
         &self.buffer[self.range.clone()]

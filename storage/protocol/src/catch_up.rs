@@ -1,7 +1,8 @@
-//! How a lagging segment gets the records or pages that it lacks. `storage/protocol/CATCH_UP.md` describes the protocol.
+//! Catch-up: how a lagging segment gets the records or pages that it lacks. `storage/protocol/CATCH_UP.md` describes
+//! the protocol.
 //!
-//! One [`CatchUp`] serves all segments of a shard. It owns every timer of the protocol. The driver passes each event to
-//! [`CatchUp::handle`] and carries out the actions that it returns.
+//! One [`CatchUp`] serves all segments of a shard, and owns every timer of the protocol. The driver passes each event
+//! to [`CatchUp::handle`] and performs the actions that it returns.
 
 mod donor;
 mod gossip;
@@ -23,44 +24,45 @@ use gossip::Gossip;
 pub use gossip::peer_in_turn;
 pub use receiver::ImageProgress;
 
-/// The interval of gossip. Every other interval is a multiple of it, so a driver's clock need not be finer.
+/// The gossip interval. Every other interval is a multiple of it, so a driver's clock needs no finer resolution.
 pub const CATCH_UP_TICK_MS: u64 = 200;
-/// The interval at which a receiver repeats its requests for pages, and a lagging segment those to its neighbours.
+/// The retry interval for a receiver's page requests, and for a lagging segment's requests to segments in the same
+/// shard.
 const RETRY_MS: u64 = 2_000;
 
 /// How a message reaches another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// The node is a neighbour: it is in the same shard.
+    /// The node is a neighbour, which means that it is in the same shard.
     Local(Origin),
-    /// There is a connection to the node.
+    /// The node is reached over this network connection.
     Remote(Origin),
 }
 
-/// The segments of a shard, and its connections.
+/// Gives access to a shard's segments and connections.
 pub trait LocalSegments {
-    /// Visits the segment that each node of the shard has of a group, in the order of the nodes.
+    /// Visits each of the shard's segments of a group, in node order.
     fn visit_group(&self, pg: PgId, visit: &mut dyn FnMut(&mut SegmentCore));
 
     /// At most `count` of the shard's groups, beginning at `first` and wrapping around.
     fn groups_from(&self, first: PgId, count: usize) -> Vec<PgId>;
 
-    /// The route to the part of a node that holds a group, if there is one now.
+    /// The route to the shard of `node` that stores a group, if there currently is one.
     fn route(&self, node: NodeId, pg: PgId) -> Option<Route>;
 }
 
-/// What has happened in a shard.
+/// An event in a shard that [`CatchUp`] must handle.
 #[derive(Clone, Debug)]
 pub enum CatchUpEvent {
     /// The driver has flushed what it received, or [`CatchUp::next_deadline`] has passed.
     Tick,
-    /// A segment of the group has received something, or cannot go on without its peers.
+    /// A segment of the group has received a message, or cannot continue without its peers.
     GroupChanged(PgId),
     /// A segment has received records from a peer or a recovery.
     RecordsReceived,
     /// A segment of the group has received pages.
     PagesReceived(PgId),
-    /// The background has done a pass, in which some segments of the shard may have overtaken others.
+    /// The background worker has finished a pass, during which some segments of the shard may have overtaken others.
     BackgroundPassed,
     /// The pages of the segment's oldest `StageImages` are staged.
     PagesStaged(Address),
@@ -68,22 +70,22 @@ pub enum CatchUpEvent {
     PagesCommitted(Address, ControlToken),
     /// The segment's pages were damaged, or could not be staged or committed.
     StagingFailed(Address),
-    /// A segment has admitted a request for pages, and put out `ServeImages`.
+    /// A segment has accepted a request for pages, and output `ServeImages`.
     PagesRequested {
-        /// Who asked.
+        /// The requester.
         to: Origin,
-        /// The answer, without its pages.
+        /// The response to send, without its pages.
         request: Images,
     },
     /// The pages of [`CatchUpAction::ServePages`] have been sent. The driver now reads the next message ahead.
     PagesSent(DonationId),
-    /// [`CatchUpAction::ServePages`] has ended, whether anything was sent or not.
+    /// [`CatchUpAction::ServePages`] has finished, whether or not anything was sent.
     ServingEnded(DonationId),
-    /// Records wait for space that a pin may hold.
+    /// Records are waiting for log space that a pin may be occupying.
     OutOfSpace,
 }
 
-/// What the driver must do.
+/// An action that the driver must perform for [`CatchUp`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CatchUpAction {
     /// Send a message.
@@ -92,44 +94,46 @@ pub enum CatchUpAction {
     AskNeighbour(AskGaps),
     /// Read the requested pages and send them, then read the next message ahead. Report `PagesSent` and `ServingEnded`.
     ServePages {
-        /// Who asked.
+        /// The requester.
         to: Origin,
-        /// The answer, without its pages.
+        /// The response to send, without its pages.
         request: Images,
     },
-    /// Drop what was read ahead for a donation that has ended.
+    /// Drop the pages that were read ahead for a transfer that has ended.
     DropReadAhead(DonationId),
-    /// Carry out the outputs of this segment.
+    /// Poll this segment and process its outputs.
     PollSegment(SegmentId),
-    /// A tail of this group cannot go on: shed its records if that is allowed by now.
+    /// A tail segment of this group is stuck: trim its records if that is allowed by now.
     TryShedding(PgId),
-    /// A round of gossip with this number has begun. Other periodic requests to peers go with it.
+    /// The gossip round with this number has begun. The driver sends its other periodic requests to peers along with
+    /// it.
     GossipRound(u64),
-    /// Run the background: a pin has risen, a gap has shrunk, or staged pages are no longer wanted.
+    /// Wake the background worker, because a pin has advanced, a gap has shrunk, or staged pages are no longer needed.
     WakeBackground,
 }
 
-/// See the module.
+/// The state machine that brings a shard's lagging segments up to date, by gossip and page transfers.
 #[derive(Debug)]
 pub struct CatchUp {
-    /// `None` in a shard without a network.
+    /// The gossip state, or `None` in a shard without a network.
     gossip: Option<Gossip>,
     /// Whether several nodes share the shard.
     has_neighbours: bool,
-    /// Groups whose segments in this shard may hold different records.
+    /// The groups whose segments in this shard may have different records.
     uneven: BTreeSet<PgId>,
-    /// When those are compared next.
+    /// When the segments of those groups are next compared.
     compare_at_ms: Option<u64>,
-    /// The groups in which a segment may be receiving pages, and when each repeats its requests.
+    /// The groups in which a segment may be receiving pages, each with the time of its next retry.
     retry_at_ms: BTreeMap<PgId, u64>,
     donor: Donor,
-    /// Records have come since the last `Tick`.
+    /// Whether records have arrived since the last `Tick`.
     has_received_records: bool,
     bugs: Bugs,
 }
 
 impl CatchUp {
-    /// The machine of a shard with so many nodes. It gossips only if there are peers in other shards.
+    /// Creates the state machine for a shard with `node_count` nodes. It gossips only if there are peers in other
+    /// shards.
     pub fn new(node_count: usize, has_remote_peers: bool) -> Self {
         Self {
             gossip: has_remote_peers.then(Gossip::new),
@@ -143,16 +147,16 @@ impl CatchUp {
         }
     }
 
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// Takes an event at a time of the driver's monotonic clock, and returns what to do.
+    /// Handles an event at the given time of the driver's monotonic clock, and returns the actions to perform.
     ///
-    /// `GroupChanged`, `RecordsReceived`, `PagesReceived` and `PagesRequested` never use `local`, and neither do their actions.
-    /// The driver may report them while it has a segment borrowed.
+    /// `GroupChanged`, `RecordsReceived`, `PagesReceived` and `PagesRequested` never use `local`, and neither do their
+    /// actions. The driver may report them while it has a segment borrowed.
     pub fn handle(
         &mut self,
         now_ms: u64,
@@ -189,19 +193,20 @@ impl CatchUp {
         actions
     }
 
-    /// When the machine needs a `Tick` although nothing else happens.
+    /// The time at which the state machine needs a `Tick` even if nothing else happens.
     pub fn next_deadline(&self) -> Option<u64> {
         let gossip = self.gossip.as_ref().map(Gossip::next_round_ms);
         let timers = [gossip, self.compare_at_ms, self.donor.next_deadline()];
         timers.into_iter().flatten().chain(self.retry_at_ms.values().copied()).min()
     }
 
-    /// The lowest point as of which pages of a group are being donated. No durable image may pass it.
+    /// The lowest LSN as of which a group's pages are being sent to a peer. Durable page images must not advance beyond
+    /// it.
     pub fn pin(&self, pg: PgId) -> Option<Lsn> {
         self.donor.pin(pg)
     }
 
-    /// Whether any group has a pin.
+    /// Whether any group's page versions are pinned by an outgoing transfer.
     pub fn has_pins(&self) -> bool {
         !self.donor.is_empty()
     }
@@ -235,7 +240,7 @@ impl CatchUp {
         self.donor.expire(now_ms, actions);
     }
 
-    /// Repeats the open requests of the transfers whose timers have expired, and gives up silent donors.
+    /// Resends the outstanding requests of transfers whose timers have expired, and abandons unresponsive donors.
     fn retry_transfers(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
         let reports_end = !self.bugs.has(Planted::EmbeddedTransferNotRestarted);
         self.retry_at_ms.retain(|pg, at_ms| {
@@ -248,7 +253,8 @@ impl CatchUp {
                 if !core.is_receiving() {
                     return;
                 }
-                // A receiver requests nothing while it waits for staging, which a busy background can put off for long.
+                // Keep the donors' pins alive. A receiver sends no requests while it waits for staging, which a busy
+                // background worker can delay for long.
                 for donor in core.responsive_donors() {
                     self.donor.renew(now_ms, donor, core.control().address);
                 }
@@ -270,7 +276,7 @@ impl CatchUp {
         });
     }
 
-    /// Lets each segment that holds less than a neighbour ask the one that holds most.
+    /// Makes each segment that is behind a neighbour request records from the most advanced one.
     fn compare_neighbours(
         &mut self,
         now_ms: u64,
@@ -319,7 +325,7 @@ fn route_to(core: &SegmentCore, peer: Address, local: &dyn LocalSegments) -> Opt
     local.route(core.control().membership.member(peer.segment)?.node, peer.pg)
 }
 
-/// Sends a request to a donor. One that cannot be reached is given up at once.
+/// Sends a page request to a donor. An unreachable donor is abandoned at once.
 fn request_pages(
     core: &mut SegmentCore,
     request: AskImages,
@@ -334,7 +340,8 @@ fn request_pages(
     }
 }
 
-/// Asks the other full segments to share in a transfer. Neighbours are left out, because they read from the same disk.
+/// Invites the other full segments to join a transfer as donors. Neighbours are skipped, because they read from the
+/// same disk.
 fn invite_donors(core: &mut SegmentCore, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
     for invitation in core.image_invitations() {
         if let Some(Route::Remote(origin)) = route_to(core, invitation.to, local) {

@@ -1,5 +1,5 @@
-//! The integers, lists and shared structures of the wire and control-file forms: little endian, fixed
-//! width, lengths before contents. Reading never panics and never allocates more than the input could fill.
+//! Encoding of the integers, lists and shared structures in messages and control files: little endian, fixed width,
+//! with lengths before contents. Decoding never panics, and never allocates more than the input could fill.
 
 use alloc::vec::Vec;
 use redoubt_page::{DecodeError as RecordDecodeError, Lsn, MembershipEpoch, PgId, VolumeEpoch};
@@ -10,7 +10,7 @@ use crate::history::{History, HistoryError, VoidedRange};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
 use crate::quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, QuorumError, QuorumSet};
 
-/// Why bytes are not a message, or not a stored control structure.
+/// Why bytes cannot be decoded as a message or a stored control state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes end inside a field.
@@ -19,27 +19,27 @@ pub enum DecodeError {
     /// Bytes are left over.
     #[error("{0} bytes are left over")]
     Trailing(usize),
-    /// Written by a version of the protocol that this build does not speak.
+    /// The bytes use a protocol version that this build does not support.
     #[error("protocol version {0} is not spoken here")]
     Version(u8),
-    /// An unknown kind of message.
+    /// The message kind is unknown.
     #[error("unknown message kind {0}")]
     Kind(u8),
-    /// A length or count beyond its limit.
+    /// A length or count exceeds its limit.
     #[error("{field} is out of range: {value}")]
     OutOfRange {
-        /// The field.
+        /// The field's name.
         field: &'static str,
-        /// What was found.
+        /// The value that was found.
         value: u64,
     },
-    /// The records inside are not a batch.
+    /// The records are not a valid batch.
     #[error("bad batch: {0}")]
     Batch(#[from] BatchError),
-    /// The voided ranges inside are not a history.
+    /// The truncated ranges are not a valid history.
     #[error("bad history: {0}")]
     History(#[from] HistoryError),
-    /// The quorums inside are not usable.
+    /// The quorums are not valid.
     #[error("bad quorum: {0}")]
     Quorum(#[from] QuorumError),
 }
@@ -50,7 +50,7 @@ impl From<RecordDecodeError> for DecodeError {
     }
 }
 
-/// Appends the encoded form.
+/// Appends encoded values to a buffer.
 pub(crate) struct Writer<'a> {
     out: &'a mut Vec<u8>,
 }
@@ -208,8 +208,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A count of things that take at least `each_bytes` bytes, so that an absurd one is refused before
-    /// anything is allocated for it.
+    /// Reads the length of a list whose elements take at least `each_bytes` each. A length that the input cannot
+    /// contain is rejected before anything is allocated.
     pub(crate) fn count(&mut self, field: &'static str, each_bytes: usize) -> Result<usize, DecodeError> {
         let count = self.u32()?;
         let fits = usize::try_from(count).ok().filter(|c| *c <= self.remaining() / each_bytes);

@@ -1,14 +1,15 @@
-//! Comparing the full copies of a page (decision 95): what a segment reports of its copy, and what the reports prove.
+//! Comparison of the full segments' copies of a page (decision 95): what a segment reports about its copy, and what the
+//! reports prove.
 
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, RecordRef, apply, page_checksum};
 
 use crate::codec::{DecodeError, Reader, Writer};
 
-/// What the answer to a [`crate::ReadRange`] holds.
+/// What the response to a [`crate::ReadRange`] contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RangeForm {
-    /// The pages, for a reader.
+    /// The pages themselves, for a normal read.
     Pages,
     /// A [`CopyReport`] without images.
     Digests,
@@ -16,31 +17,32 @@ pub enum RangeForm {
     Images,
 }
 
-/// A record that a copy could not apply.
+/// A record that could not be applied to a copy of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnappliedRecord {
-    /// Its LSN.
+    /// The record's LSN.
     pub lsn: Lsn,
-    /// The version of the page that the writer changed.
+    /// The page version that the record applies to.
     pub follows: Lsn,
 }
 
-/// A page while records are applied to it. After a record that does not apply, only one that replaces the whole page counts.
+/// A page to which records are being applied. After a record fails to apply, only one that replaces the whole page has
+/// any effect.
 #[derive(Debug)]
 pub struct PageReplay {
-    /// The page after the last record that applied.
+    /// The page after the last record that was applied.
     pub page: Page,
-    /// The record at which it has stopped.
+    /// The record at which the replay stopped, if any.
     pub unapplied: Option<UnappliedRecord>,
 }
 
 impl PageReplay {
-    /// Begins at an image.
+    /// Starts a replay from a page image.
     pub fn new(page: Page) -> Self {
         Self { page, unapplied: None }
     }
 
-    /// Takes the page's next record.
+    /// Applies the page's next record.
     #[inline]
     pub fn apply(&mut self, record: &RecordRef<'_>) {
         if self.unapplied.is_none() || record.stands_alone() {
@@ -51,7 +53,7 @@ impl PageReplay {
         }
     }
 
-    /// The page, unless it lacks a record.
+    /// Returns the page, or `None` if a record could not be applied.
     pub fn finish(self) -> Option<Page> {
         self.unapplied.is_none().then_some(self.page)
     }
@@ -60,13 +62,13 @@ impl PageReplay {
 /// One segment's copy of a page as of a read point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageCopy {
-    /// The last record in it. Zero if the segment lacks the page.
+    /// The LSN of the last record applied to the copy, or zero if the segment lacks the page.
     pub lsn: Lsn,
-    /// The checksum of its bytes.
+    /// The checksum of the copy's bytes.
     pub digest: u32,
-    /// The record at which it has stopped short of the read point.
+    /// The record at which the copy stopped before reaching the read point, if any.
     pub unapplied: Option<UnappliedRecord>,
-    /// Its bytes, for [`RangeForm::Images`].
+    /// The copy's bytes, if [`RangeForm::Images`] was requested.
     pub image: Option<Page>,
 }
 
@@ -81,20 +83,20 @@ impl PageCopy {
 /// How the copies of a page differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Difference {
-    /// Some copies are older than others, and nothing shows that the writer has changed an old one.
+    /// Some copies are older than others, but there is no evidence that the writer has changed an old one.
     Outdated,
-    /// The writer has changed an old copy, so each side has changes that the other lacks.
+    /// The writer has changed an old copy, so each copy has changes that the other lacks.
     Diverged,
 }
 
 impl Difference {
-    /// Nothing if the copies are equal and lack no record.
+    /// Classifies how the copies differ. Returns `None` if they are equal and none lacks a record.
     pub fn between<'a>(copies: impl Iterator<Item = &'a PageCopy> + Clone) -> Option<Self> {
         let first = copies.clone().next()?;
         let has_twin = |copy: &PageCopy| {
             copies.clone().any(|other| other.lsn == copy.lsn && other.digest != copy.digest)
         };
-        // A copy that merely lacks changes is older than the version that its unapplied record follows.
+        // A copy that is merely outdated is older than the version that its unapplied record applies to.
         let was_passed_over =
             |copy: &PageCopy| copy.unapplied.is_some_and(|record| record.follows <= copy.lsn);
         if copies.clone().any(|copy| has_twin(copy) || was_passed_over(copy)) {
@@ -104,17 +106,17 @@ impl Difference {
     }
 }
 
-/// A segment's answer about a range of pages. It travels in a [`crate::RangeReply`].
+/// A segment's report on its copies of a range of pages. It is sent in a [`crate::RangeReply`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopyReport {
-    /// The group's first page above the range that the segment has in its page store.
+    /// The first page above the range that the segment has in its page store for this group.
     pub next_stored: Option<PageId>,
-    /// One for each page that was asked for. Nothing for a page that fails its checksum.
+    /// One entry per requested page, which is `None` if the page fails its checksum.
     pub copies: Vec<Option<PageCopy>>,
 }
 
 impl CopyReport {
-    /// The bytes that `storage/protocol/MESSAGES.md` describes.
+    /// Encodes the report as described in `storage/protocol/MESSAGES.md`.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut w = Writer::new(&mut bytes);
@@ -138,10 +140,10 @@ impl CopyReport {
         bytes
     }
 
-    /// The reverse of [`CopyReport::encode`].
+    /// Decodes the output of [`CopyReport::encode`].
     ///
     /// # Errors
-    /// When the bytes are malformed, or an image does not match its digest.
+    /// Fails if the bytes are malformed, or an image does not match its digest.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut report = Self { next_stored: PageId::try_new(r.u64()?), copies: Vec::new() };
@@ -179,7 +181,8 @@ mod tests {
 
     const PAGE: PageId = PageId::new(7);
 
-    /// A copy at LSN `lsn` after these records: LSN, the version that it follows, and its operation.
+    /// Replays records on a copy at `lsn`. Each record is given as its LSN, the page version that it applies to, and
+    /// its operation.
     fn replayed(lsn: u64, records: &[(u64, u64, Op<'_>)]) -> PageCopy {
         let image = if lsn == 0 { Page::absent(PAGE) } else { Page::blank(PAGE, Lsn::new(lsn)) };
         let mut replay = PageReplay::new(image);
@@ -214,7 +217,7 @@ mod tests {
         check([5, 5, 3], &[(9, 5, Op::Compact)], Some(Difference::Outdated));
         check([3, 3, 3], &[(9, 5, Op::Compact)], Some(Difference::Outdated));
         check([5, 3, 3], &[(9, 3, Op::Compact), (10, 9, Op::Compact)], Some(Difference::Diverged));
-        // A repair makes them equal, whatever came before.
+        // A repair record makes the copies equal, whatever their earlier state.
         let image = Page::blank(PAGE, Lsn::new(5));
         let repair = Op::FullImage { bytes: image.bytes() };
         check([5, 0, 3], &[(9, 3, Op::Compact), (10, 0, repair), (11, 10, Op::Compact)], None);

@@ -1,4 +1,4 @@
-//! What a segment must remember through anything: its identity and its promises.
+//! The state that a segment must never lose: its identity and the epochs that it has promised.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -11,38 +11,39 @@ use crate::history::History;
 use crate::ids::VolumeId;
 use crate::message::{Address, CreateSegment, Epochs};
 
-/// The version of the stored form.
+/// The version of the stored format.
 const CONTROL_VERSION: u8 = 1;
 
-/// A segment's identity and promises. Small; stored by an atomic replace that is durable before the
-/// segment acts on it.
+/// A segment's identity and promised epochs. It is small, and is replaced atomically and durably before the segment
+/// acts on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControlState {
-    /// The volume.
+    /// The volume that the segment belongs to.
     pub volume: VolumeId,
-    /// The segment.
+    /// The segment's address.
     pub address: Address,
-    /// How the volume's pages are divided.
+    /// How the volume's pages are divided into groups.
     pub geometry: VolumeGeometry,
-    /// The newest volume epoch promised: older ones are refused.
+    /// The newest volume epoch that the segment has promised. It rejects older ones.
     pub volume_epoch: VolumeEpoch,
-    /// The voided ranges, as of the history's own epoch.
+    /// The truncated LSN ranges, as of the history's own epoch.
     pub history: Arc<History>,
-    /// The volume epoch of whoever wrote the history here. Among histories it decides, before their own
-    /// epochs, which is the later word: a recovery may have to take back a newer history that never opened.
+    /// The volume epoch of the writer that stored the history here. It takes precedence over the histories' own epochs
+    /// in deciding which is later, because a recovery may have to roll back a newer history whose recovery never
+    /// completed.
     pub history_writer: VolumeEpoch,
     /// The protection group's membership.
     pub membership: Arc<Membership>,
-    /// Whether the SCL has once reached the segment's join point.
+    /// Whether the SCL has ever reached the segment's join point.
     pub joined: bool,
 }
 
 impl ControlState {
-    /// The state of a segment about to be created.
+    /// The initial state of the segment that `message` creates.
     ///
     /// # Errors
-    /// When the message does not describe a segment: a geometry without pages, a history newer than the
-    /// epoch, or a membership that the segment is not in.
+    /// Fails if the message has a geometry without pages, a history newer than its epoch, or a membership that does not
+    /// include the segment.
     pub fn created(message: &CreateSegment) -> Result<ControlState, DecodeError> {
         let pages = message.segment_pages;
         let geometry = VolumeGeometry::new(pages)
@@ -63,7 +64,7 @@ impl ControlState {
         Ok(ControlState { joined: join_point == Lsn::ZERO, ..state })
     }
 
-    /// Checks that the parts belong together.
+    /// Checks that the epochs are consistent with each other.
     fn check(&self) -> Result<(), DecodeError> {
         let (history, writer) = (self.history.epoch(), self.history_writer);
         if history > writer || writer > self.volume_epoch {
@@ -73,18 +74,18 @@ impl ControlState {
         Ok(())
     }
 
-    /// The SCL from which the segment counts in quorums; nothing once it has left the membership.
+    /// The SCL from which the segment counts in quorums, or `None` once it has left the membership.
     pub fn join_point(&self) -> Option<Lsn> {
         self.membership.member(self.address.segment).map(|m| m.join_point)
     }
 
-    /// Whether a history is a later word than the one held: written by a later incarnation, or by the same
-    /// one under a later epoch (rule 6).
+    /// Whether a history supersedes the stored one: it was written by a later writer, or by the same writer with a
+    /// later history epoch (rule 6).
     pub fn is_superseded_by(&self, history: &History, writer: VolumeEpoch) -> bool {
         (writer, history.epoch()) > (self.history_writer, self.history.epoch())
     }
 
-    /// The fencing numbers.
+    /// The volume and membership epochs.
     pub fn epochs(&self) -> Epochs {
         Epochs { volume: self.volume_epoch, membership: self.membership_epoch() }
     }
@@ -94,12 +95,12 @@ impl ControlState {
         self.membership.epoch()
     }
 
-    /// The numbers of the pages that the segment holds.
+    /// The range of page numbers that the segment stores.
     pub fn pages(&self) -> Range<u64> {
         self.geometry.pages_of(self.address.pg)
     }
 
-    /// Appends the stored form. The driver adds a checksum.
+    /// Appends the encoded state. The driver adds a checksum.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let mut w = Writer::new(out);
         w.u8(CONTROL_VERSION);
@@ -114,10 +115,10 @@ impl ControlState {
         w.membership(&self.membership);
     }
 
-    /// Reads the stored form.
+    /// Decodes a stored state.
     ///
     /// # Errors
-    /// When the bytes are anything else.
+    /// Fails if the bytes are not a valid state.
     pub fn decode(bytes: &[u8]) -> Result<ControlState, DecodeError> {
         let mut r = Reader::new(bytes);
         let version = r.u8()?;

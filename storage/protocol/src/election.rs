@@ -1,14 +1,16 @@
-//! Which instance is the writer: one router's part in the election.
+//! One router's part in electing the writer instance.
 //!
-//! Each machine has a router, which hears its own instances' heartbeats and the other routers' announcements. The appointment
-//! is one record in the metadata store, changed by compare-and-set. Nothing is written while all is well.
+//! Each machine has a router, which receives its own instances' heartbeats and the other routers' announcements. The
+//! appointment is one record in the metadata store, changed by compare-and-set. Nothing is written while the writer is
+//! healthy.
 //!
-//! - The writer's own router replaces a writer that has ended or is silent.
-//! - Another router that hears nothing of the writer first *challenges* it in the record. The writer's router answers by
-//!   clearing the challenge. One that stands for a whole lease lets the challenger appoint an instance of its own.
-//! - Terms only rise. A record older than one that a router has seen is overwritten, never obeyed.
+//! - The writer's own router replaces a writer that has exited or stopped sending heartbeats.
+//! - Another router that has no sign of the writer first *challenges* it in the record. The writer's router responds by
+//!   clearing the challenge. If a challenge remains for a whole lease, the challenger may appoint one of its own
+//!   instances.
+//! - Terms only increase. A router overwrites a record that is older than one it has seen, and never obeys it.
 //!
-//! A wrong appointment costs a failover, never an answer: epochs fence records, and `lease.rs` fences reads.
+//! A wrong appointment causes a failover but never a wrong result: epochs fence records, and `lease.rs` fences reads.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -17,65 +19,66 @@ use core::cmp::Reverse;
 use crate::lease::{Renewal, heartbeat_interval_ms};
 use crate::planted::{Bugs, Planted};
 
-/// Who is to be the writer. The greater of two is in force; terms are equal only after the store has gone back in time.
+/// The choice of an instance as the writer. Of two appointments, the greater is in effect. Terms can only be equal
+/// after the store was rolled back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Appointment {
-    /// Counts the appointments.
+    /// The appointment's sequence number.
     pub term: u64,
-    /// The writer's run: a number that each start of an instance draws anew.
+    /// The writer's run ID, a number that an instance chooses anew at each start.
     pub writer: Option<u64>,
-    /// The router of its machine.
+    /// The router on the writer's machine.
     pub router: u16,
 }
 
-/// What the metadata store holds.
+/// The election state in the metadata store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ElectionRecord {
-    /// The last appointment.
+    /// The latest appointment.
     pub appointment: Appointment,
-    /// Some router doubts that the writer is alive.
+    /// Whether some router suspects that the writer is dead.
     pub is_challenged: bool,
 }
 
 /// An instance that could become the writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// Its run.
+    /// The instance's run ID, which is new at each start.
     pub run: u64,
-    /// The number in its name.
+    /// The number in the instance's name.
     pub id: u16,
-    /// The LSN up to which it has followed the writer; zero before it has attached.
+    /// The LSN up to which the instance has applied the writer's log, or zero before it has attached.
     pub applied: u64,
 }
 
-/// What a router tells the others, at every heartbeat interval and when it changes.
+/// The state that a router sends to the other routers, at every heartbeat interval and whenever it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announcement {
-    /// The newest that it knows to have been stored.
+    /// The newest appointment that the router knows to have been stored.
     pub appointment: Appointment,
-    /// That writer is its own, and has its lease.
+    /// Whether the appointed writer belongs to this router and has a valid lease.
     pub has_writer: bool,
     /// See [`Renewal::fenced_epoch`].
     pub fenced_epoch: u64,
-    /// The best of its own instances.
+    /// The best candidate among the router's own instances.
     pub candidate: Option<Candidate>,
 }
 
-/// For the metadata store. Each is answered by [`Election::on_stored`] or [`Election::on_store_failed`].
+/// A request to the metadata store. Report its result with [`Election::on_stored`] or [`Election::on_store_failed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionRequest {
     /// Read the record.
     Read,
-    /// Set the record if it is still at this revision, or absent.
+    /// Write the record if it is still at this revision, or still absent.
     Write(Option<u64>, ElectionRecord),
 }
 
-/// For one of the router's own instances, by its run.
+/// A role change for one of the router's own instances, identified by its run ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleChange {
-    /// Open the volume.
+    /// Become the writer and open the volume.
     Lead(u64),
-    /// Another is the writer: start again.
+    /// Restart, because another instance is now the writer.
     Depose(u64),
 }
 
@@ -91,13 +94,13 @@ enum Standing {
 struct Instance {
     candidate: Candidate,
     standing: Standing,
-    /// Its last heartbeat. For a deposed writer, the last that renewed its lease.
+    /// The time of the instance's last heartbeat. For a deposed writer, this is the last one that renewed its lease.
     heard_ms: u64,
-    /// Its volume epoch, once its takeover is complete.
+    /// The instance's volume epoch, once its takeover is complete.
     epoch: u64,
 }
 
-/// The record as it was last read or written.
+/// The election record as it was last read or written.
 #[derive(Clone, Copy, Debug, Default)]
 struct Stored {
     revision: Option<u64>,
@@ -105,21 +108,21 @@ struct Stored {
     first_seen_ms: u64,
 }
 
-/// See the module.
+/// One router's state machine for electing the writer.
 #[derive(Debug, Default)]
 pub struct Election {
     router: u16,
     lease_ms: u64,
     instances: BTreeMap<u64, Instance>,
-    /// By router: its candidate, and when it was announced.
+    /// For each other router, its candidate and the time of its last announcement.
     peers: BTreeMap<u16, (Option<Candidate>, u64)>,
     appointment: Appointment,
-    /// Until then another router's writer is not challenged.
+    /// Another router's writer is not challenged before this time.
     trusted_until_ms: u64,
     successor: Option<u64>,
     fenced_epoch: u64,
     stored: Stored,
-    /// Whether a write may build on `stored`.
+    /// Whether `stored` is recent enough to base a write on.
     is_stored_current: bool,
     request: Option<ElectionRequest>,
     next_read_ms: u64,
@@ -127,30 +130,31 @@ pub struct Election {
 }
 
 impl Election {
-    /// A router that has just started.
+    /// Creates the state of a router that has just started.
     pub fn new(router: u16, lease_ms: u64) -> Self {
         Self { router, lease_ms, ..Self::default() }
     }
 
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// The appointment in force, as far as this router knows.
+    /// The appointment in effect, as far as this router knows.
     pub fn appointment(&self) -> Appointment {
         self.appointment
     }
 
-    /// An instance of this machine has started.
+    /// Registers an instance that has started on this machine.
     pub fn on_joined(&mut self, run: u64, id: u16, now_ms: u64) {
         let candidate = Candidate { run, id, applied: 0 };
         self.instances
             .insert(run, Instance { candidate, standing: Standing::Eligible, heard_ms: now_ms, epoch: 0 });
     }
 
-    /// It was alive at `sent_ms` of its own clock. `epoch` is zero until it has completed a takeover.
+    /// Handles a heartbeat that an instance sent at `sent_ms` on its own clock. `epoch` is zero until it has completed
+    /// a takeover.
     pub fn on_heartbeat(
         &mut self,
         run: u64,
@@ -168,14 +172,14 @@ impl Election {
         (instance.standing == Standing::Leading && self.appointment.writer == Some(run)).then_some(renewal)
     }
 
-    /// It is known to answer no client any more, so its lease need not be waited for.
+    /// Removes an instance that is known to have stopped serving clients, so that its lease need not be waited for.
     pub fn on_ended(&mut self, run: u64) {
         if let Some(instance) = self.instances.remove(&run) {
             self.fenced_epoch = self.fenced_epoch.max(instance.epoch);
         }
     }
 
-    /// It is about to end, and is not to be appointed.
+    /// Marks an instance that is about to stop as ineligible for appointment.
     pub fn withdraw(&mut self, run: u64) {
         if let Some(instance) =
             self.instances.get_mut(&run).filter(|found| found.standing == Standing::Eligible)
@@ -184,17 +188,17 @@ impl Election {
         }
     }
 
-    /// This run follows the router's own writer, if it is a candidate then.
+    /// Prefers this instance as the successor of the router's own writer, if it is a candidate at that time.
     pub fn prefer(&mut self, run: u64) {
         self.successor = Some(run);
     }
 
-    /// Whether an instance of this machine was heard within half a lease. After a pause of the whole machine none was.
+    /// Whether a local instance has sent a heartbeat within half a lease. After a pause of the whole machine, none has.
     pub fn is_alive(&self, run: u64, now_ms: u64) -> bool {
         self.instances.get(&run).is_some_and(|instance| self.is_recent(instance.heard_ms, now_ms))
     }
 
-    /// Whom this router would appoint now, and that one's router.
+    /// The instance that this router would appoint now, and that instance's router.
     pub fn next_writer(&self, now_ms: u64) -> Option<(u16, Candidate)> {
         let heard = self.peers.iter().filter(|(_, (_, heard_ms))| self.is_recent(*heard_ms, now_ms));
         let others = heard.filter_map(|(router, (candidate, _))| Some((*router, (*candidate)?)));
@@ -203,7 +207,7 @@ impl Election {
             .max_by_key(|(_, candidate)| self.rank(candidate))
     }
 
-    /// What the other routers are to be told.
+    /// The announcement to send to the other routers.
     pub fn announcement(&self, now_ms: u64) -> Announcement {
         Announcement {
             appointment: self.appointment,
@@ -213,7 +217,7 @@ impl Election {
         }
     }
 
-    /// Another router has spoken.
+    /// Handles an announcement from another router.
     pub fn on_announcement(&mut self, router: u16, said: &Announcement, now_ms: u64) {
         self.peers.insert(router, (said.candidate, now_ms));
         self.fenced_epoch = self.fenced_epoch.max(said.fenced_epoch);
@@ -226,7 +230,7 @@ impl Election {
         }
     }
 
-    /// The next request, unless one is under way.
+    /// The next request to the metadata store, unless one is outstanding.
     pub fn poll_request(&mut self, now_ms: u64) -> Option<ElectionRequest> {
         if self.request.is_some() {
             return None;
@@ -239,7 +243,7 @@ impl Election {
         self.request
     }
 
-    /// The record and its revision, as read or as written.
+    /// Handles the record and its revision, as returned by a read or a successful write.
     pub fn on_stored(&mut self, stored: Option<(u64, ElectionRecord)>, now_ms: u64) {
         let (revision, record) = stored.unzip();
         let record = record.unwrap_or_default();
@@ -248,7 +252,8 @@ impl Election {
                 && !record.is_challenged
                 && record.appointment == self.appointment
             {
-                // The writer lives, out of this router's hearing. Each challenge costs two writes.
+                // The writer is alive, but this router cannot reach it. Trust it for longer, because each challenge
+                // costs two writes.
                 self.trusted_until_ms = now_ms + 2 * self.lease_ms;
             }
             self.stored = Stored { revision, record, first_seen_ms: now_ms };
@@ -262,7 +267,7 @@ impl Election {
         }
     }
 
-    /// A conflict, or no answer. The next read tells what has become of a write.
+    /// Handles a conflict or a timeout. The next read shows whether a write took effect.
     pub fn on_store_failed(&mut self, now_ms: u64) {
         if let Some(ElectionRequest::Write(_, record)) = self.request.take()
             && self.bugs.has(Planted::AppointedWithoutAnswer)
@@ -273,7 +278,7 @@ impl Election {
         self.next_read_ms = now_ms + heartbeat_interval_ms(self.lease_ms) / 2;
     }
 
-    /// What the appointment means for this machine's instances now.
+    /// Returns the role changes that the current appointment requires of this machine's instances.
     pub fn poll_roles(&mut self, now_ms: u64) -> Vec<RoleChange> {
         let (mut changes, mut may_lead, lease_ms) = (Vec::new(), true, self.granted_ms());
         for (run, instance) in &mut self.instances {
@@ -282,7 +287,7 @@ impl Election {
                 changes.push(RoleChange::Depose(*run));
             }
             match instance.standing {
-                // It may have woken up and renewed its lease while the record was being written.
+                // The deposed writer may have woken up and renewed its lease while the record was being written.
                 Standing::Deposed if now_ms <= instance.heard_ms + lease_ms => may_lead = false,
                 Standing::Deposed => self.fenced_epoch = self.fenced_epoch.max(instance.epoch),
                 _ => {}
@@ -310,7 +315,7 @@ impl Election {
         if appointment.writer.is_some() && appointment.router == self.router {
             return match self.next_writer(now_ms) {
                 Some((router, candidate)) => Some(next(router, Some(candidate.run))),
-                // A silent writer is better than none.
+                // Without a candidate, keep an unresponsive writer rather than having none.
                 None => self.own_writer().is_none().then(|| next(self.router, None)),
             };
         }

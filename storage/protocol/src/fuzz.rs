@@ -1,4 +1,4 @@
-//! Bodies of fuzz targets, as plain functions, so that a test can smoke-run them and a fuzzer can link them.
+//! The bodies of the fuzz targets. They are plain functions so that both a smoke test and a fuzzer can call them.
 
 use alloc::vec::Vec;
 
@@ -6,8 +6,8 @@ use crate::bytes::SharedBytes;
 use crate::control::ControlState;
 use crate::message::Message;
 
-/// Decodes `bytes` as one framed message. Whatever they are: no panic, and what decodes encodes to the same
-/// bytes again.
+/// Decodes `bytes` as one framed message. No input may cause a panic, and a decoded message must re-encode to the same
+/// bytes.
 pub fn fuzz_message(bytes: &[u8]) {
     let frame = SharedBytes::from(bytes.to_vec());
     if let Ok(message) = Message::decode(&frame) {
@@ -15,7 +15,8 @@ pub fn fuzz_message(bytes: &[u8]) {
     }
 }
 
-/// Decodes `bytes` as a stored control state, with the same two demands.
+/// Decodes `bytes` as a stored control state. No input may cause a panic, and a decoded state must re-encode to the
+/// same bytes.
 pub fn fuzz_control_state(bytes: &[u8]) {
     if let Ok(state) = ControlState::decode(bytes) {
         let mut encoded = Vec::new();

@@ -1,4 +1,4 @@
-//! Which pages belong to which protection group, and which segments hold a group under which quorums.
+//! The mapping of pages to protection groups, and each group's segments and quorums.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -8,34 +8,34 @@ use crate::history::History;
 use crate::ids::{NodeId, SegmentId, Zone};
 use crate::quorum::{QuorumError, QuorumSet, overlaps};
 
-/// How a volume's pages are divided; fixed when the volume is created.
+/// How a volume's pages are divided into protection groups. It is fixed when the volume is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VolumeGeometry {
     segment_pages: u64,
 }
 
 impl VolumeGeometry {
-    /// Ten gigabytes of 8 KiB pages (SIGMOD 2017, section 2.2).
+    /// The default segment size: ten gigabytes of 8 KiB pages (SIGMOD 2017, section 2.2).
     pub const DEFAULT_SEGMENT_PAGES: u64 = 10 * 1024 * 1024 * 1024 / 8192;
 
-    /// A geometry with this many pages in each segment; nothing when the number is zero.
+    /// Creates a geometry with this many pages per segment. Returns `None` for zero.
     pub fn new(segment_pages: u64) -> Option<VolumeGeometry> {
         (segment_pages > 0).then_some(VolumeGeometry { segment_pages })
     }
 
-    /// Pages in each segment.
+    /// The number of pages in each segment.
     pub fn segment_pages(&self) -> u64 {
         self.segment_pages
     }
 
-    /// The protection group of a page. With very small segments, pages beyond the last group number all
-    /// fall to it; no volume grows that far.
+    /// The protection group of a page. With very small segments, all pages beyond the highest group number map to that
+    /// group, but no volume grows that far.
     pub fn pg_of(&self, page: PageId) -> PgId {
         let pg = page.get() / self.segment_pages;
         PgId::new(u32::try_from(pg).unwrap_or(u32::MAX))
     }
 
-    /// The numbers of the pages that a protection group holds.
+    /// The range of page numbers in a protection group.
     pub fn pages_of(&self, pg: PgId) -> Range<u64> {
         let end = PageId::MAX.get() + 1;
         let first = u64::from(pg.get()).saturating_mul(self.segment_pages).min(end);
@@ -43,35 +43,35 @@ impl VolumeGeometry {
     }
 }
 
-/// How many segments each protection group of a volume has; fixed when the volume is created.
+/// The number of segments in each protection group. It is fixed when the volume is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Copies {
-    /// In one zone.
+    /// One segment, in a single zone.
     One = 1,
-    /// One in each of three zones.
+    /// One segment in each of three zones.
     Three = 3,
-    /// Two in each of three zones.
+    /// Two segments in each of three zones.
     #[default]
     Six = 6,
 }
 
 impl Copies {
-    /// Nothing unless it is 1, 3 or 6.
+    /// Returns `None` unless `count` is 1, 3 or 6.
     pub fn new(count: usize) -> Option<Self> {
         [Self::One, Self::Three, Self::Six].into_iter().find(|copies| copies.count() == count)
     }
 
-    /// In all.
+    /// The total number of segments in a group.
     pub fn count(self) -> usize {
         self as usize
     }
 
-    /// The zones that they are in.
+    /// The number of zones that the segments span.
     pub fn zones(self) -> usize {
         self.count().min(3)
     }
 
-    /// In each of those.
+    /// The number of segments in each zone.
     pub fn per_zone(self) -> usize {
         self.count() / self.zones()
     }
@@ -80,40 +80,41 @@ impl Copies {
 /// A segment of a protection group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// The segment.
+    /// The segment's ID.
     pub segment: SegmentId,
-    /// The node that holds it.
+    /// The node that stores the segment.
     pub node: NodeId,
-    /// The zone of that node.
+    /// The zone of the segment's node.
     pub zone: Zone,
-    /// The PGCL when the segment joined. Until its SCL has reached this once, it counts in no read, seal or
-    /// recovery quorum. Zero for a founding member.
+    /// The PGCL at the time the segment joined. The segment counts in no read, seal or recovery quorum until its SCL
+    /// has first reached this. Zero for an original member.
     pub join_point: Lsn,
 }
 
 impl Member {
-    /// Whether an SCL covers everything up to the join point. That may be no record: the group was empty, or a recovery has voided
-    /// it. Then it takes `durable` to tell, a VDL and the group's last record at or below it.
+    /// Whether an SCL covers all records up to the join point. The join point may not be a record, if the group was
+    /// empty or a recovery has truncated it. That case is decided by `durable`: a VDL and the group's last record at or
+    /// below it.
     pub(crate) fn is_filled(&self, scl: Lsn, history: &History, durable: Option<(Lsn, Lsn)>) -> bool {
         scl >= self.join_point
             || durable.is_some_and(|(vdl, pg_tail)| vdl >= history.clipped(self.join_point) && scl >= pg_tail)
     }
 }
 
-/// A write and a read quorum that belong together: one set of segments under consideration.
+/// The write quorum and read quorum over one set of segments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumPair {
-    /// Met by the segments that must hold a record for it to be durable.
+    /// The segments that must have a record for it to be durable.
     pub write: QuorumSet,
-    /// Met by the segments that must answer for every durable record to be seen.
+    /// The segments that must respond for every durable record to be seen.
     pub read: QuorumSet,
 }
 
 /// The segments of one protection group at one membership epoch, and the quorums over them.
 ///
-/// While segments are being replaced there are several alternatives, one per set that the change could
-/// end at: a write must reach the write quorum of **every** alternative, a read needs the read quorum of
-/// **any** (SIGMOD 2018, section 4.1).
+/// While segments are being replaced there are several alternatives, one for each set of segments that the change could
+/// end with. A write must reach the write quorum of **every** alternative, and a read needs the read quorum of **any**
+/// (SIGMOD 2018, section 4.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     epoch: MembershipEpoch,
@@ -124,11 +125,11 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// A membership from its parts.
+    /// Creates a membership from its parts.
     ///
     /// # Errors
-    /// When an expression is malformed, names others than the members, when a read could miss a write, or
-    /// when two writes could be disjoint.
+    /// Fails if a quorum expression is malformed or does not match the members, if a read could miss a write, or if two
+    /// write quorums could be disjoint.
     pub fn new(
         epoch: MembershipEpoch,
         members: Vec<Member>,
@@ -155,11 +156,11 @@ impl Membership {
         Ok(membership)
     }
 
-    /// The default quorums over equal members: of `n`, writes need `n/2 + 1` and reads `n - n/2`; for six
-    /// that is 4 and 3, for three 2 and 2, for one 1 and 1.
+    /// Creates a membership with the default quorums over equal members. Of `n` members, writes need `n/2 + 1` and
+    /// reads `n - n/2`: 4 and 3 of six, 2 and 2 of three, and 1 and 1 of one.
     ///
     /// # Errors
-    /// When there is no member, a member twice, or too many.
+    /// Fails if there are no members, too many, or a duplicate.
     pub fn uniform(epoch: MembershipEpoch, members: Vec<Member>) -> Result<Membership, QuorumError> {
         let segments: Vec<SegmentId> = members.iter().map(|m| m.segment).collect();
         let count = u8::try_from(segments.len()).map_err(|_| QuorumError::TooLarge)?;
@@ -168,11 +169,12 @@ impl Membership {
         Membership::new(epoch, members, alloc::vec![QuorumPair { write, read }])
     }
 
-    /// Full and tail segments (SIGMOD 2018, section 4.2): the first member of each zone is full. The quorums are the uniform
-    /// ones, and a read needs a full segment as well. That term is what says who is full, so a replacement inherits the role.
+    /// Creates a membership with full and tail segments (SIGMOD 2018, section 4.2). The first member of each zone is
+    /// full. The quorums are the uniform ones, except that a read also needs a full segment. That term defines which
+    /// segments are full, so a replacement inherits the role.
     ///
     /// # Errors
-    /// As [`Membership::uniform`].
+    /// Same as [`Membership::uniform`].
     pub fn full_and_tail(epoch: MembershipEpoch, members: Vec<Member>) -> Result<Membership, QuorumError> {
         let Membership { members, write, read, .. } = Membership::uniform(epoch, members)?;
         let is_first = |m: &&Member| members.iter().find(|first| first.zone == m.zone) == Some(m);
@@ -181,7 +183,7 @@ impl Membership {
         Membership::new(epoch, members, alloc::vec![QuorumPair { write, read }])
     }
 
-    /// Whether a segment has to keep page images.
+    /// Whether a segment is a full segment, which must store page images.
     pub fn is_full(&self, segment: SegmentId) -> bool {
         self.alternatives.iter().any(|pair| match &pair.read {
             QuorumSet::And(terms) => terms.last().is_some_and(|full| full.names(segment)),
@@ -189,17 +191,17 @@ impl Membership {
         })
     }
 
-    /// How many segments the group has when no change is under way.
+    /// The number of segments that the group has when no change is in progress.
     pub fn copies(&self) -> Copies {
         Copies::new(self.alternatives[0].write.segments().len()).unwrap_or_default()
     }
 
-    /// Whether some members keep only records.
+    /// Whether some members are tail segments, which store only records.
     pub fn has_tails(&self) -> bool {
         self.members.iter().any(|m| !self.is_full(m.segment))
     }
 
-    /// The membership's fencing number.
+    /// The membership epoch.
     pub fn epoch(&self) -> MembershipEpoch {
         self.epoch
     }
@@ -209,7 +211,8 @@ impl Membership {
         &self.members
     }
 
-    /// The sets that a change in progress could end at; one when there is none.
+    /// The quorums of each set of segments that a change in progress could end with. There is only one if no change is
+    /// in progress.
     pub fn alternatives(&self) -> &[QuorumPair] {
         &self.alternatives
     }
@@ -224,17 +227,17 @@ impl Membership {
         &self.read
     }
 
-    /// The member that is this segment.
+    /// The member with this segment ID, if any.
     pub fn member(&self, segment: SegmentId) -> Option<&Member> {
         self.members.iter().find(|m| m.segment == segment)
     }
 
-    /// The next membership, in which `failed` is being replaced by `joining`: writes go to both outcomes.
-    /// Replacements nest.
+    /// Returns the next membership, in which `joining` is replacing `failed`. Writes must then reach a quorum of both
+    /// outcomes. Replacements can be nested.
     ///
     /// # Errors
-    /// When `failed` is not a member or `joining` already is, or when the quorums would not overlap, those
-    /// of the membership before included.
+    /// Fails if `failed` is not a member, `joining` already is one, or the quorums would not overlap, including those
+    /// of the previous membership.
     pub fn replacing(&self, failed: SegmentId, joining: Member) -> Result<Membership, QuorumError> {
         if self.member(failed).is_none() || self.member(joining.segment).is_some() {
             return Err(QuorumError::NotReplaceable);
@@ -251,11 +254,11 @@ impl Membership {
         Ok(next)
     }
 
-    /// The next membership, without `leaving`: the end of a replacement, whichever way it goes. Completing
-    /// it requires that the segment that stays has reached its join point; reverting requires nothing.
+    /// Returns the next membership, without `leaving`. This ends a replacement, by either completing or reverting it.
+    /// Completing requires that the new segment has reached its join point. Reverting is always allowed.
     ///
     /// # Errors
-    /// When no alternative is without `leaving`, or when the quorums would not overlap.
+    /// Fails if every alternative includes `leaving`, or the quorums would not overlap.
     pub fn without(&self, leaving: SegmentId) -> Result<Membership, QuorumError> {
         let alternatives: Vec<QuorumPair> =
             self.alternatives.iter().filter(|p| !p.write.names(leaving)).cloned().collect();
@@ -270,7 +273,8 @@ impl Membership {
         Ok(next)
     }
 
-    /// The membership after a repair: one of this one's alternatives, with new members in the places of some segments.
+    /// Returns the membership after a repair: the alternative `kept`, with some of its segments swapped for new
+    /// members.
     pub(crate) fn repaired(
         &self,
         epoch: MembershipEpoch,
@@ -288,8 +292,8 @@ impl Membership {
         Ok(next)
     }
 
-    /// Every read quorum must share a segment with every set that met `write`, a member that is still
-    /// joining never counting for the read.
+    /// Checks that every read quorum intersects every set of segments that meets `write`. Members that are still
+    /// joining do not count for the read.
     fn check_reads_see(&self, write: &QuorumSet) -> Result<(), QuorumError> {
         let joining: Vec<SegmentId> =
             self.members.iter().map(|m| m.segment).filter(|s| !write.names(*s)).collect();
@@ -297,7 +301,8 @@ impl Membership {
     }
 }
 
-/// One expression out of one per alternative: the expression itself when there is only one.
+/// Combines one expression from each alternative into a single expression. With only one alternative, returns its
+/// expression unchanged.
 fn joined(
     alternatives: &[QuorumPair],
     part: impl Fn(&QuorumPair) -> QuorumSet,

@@ -1,8 +1,9 @@
-//! Adding a protection group: reserve segment numbers, create the segments, activate them, have group 0 confirm the writer's
-//! epoch, store the membership, count the group.
+//! Adds a protection group: reserve segment IDs, create the segments, activate them, have group 0 confirm the writer's
+//! epoch, store the membership, and increment the group count.
 //!
-//! After the confirmation every later opener finds the group, whatever the store says (rule 26). After a write whose outcome is
-//! unknown the machine reads the store again. Such a write may also land later, so the driver keeps the machine until it has ended.
+//! After the confirmation, every later recovery finds the group, whatever the metadata store contains (rule 26). After
+//! a write with an unknown outcome, the state machine reads the store again. Such a write may also take effect later,
+//! so the driver keeps the state machine until it has finished.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -22,44 +23,46 @@ use crate::survey::VolumeLayout;
 use crate::writer::WriterCore;
 
 const RESEND_MS: u64 = 1000;
-/// How long the remaining nodes are waited for once a write quorum has its segments.
+/// How long to wait for the remaining nodes once a write quorum has created its segments.
 const STRAGGLERS_MS: u64 = 2000;
 const GIVE_UP_MS: u64 = 30_000;
-/// Segment numbers skipped when a stale record is corrected: nodes that are down may hold some that nobody has reported.
+/// How many segment IDs are skipped when a stale volume record is corrected. Nodes that are down may have segments with
+/// IDs that were never reported.
 const SKIPPED_SEGMENTS: u64 = 1 << 20;
-/// Each volume epoch has its own segment numbers, so that a store that went back gives two writers different ones.
+/// Each volume epoch has its own range of segment IDs, so that two writers get different IDs even if the store was
+/// rolled back.
 const SEGMENTS_PER_EPOCH: u64 = 1_000_000_000;
 
-/// The numbers in the volume's record that only rise.
+/// The counters in the volume record, which only increase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VolumeCounters {
     /// The newest writer's epoch.
     pub volume_epoch: VolumeEpoch,
-    /// No segment has this number or a higher one.
+    /// The next segment ID. No segment has this ID or a higher one.
     pub next_segment: u64,
-    /// How many protection groups there are.
+    /// The number of protection groups.
     pub groups: u32,
 }
 
 impl VolumeCounters {
-    /// Those of a store without a volume.
+    /// The counters of a store that has no volume.
     pub const NONE: Self = Self { volume_epoch: VolumeEpoch::ZERO, next_segment: 0, groups: 0 };
 
-    /// Whether a store with these numbers has forgotten something that is known to have happened.
+    /// Whether any of these counters is lower than in `known`, which means that the store has lost an update.
     pub fn is_behind(self, known: Self) -> bool {
         self.volume_epoch < known.volume_epoch
             || self.next_segment < known.next_segment
             || self.groups < known.groups
     }
 
-    /// What an opener writes to take its epoch.
+    /// The counters that a recovering writer stores to acquire its epoch.
     pub fn for_next_writer(self) -> Self {
         let volume_epoch = self.volume_epoch.next();
         let next_segment = self.next_segment.max(volume_epoch.get().saturating_mul(SEGMENTS_PER_EPOCH));
         Self { volume_epoch, next_segment, ..self }
     }
 
-    /// What a store that is behind is corrected to.
+    /// The corrected counters for a store that is behind `known`.
     pub fn raised_to(self, known: Self) -> Self {
         Self {
             volume_epoch: self.volume_epoch.max(known.volume_epoch),
@@ -69,24 +72,24 @@ impl VolumeCounters {
     }
 }
 
-/// What the driver does next. Writes are conditional on the revision at which their key was last read.
+/// The driver's next step. Writes are conditional on the revision at which their key was last read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GrowthStep {
-    /// Read the volume's record, for [`GrowthCore::on_volume`].
+    /// Read the volume record, then call [`GrowthCore::on_volume`].
     ReadVolume,
-    /// Read the group's key, for [`GrowthCore::on_group`].
+    /// Read the group's key, then call [`GrowthCore::on_group`].
     ReadGroup,
-    /// Write the volume's record, then call [`GrowthCore::on_written`].
+    /// Write the volume record, then call [`GrowthCore::on_written`].
     WriteVolume(VolumeCounters),
     /// Write the group's key, then call [`GrowthCore::on_written`].
     WriteGroup(Arc<Membership>),
-    /// Send these.
+    /// Send these messages.
     Send(Vec<(NodeId, Message)>),
-    /// Wait for [`GrowthCore::on_message`], at most until this time.
+    /// Wait for messages until this time at most, and pass them to [`GrowthCore::on_message`].
     Wait(u64),
-    /// The store is stale: write the writer's own layout back.
+    /// The store is stale: overwrite it with the writer's own layout.
     RestoreLayout,
-    /// The machine has ended, with the new group or without.
+    /// The state machine has finished, with the new group or an error.
     Done(Result<Arc<Membership>, GrowthError>),
 }
 
@@ -95,15 +98,15 @@ pub enum GrowthStep {
 pub enum GrowthError {
     /// There is a newer writer.
     Fenced(VolumeEpoch),
-    /// Another process has counted a group of this number.
+    /// Another process has already added a group with this number.
     Overtaken,
-    /// Too few nodes have answered. Another machine may try again.
+    /// Too few nodes responded. The caller may try again with a new state machine.
     TooFewNodes,
-    /// The nodes do not make a membership.
+    /// The nodes do not form a valid membership.
     Nodes(QuorumError),
 }
 
-/// What the segments are being asked.
+/// The kind of request that is currently being sent to the segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Round {
     Create,
@@ -111,20 +114,20 @@ enum Round {
     Confirm,
 }
 
-/// See the module.
+/// The state machine that adds one protection group to a volume.
 #[derive(Debug)]
 pub struct GrowthCore {
     known: VolumeCounters,
     new: NewSegment,
     history: Arc<History>,
     nodes: Vec<(NodeId, Zone)>,
-    /// The nodes that hold segments of other groups.
+    /// The nodes that already store segments of other groups.
     holders: BTreeSet<NodeId>,
-    /// Nothing in a new volume.
+    /// The membership of group 0, or `None` in a new volume.
     first_group: Option<Arc<Membership>>,
     has_tails: bool,
     step: GrowthStep,
-    /// The record as last read.
+    /// The volume record's counters as last read.
     stored: VolumeCounters,
     membership: Option<Arc<Membership>>,
     round: Round,
@@ -135,7 +138,8 @@ pub struct GrowthCore {
 }
 
 impl GrowthCore {
-    /// Adds a group on these nodes to the layout that the writer knows. No other machine has used `request`.
+    /// Creates a state machine that adds a group on `nodes` to the writer's layout. `request` must not have been used
+    /// by another state machine.
     pub fn new(
         layout: &VolumeLayout,
         history: Arc<History>,
@@ -164,10 +168,12 @@ impl GrowthCore {
         }
     }
 
-    /// To be called before each step in an open volume: group 0 may change, and both machines take segment numbers.
+    /// Synchronizes with the running writer. In an open volume, call this before each step, because group 0 may change
+    /// and `MembershipCore` also allocates segment IDs.
     pub fn keep_up(&mut self, writer: &WriterCore, members: &mut MembershipCore) {
         self.first_group = writer.membership(PgId::new(0)).cloned();
-        // The store may have gone back, and given the same numbers to both, while its answer was on the way.
+        // The store may have been rolled back, and given the same IDs to both state machines, while its response was in
+        // flight.
         let is_just_planned = self.round == Round::Create && self.step == GrowthStep::Wait(0);
         if is_just_planned && members.reserve_segments_below(0) > self.stored.next_segment {
             (self.membership, self.step) = (None, GrowthStep::ReadVolume);
@@ -175,18 +181,18 @@ impl GrowthCore {
         self.known.next_segment = members.reserve_segments_below(self.known.next_segment);
     }
 
-    /// Switches a wrong variant on.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// What the store must not be behind. It includes the numbers that this machine has reserved.
+    /// The minimum counters that the store must have, including the IDs that this state machine has reserved.
     pub fn known(&self) -> VolumeCounters {
         self.known
     }
 
-    /// A read is repeated until its result is handed in.
+    /// Returns the driver's next step. A read step is returned repeatedly until its result is supplied.
     pub fn next_step(&mut self, now_ms: u64) -> GrowthStep {
         match (&self.step, self.membership.clone()) {
             (&GrowthStep::Wait(resend_ms), Some(membership)) => {
@@ -208,7 +214,7 @@ impl GrowthCore {
         self.step.clone()
     }
 
-    /// The volume's record was read.
+    /// Handles the result of reading the volume record.
     pub fn on_volume(&mut self, stored: VolumeCounters) {
         self.stored = stored;
         let is_fenced =
@@ -230,14 +236,14 @@ impl GrowthCore {
         };
     }
 
-    /// The group's key was read. The epoch is checked after this read, so a deposed writer's write of the key cannot
-    /// replace that of the next writer.
+    /// Handles the result of reading the group's key. The epoch is checked after this read, so that a deposed writer
+    /// cannot overwrite the next writer's value.
     pub fn on_group(&mut self, stored: Option<&Membership>) {
         self.is_named = stored == self.membership.as_deref();
         self.step = GrowthStep::ReadVolume;
     }
 
-    /// A write has ended. A conflict and an unknown outcome are both unconfirmed.
+    /// Handles the result of a write. `is_confirmed` is false for both a conflict and an unknown outcome.
     pub fn on_written(&mut self, is_confirmed: bool) {
         self.step = match (&self.step, self.membership.clone()) {
             _ if !is_confirmed => self.first_read(),
@@ -247,7 +253,7 @@ impl GrowthCore {
         };
     }
 
-    /// Takes a segment's answer.
+    /// Handles a segment's response.
     pub fn on_message(&mut self, message: &Message) {
         let (from, request, epoch) = match (self.round, message) {
             (Round::Create | Round::Confirm, Message::Status(m)) => (m.from, m.request, m.volume_epoch),
@@ -297,7 +303,7 @@ impl GrowthCore {
         silent.map(|m| (m.node, question(Address { pg: self.asked_group(), segment: m.segment }))).collect()
     }
 
-    /// Returns whether the round is over.
+    /// Moves on to the next step if the current round is complete or has timed out. Returns whether it did.
     fn end_round(&mut self, new_group: &Membership, waited_ms: u64) -> bool {
         let has_answered = |segment| self.answered.contains(&segment);
         let is_complete = new_group.members().iter().all(|member| has_answered(member.segment));
@@ -308,7 +314,7 @@ impl GrowthCore {
             || self.bugs.has(Planted::GroupCountedWithoutQuorum);
         let (is_late, ask) = (waited_ms >= STRAGGLERS_MS, GrowthStep::Wait(0));
         (self.round, self.step) = match (self.round, &self.first_group) {
-            // A new volume starts with all its copies, and its first opening activates them.
+            // A new volume starts with all its segments, and its first recovery activates them.
             (round, None) if is_complete => (round, GrowthStep::ReadGroup),
             (Round::Create, Some(_)) if is_complete || has_quorum && is_late => (Round::Activate, ask),
             (Round::Activate, _) if has_quorum => (Round::Confirm, ask),
@@ -317,7 +323,8 @@ impl GrowthCore {
             {
                 (Round::Confirm, GrowthStep::ReadGroup)
             }
-            // New nodes cannot stand in for silent ones. The group goes where group 0 is, and is balanced later.
+            // Unused nodes cannot substitute for unresponsive ones in the quorum. Place the group on group 0's nodes,
+            // and rebalance later.
             (Round::Create | Round::Activate, Some(first))
                 if is_late && !new_group.members().iter().all(is_holder) =>
             {

@@ -1,4 +1,4 @@
-//! Asking a node which segment of a protection group it holds: the one question that needs no metadata.
+//! Looks up which segment of a protection group a node stores. This is the only request that needs no metadata.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -10,44 +10,44 @@ use crate::ids::{NodeId, RequestId, SegmentId, VolumeId};
 use crate::message::{Address, CreateSegment, Message};
 use crate::segment::SegmentCore;
 
-/// The question. It changes nothing.
+/// A request for the segment that a node stores of a group. It changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AskHeld {
-    /// The group, with segment number zero.
+    /// The group, with segment ID zero.
     pub to: Address,
-    /// Repeated in the answer.
+    /// The request ID, echoed in the response.
     pub request: RequestId,
-    /// The node; several may share a shard.
+    /// The node to query. Several nodes may share a shard.
     pub node: NodeId,
 }
 
-/// The answer.
+/// The response to a [`SegmentLookup`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// The question.
+    /// The request that this responds to.
     pub ask: AskHeld,
-    /// The node's segment of that group, if it has one.
+    /// The node's segment of the requested group, if it has one.
     pub segment: Option<HeldSegment>,
 }
 
-/// What a segment durably knows of the volume's layout.
+/// A segment's durable information about the volume's layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldSegment {
-    /// Its number.
+    /// The segment's ID.
     pub id: SegmentId,
-    /// Its volume.
+    /// The volume that the segment belongs to.
     pub volume: VolumeId,
-    /// Pages in each segment.
+    /// The number of pages in each segment.
     pub segment_pages: u64,
-    /// The newest volume epoch promised.
+    /// The newest volume epoch that the segment has promised.
     pub volume_epoch: VolumeEpoch,
-    /// The epoch of its history.
+    /// The epoch of the segment's truncation history.
     pub history_epoch: VolumeEpoch,
-    /// Whether it has reached its join point.
+    /// Whether the segment has reached its join point.
     pub joined: bool,
-    /// Whether it has received a record.
+    /// Whether the segment has received any record.
     pub has_records: bool,
-    /// Its group's membership.
+    /// The membership of the segment's group.
     pub membership: Arc<Membership>,
 }
 
@@ -67,8 +67,8 @@ impl HeldSegment {
         }
     }
 
-    /// Whether the node must refuse to put a segment of a new group in this one's place. A new group may only replace the
-    /// empty remains of an earlier attempt. Any other such request is late, or rests on stale metadata.
+    /// Whether the node must reject a request to replace this segment with one of a new group. A new group may only
+    /// replace the empty leftovers of an earlier attempt. Any other such request is delayed or based on stale metadata.
     pub fn blocks(&self, create: &CreateSegment) -> bool {
         let is_later = (create.volume_epoch, create.to.segment) > (self.volume_epoch, self.id);
         create.membership.epoch().get() == 1 && (self.has_records || !is_later)

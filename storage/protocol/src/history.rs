@@ -1,54 +1,54 @@
-//! The history of voided LSN ranges.
+//! The history of truncated LSN ranges.
 //!
-//! A recovery voids every LSN above its VDL that any earlier writer could have allocated. The list of all
-//! ranges is **one value per volume epoch**: it is written whole under its epoch, replaces what was there,
-//! is never merged from several segments (a recovery that failed halfway would kill live records) and
-//! never forgotten (a segment absent for two recoveries would revive dead ones).
+//! A recovery truncates every LSN above its VDL that any earlier writer could have allocated. The list of all ranges is
+//! **one value per volume epoch**. It is written as a whole under its epoch, and replaces the previous list. It is
+//! never merged from several segments, because a recovery that failed halfway would then truncate live records. Old
+//! ranges are never dropped, because a segment that missed two recoveries would then revive truncated records.
 
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, VolumeEpoch};
 
-/// The most ranges a history may list: a bound for decoding, not a goal. Recoveries that found nothing new
-/// written since the one before do not lengthen the list.
+/// The maximum number of ranges in a history, as a limit for decoding. A recovery that finds nothing written since the
+/// previous one does not lengthen the list.
 pub const MAX_VOIDED_RANGES: usize = 1 << 20;
 
-/// LSNs that never became part of the volume: those above `after`, up to and including `upto`.
+/// A range of LSNs, `(after, upto]`, that a recovery truncated, so that they never became part of the volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoidedRange {
-    /// The VDL that the recovery found; itself not voided.
+    /// The VDL that the recovery found. It is not itself truncated.
     pub after: Lsn,
     /// The highest LSN any earlier epoch could have allocated.
     pub upto: Lsn,
-    /// The volume epoch of the recovery that voided the range.
+    /// The volume epoch of the recovery that truncated the range.
     pub epoch: VolumeEpoch,
 }
 
-/// Every voided range as of one volume epoch.
+/// All truncated LSN ranges of a volume, as of one volume epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {
     epoch: VolumeEpoch,
     ranges: Vec<VoidedRange>,
 }
 
-/// Why a list of ranges is not a history.
+/// Why a list of ranges is not a valid history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HistoryError {
     /// A range ends at or before its start.
     #[error("a voided range is empty")]
     EmptyRange,
-    /// Ranges are not in rising order with live LSNs between them.
+    /// The ranges are not in ascending order with live LSNs between them.
     #[error("voided ranges are out of order")]
     OutOfOrder,
-    /// A range names an epoch above the history's own, or epochs fall along the list.
+    /// A range's epoch is above the history's own, or the epochs do not increase along the list.
     #[error("the epochs of voided ranges are out of order")]
     EpochOutOfOrder,
-    /// A new range starts inside an old one: the position it starts from is itself voided.
+    /// A new range starts from an LSN that is itself truncated.
     #[error("a voided range starts inside an earlier one")]
     StartsInVoid,
     /// A new range ends below an old one, or its epoch is not above the history's.
     #[error("a voided range does not extend the history")]
     NotAnExtension,
-    /// More than `MAX_VOIDED_RANGES` ranges.
+    /// There are more than `MAX_TRUNCATED_RANGES` ranges.
     #[error("the history lists too many voided ranges")]
     TooLong,
 }
@@ -59,10 +59,10 @@ impl History {
         History { epoch, ranges: Vec::new() }
     }
 
-    /// A history from its parts, as read from a message or a control file.
+    /// Creates a history from its parts, as read from a message or a control file.
     ///
     /// # Errors
-    /// When the ranges are empty, out of order, or newer than the epoch.
+    /// Fails if a range is empty, out of order, or newer than the epoch.
     pub fn from_ranges(epoch: VolumeEpoch, ranges: Vec<VoidedRange>) -> Result<History, HistoryError> {
         if ranges.len() > MAX_VOIDED_RANGES {
             return Err(HistoryError::TooLong);
@@ -90,22 +90,22 @@ impl History {
         self.epoch
     }
 
-    /// The ranges, in rising order.
+    /// The truncated ranges, in ascending order.
     pub fn ranges(&self) -> &[VoidedRange] {
         &self.ranges
     }
 
-    /// The end of the last voided range, or zero: every LSN allocated under this history is above it.
+    /// The end of the last truncated range, or zero. Every LSN allocated under this history is above it.
     #[inline]
     pub fn end(&self) -> Lsn {
         self.ranges.last().map_or(Lsn::ZERO, |r| r.upto)
     }
 
-    /// This history with one more range, as the recovery of `epoch` writes it. Ranges that the new one
-    /// swallows (because nothing between them survived) are dropped from the list: their LSNs stay voided.
+    /// Returns this history with one more range, as written by the recovery of `epoch`. Ranges that the new one covers,
+    /// because no record between them survived, are dropped from the list, and their LSNs stay truncated.
     ///
     /// # Errors
-    /// When the range does not extend the history: see `HistoryError`.
+    /// Fails if the range does not extend the history. See `HistoryError`.
     pub fn extended(&self, epoch: VolumeEpoch, after: Lsn, upto: Lsn) -> Result<History, HistoryError> {
         if epoch <= self.epoch || upto < self.end() {
             return Err(HistoryError::NotAnExtension);
@@ -123,24 +123,24 @@ impl History {
         History::from_ranges(epoch, ranges)
     }
 
-    /// Whether the record with this LSN is dead.
+    /// Whether `lsn` lies in a truncated range.
     #[inline]
     pub fn is_voided(&self, lsn: Lsn) -> bool {
         self.range_of(lsn).is_some()
     }
 
-    /// The highest LSN at or below `lsn` that is not voided.
+    /// The highest LSN at or below `lsn` that is not truncated.
     #[inline]
     pub fn clipped(&self, lsn: Lsn) -> Lsn {
         self.range_of(lsn).map_or(lsn, |r| r.after)
     }
 
-    /// Whether any LSN from `first` to `last` is voided.
+    /// Whether any LSN in `first..=last` is truncated.
     pub fn voids_any(&self, first: Lsn, last: Lsn) -> bool {
         self.first_voided_in(first, last).is_some()
     }
 
-    /// The lowest voided LSN from `first` to `last`.
+    /// The lowest truncated LSN in `first..=last`.
     pub fn first_voided_in(&self, first: Lsn, last: Lsn) -> Option<Lsn> {
         if first > self.end() || first > last {
             return None;
@@ -152,7 +152,7 @@ impl History {
 
     #[inline]
     fn range_of(&self, lsn: Lsn) -> Option<&VoidedRange> {
-        // Nearly every question is about a live LSN above all ranges.
+        // Fast path: nearly every lookup is for a live LSN above all ranges.
         if lsn > self.end() {
             return None;
         }

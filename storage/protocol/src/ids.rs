@@ -1,5 +1,5 @@
-//! Numbers that name the parties of the protocol. Each is its own type, so that one cannot be passed
-//! for another; none supports arithmetic.
+//! The identifiers used by the protocol. Each is its own type, so that one cannot be passed for another. None supports
+//! arithmetic.
 
 use core::fmt;
 
@@ -37,48 +37,49 @@ macro_rules! number {
 }
 
 number!(
-    /// A storage node: a process (or an in-process shard) that holds segments.
+    /// A storage node: a process, or an in-process shard, that stores segments.
     NodeId, u16, "node "
 );
 number!(
-    /// One copy of one protection group. An identity is used once: a node that lost its disk comes back
-    /// as new segments, because a voter that forgot its promises loses data.
+    /// Identifies one copy of one protection group. An ID is never reused: a node that lost its disk gets new segments,
+    /// because a voter that forgets its promised epochs can cause data loss.
     SegmentId, u64, "segment "
 );
 number!(
-    /// An availability zone: what is expected to fail together.
+    /// An availability zone: a set of nodes that may fail together.
     Zone, u8, "zone "
 );
 number!(
-    /// Chosen by the asker and echoed in the answer; unique among its outstanding requests.
+    /// A request ID. It is chosen by the requester, unique among its outstanding requests, and echoed in the response.
     RequestId, u64, "request "
 );
 number!(
-    /// Where a message came from, in the driver's own numbering (a connection, say). The machines only
-    /// store it and hand it back with the answer.
+    /// The driver's handle for the sender of a message, such as a connection number. The state machines only store it
+    /// and return it with the response.
     Origin, u64, "origin "
 );
 number!(
-    /// Names one intent to persist records. Tokens of a segment rise by one; completing a token completes
-    /// every lower one.
+    /// Identifies one request to persist records. A segment's tokens are consecutive, and completing one completes all
+    /// lower ones.
     PersistToken, u64, "persist "
 );
 number!(
-    /// Names one intent to persist a segment's control state. Rises by one, completes as `PersistToken` does.
+    /// Identifies one request to persist a segment's control state. Tokens are consecutive, and complete in the same
+    /// way as `PersistToken`.
     ControlToken, u64, "control "
 );
 
-/// The identity of a volume, drawn at random when it is created.
+/// The ID of a volume, chosen at random when it is created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct VolumeId([u8; 16]);
 
 impl VolumeId {
-    /// Wraps raw identity bytes.
+    /// Wraps the raw bytes of an ID.
     pub const fn new(raw: [u8; 16]) -> Self {
         Self(raw)
     }
 
-    /// The raw identity bytes.
+    /// The ID's raw bytes.
     pub const fn get(self) -> [u8; 16] {
         self.0
     }

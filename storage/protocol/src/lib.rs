@@ -1,9 +1,9 @@
-//! The storage protocol without its I/O: who must hold what, who may say what, and what follows.
+//! The storage protocol without any I/O: quorums, epochs, replication and recovery.
 //!
-//! Machines take messages, completions and the driver's wishes as arguments and return what is to be done;
-//! they see no clock, socket, file or random number. Messages and quorums are data. Decisions after a crash
-//! are pure functions over the reports of those who survived it. The README beside this crate names the
-//! papers, where we differ, and the numbered rules that comments cite.
+//! The state machines take messages, completions and the driver's commands as arguments, and return the actions to
+//! perform. They use no clock, socket, file or random number. Messages and quorums are plain data. Crash recovery
+//! decisions are pure functions of the surviving segments' reports. This crate's README lists the papers, our
+//! deviations from them, and the numbered rules that comments cite.
 #![no_std]
 
 extern crate alloc;

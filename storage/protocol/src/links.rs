@@ -1,7 +1,8 @@
-//! Which records a segment holds: the linked part up to SCL, and extents that wait for a gap to close.
+//! Tracks which records a segment has: the gapless chain up to SCL, and the extents above it that wait for a gap to
+//! close.
 //!
-//! Positions only; the bytes are the driver's. Handling a batch that goes on where the last one ended costs
-//! the same whatever the number of its records.
+//! Only LSNs are tracked. The driver stores the bytes. Handling a batch that continues the previous one takes constant
+//! time, whatever its number of records.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -12,53 +13,53 @@ use crate::batch::{BatchSummary, LsnRun, RecordBatch};
 use crate::history::History;
 use crate::ids::PersistToken;
 
-/// The most extents that may wait for gaps to close.
+/// The maximum number of extents that may wait for gaps to close.
 pub(crate) const MAX_WAITING_EXTENTS: usize = 16 * 1024;
 
-/// Records that contradict the ones held: two different successors of one record.
+/// The error for records that conflict with the stored ones, by giving one record two different successors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Contradiction;
 
-/// A history that voids what is no longer tracked record by record.
+/// The error for a history that truncates records which are no longer tracked individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VoidsTooDeep;
 
-/// Consecutive records above SCL, received as one.
+/// Consecutive records above SCL that were received together.
 #[derive(Clone, Debug)]
 struct Extent {
     summary: Arc<BatchSummary>,
-    /// The last record that counts; lower than the summary's when history voided the rest.
+    /// The last live record. It is lower than the summary's if the history has truncated the rest.
     last: Lsn,
     token: PersistToken,
     epoch: VolumeEpoch,
     persisted: bool,
 }
 
-/// Linked durable records, as far as recovery could ask about them.
+/// A batch of durable, linked records that a recovery may still need to know about.
 #[derive(Clone, Debug)]
 struct Linked {
     summary: Arc<BatchSummary>,
     last: Lsn,
 }
 
-/// See the module.
+/// The LSNs of the records that a segment has: the linked chain up to SCL, and the extents that wait above it.
 #[derive(Clone, Debug)]
 pub(crate) struct Links {
     scl: Lsn,
-    /// Rising, without overlap, all above SCL.
+    /// The extents above SCL, in ascending order and without overlap.
     waiting: VecDeque<Extent>,
     /// The highest record that is linked or waiting.
     highest: Lsn,
     /// The last linked record at or below the persisted VDL (or SCL, if that is lower).
     base: Lsn,
-    /// The persisted VDL: below it the chain need not be known.
+    /// The persisted VDL. Records below it need not be tracked individually.
     chain_floor: Lsn,
     /// Batches with linked records above `chain_floor`.
     chain: VecDeque<Linked>,
 }
 
 impl Links {
-    /// Linked up to `scl`, nothing known about single records below it.
+    /// Starts with all records linked up to `scl`, none of which is tracked individually.
     pub(crate) fn starting_at(scl: Lsn, chain_floor: Lsn) -> Links {
         Links { scl, waiting: VecDeque::new(), highest: scl, base: scl, chain_floor, chain: VecDeque::new() }
     }
@@ -75,7 +76,7 @@ impl Links {
         self.base
     }
 
-    /// The last record of the gap above SCL, when records above the gap are held.
+    /// The last LSN of the gap above SCL, if the segment has records above that gap.
     pub(crate) fn gap_end(&self) -> Option<Lsn> {
         let first = self.waiting.front()?;
         (first.summary.prev_pg_lsn() > self.scl).then(|| first.summary.prev_pg_lsn())
@@ -86,20 +87,21 @@ impl Links {
         self.waiting.len() < MAX_WAITING_EXTENTS
     }
 
-    /// Leaves those of a batch's missing parts that may be taken, and returns whether the batch may. The part that follows SCL
-    /// always has room: nothing else ends the wait of the others.
+    /// Drops those missing parts of a batch for which there is no capacity, and returns whether the batch is accepted.
+    /// The part that directly follows SCL is always accepted, because only it can close the gap.
     pub(crate) fn keep_what_has_room(&self, parts: &mut Vec<RecordBatch>) -> bool {
         parts.retain(|part| self.has_room() || part.summary().prev_pg_lsn() == self.scl);
         self.has_room() || !parts.is_empty()
     }
 
-    /// The usual case: a batch goes on from the newest record, or leaves a gap after it. All of it is missing then.
+    /// Whether a batch lies entirely above the newest record, with or without a gap, so that all of it is new. This is
+    /// the common case.
     #[inline]
     pub(crate) fn is_extended_by(&self, summary: &BatchSummary) -> bool {
         summary.first() > self.highest && summary.prev_pg_lsn() >= self.highest
     }
 
-    /// Collects the parts of a batch that are not held yet, in rising order.
+    /// Collects the parts of a batch that the segment does not have yet, in ascending order.
     pub(crate) fn missing(
         &self,
         batch: &RecordBatch,
@@ -122,8 +124,8 @@ impl Links {
         self.missing_between(batch, lower, Lsn::MAX, Lsn::MAX, parts)
     }
 
-    /// The part of `batch` in `(lower, upto]`, which must follow `lower` and end at or before `next_prev`,
-    /// what the next record held follows.
+    /// Collects the part of `batch` in `(lower, upto]`. It must follow `lower`, and end at or before `next_prev`, the
+    /// predecessor of the next stored record.
     fn missing_between(
         &self,
         batch: &RecordBatch,
@@ -143,7 +145,7 @@ impl Links {
         Ok(())
     }
 
-    /// Takes in an extent that `missing` found to be missing.
+    /// Adds an extent that `collect_missing` has returned.
     #[inline(always)]
     pub(crate) fn insert(&mut self, summary: &Arc<BatchSummary>, token: PersistToken, epoch: VolumeEpoch) {
         let extent =
@@ -157,7 +159,7 @@ impl Links {
         }
     }
 
-    /// Notes that an intent is durable.
+    /// Marks the extent of a persist request as durable.
     #[inline]
     pub(crate) fn mark_persisted(&mut self, token: PersistToken, first: Lsn) {
         if let Some(at) = self.find(token, first) {
@@ -165,7 +167,7 @@ impl Links {
         }
     }
 
-    /// Forgets an intent that does not count. Returns whether it was still held.
+    /// Removes the extent of a persist request that no longer counts. Returns whether it was still present.
     pub(crate) fn discard(&mut self, token: PersistToken, first: Lsn) -> bool {
         let Some(at) = self.find(token, first) else { return false };
         self.waiting.remove(at);
@@ -173,8 +175,8 @@ impl Links {
         true
     }
 
-    /// Forgets what waits for a gap to close and is durable. Nobody counts on it: it comes again behind what is missing.
-    /// Returns whether there was any.
+    /// Drops the durable extents that wait for a gap to close, and returns whether there were any. They count in no
+    /// quorum, and are sent again after the missing records.
     pub(crate) fn forget_waiting(&mut self) -> bool {
         let before = self.waiting.len();
         self.waiting.retain(|extent| !extent.persisted);
@@ -191,7 +193,7 @@ impl Links {
         self.waiting.get(at).filter(|e| e.token == token).map(|_| at)
     }
 
-    /// Moves SCL over every durable extent that links. Returns whether it moved.
+    /// Advances SCL over every durable extent that links to it. Returns whether SCL changed.
     #[inline(always)]
     pub(crate) fn advance(&mut self, over_gaps: bool) -> bool {
         let before = self.scl;
@@ -208,7 +210,7 @@ impl Links {
         self.scl > before
     }
 
-    /// The persisted VDL rose: recovery will not ask about records at or below it.
+    /// Called when the persisted VDL has advanced. Recovery needs no details of the records at or below it.
     #[inline]
     pub(crate) fn raise_chain_floor(&mut self, persisted_vdl: Lsn) {
         self.chain_floor = self.chain_floor.max(persisted_vdl);
@@ -227,7 +229,7 @@ impl Links {
         }
     }
 
-    /// The linked records above the persisted VDL and the consistency points among them.
+    /// The linked records above the persisted VDL, and the consistency points among them.
     pub(crate) fn chain(&self) -> (Vec<LsnRun>, Vec<Lsn>) {
         let (mut runs, mut cpls): (Vec<LsnRun>, Vec<Lsn>) = (Vec::new(), Vec::new());
         for part in &self.chain {
@@ -240,8 +242,8 @@ impl Links {
         (runs, cpls)
     }
 
-    /// Page images that contain every record up to `tail` took the place of those records; `floor` is a VDL whose
-    /// last record of the group `tail` is. What waits and reaches below goes: it comes again if it is needed.
+    /// Advances SCL to `tail`, after page images have replaced all records up to it. `floor` is a VDL at which `tail`
+    /// is the group's last record. Waiting extents that start below `tail` are dropped, and are sent again if needed.
     pub(crate) fn jump_to(&mut self, tail: Lsn, floor: Lsn) {
         self.chain_floor = self.chain_floor.max(floor);
         if tail > self.scl {
@@ -255,15 +257,15 @@ impl Links {
         self.trim_chain();
     }
 
-    /// Whether this history can be applied: nothing below the tracked chain is voided.
+    /// Checks that this history can be applied, which requires that it truncates nothing below the tracked chain.
     pub(crate) fn can_void(&self, history: &History) -> Result<(), VoidsTooDeep> {
         if history.is_voided(self.base) { Err(VoidsTooDeep) } else { Ok(()) }
     }
 
-    /// Drops every voided record. SCL may fall.
+    /// Drops every truncated record. SCL may decrease.
     ///
     /// # Panics
-    /// When `can_void` was not asked first.
+    /// Panics if `check_can_truncate` fails for this history.
     pub(crate) fn apply_history(&mut self, history: &History) {
         assert!(self.can_void(history).is_ok(), "the history voids what is not tracked");
         self.chain_floor = history.clipped(self.chain_floor);
@@ -284,7 +286,8 @@ impl Links {
             if live == Some(part.last) {
                 continue;
             }
-            // Whatever is linked behind a voided record is voided too: nothing live ever follows the dead.
+            // Everything linked after a truncated record is truncated too, because a live record never follows a
+            // truncated one.
             self.chain.truncate(at + usize::from(live.is_some()));
             if let (Some(last), Some(part)) = (live, self.chain.back_mut()) {
                 part.last = last;
@@ -294,7 +297,7 @@ impl Links {
         }
     }
 
-    /// The order of positions, checked after every step.
+    /// Asserts the ordering invariants between the positions. Called after every step.
     #[inline]
     pub(crate) fn check_order(&self) {
         assert!(self.scl <= self.highest, "SCL {} is above all received {}", self.scl, self.highest);
@@ -307,13 +310,13 @@ impl Links {
         }
     }
 
-    /// The epoch under which waiting records were received, for traces.
+    /// The first LSN, last LSN and receiving epoch of each waiting extent, for traces.
     pub(crate) fn waiting_epochs(&self) -> impl Iterator<Item = (Lsn, Lsn, VolumeEpoch)> {
         self.waiting.iter().map(|e| (e.summary.first(), e.last, e.epoch))
     }
 }
 
-/// The last record of a batch, at or below `last`, before the first voided one.
+/// The last record of a batch that is at or below `last` and precedes the first truncated one.
 fn live_part(summary: &BatchSummary, last: Lsn, history: &History) -> Option<Lsn> {
     match history.first_voided_in(summary.first(), last) {
         None => Some(last),
@@ -321,7 +324,7 @@ fn live_part(summary: &BatchSummary, last: Lsn, history: &History) -> Option<Lsn
     }
 }
 
-/// Appends the part of a run in `(floor, last]`, joining it to the run before when it goes on there.
+/// Appends the part of a run in `(floor, last]`, merging it with the previous run if they are contiguous.
 fn push_run(runs: &mut Vec<LsnRun>, run: LsnRun, floor: Lsn, last: Lsn) {
     let upto = run.last.min(last);
     if upto <= floor || run.first > last {

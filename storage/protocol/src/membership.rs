@@ -1,9 +1,9 @@
-//! Keeps every protection group whole: decides which segments are replaced and where, and carries each change through the
-//! nodes, the metadata store and the writer or opener.
+//! Keeps every protection group at full strength. Decides which segments to replace and on which nodes, and takes each
+//! change through the nodes, the metadata store, and the writer or recovery.
 //!
-//! A group with a write quorum changes by *replacement* (`replacement.rs`), one without by *repair* (`repair.rs`). The driver
-//! passes on what segments say, calls `tick_opening` or `tick_writer` at an interval, and carries out `poll_output` and
-//! `poll_request`.
+//! A group with a write quorum changes by *replacement* (`replacement.rs`), and one without by *repair* (`repair.rs`).
+//! The driver forwards the segments' messages, calls `tick_recovery` or `tick_writer` periodically, and executes what
+//! `poll_output` and `poll_request` return.
 
 mod naming;
 mod placing;
@@ -30,68 +30,70 @@ use placing::Loads;
 pub use placing::NodePool;
 use repair::Repair;
 
-/// Segments that are moved at a time although they serve.
+/// The maximum number of concurrent changes at which a working segment is still moved.
 const MOVES: usize = 4;
-/// After a tick that found nothing to do, one is left out for each so many groups, unless there is news;
+/// After a tick with nothing to do, one tick is skipped per this many groups, unless something changes.
 const GROUPS_PER_REST: usize = 64;
-/// or for each so many, while a node's time runs.
+/// Like `GROUPS_PER_SKIPPED_TICK`, but used while some node is unreachable.
 const GROUPS_PER_SHORT_REST: usize = 1024;
-/// No segment of an absent node is replaced while so many changes are under way. The node may return before their turn.
+/// No segment of an unreachable node is replaced while this many changes are in progress. The node may return before
+/// the rest are started.
 const REBUILDS: usize = 16;
-/// Nor is a lost one while so many are. The store names one membership at a time, and the others' patience would run out.
+/// No lost segment is replaced while this many changes are in progress. The store publishes one membership at a time,
+/// so more would time out.
 const REFILLS: usize = 256;
 
 /// Why a segment leaves its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ChangeReason {
-    /// Its node answers that it does not have it.
+    /// The node reports that it does not have the segment.
     Lost,
-    /// Its node has been unreachable for `NodePool::replace_after_ms`.
+    /// The node has been unreachable for `NodePool::replace_after_ms`.
     Away,
-    /// The operator has drained its node.
+    /// The operator has drained the node.
     Drained,
-    /// Another node of the zone holds less than its share.
+    /// Another node in the zone has less than its share of segments.
     Rebalanced,
 }
 
-/// What a change of membership waits for.
+/// The current step of a membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeStep {
-    /// The node to make the new segment.
+    /// Waiting for the node to create the new segment.
     Creating,
-    /// The metadata store to name the new membership.
+    /// Waiting for the new membership to be written to the metadata store. Status output calls this step `naming`.
     Naming,
-    /// Enough segments to hold it.
+    /// Waiting for enough segments to store the new membership.
     Settling,
-    /// The new segment to hold everything that was durable when it joined.
+    /// Waiting for the new segment to receive everything that was durable when it joined.
     Filling,
 }
 
-/// A change of a group's membership under way. Of a repair, its first new segment.
+/// The status of a group's membership change. For a repair, it describes the first new segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeStatus {
-    /// The segment that leaves.
+    /// The segment that is leaving.
     pub leaving: SegmentId,
-    /// The segment that joins. It counts in no quorum of reads before it holds everything up to its join point.
+    /// The segment that is joining. It counts in no read quorum until it has everything up to its join point.
     pub joining: SegmentId,
-    /// What was durable when the change began.
+    /// The LSN up to which the group was durable when the change began.
     pub join_point: Lsn,
-    /// What is waited for.
+    /// The step that the change is waiting on.
     pub step: ChangeStep,
 }
 
-/// What the driver has to do, or to log.
+/// An action for the driver to perform, or an event for it to log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipOutput {
-    /// Send this to the node.
+    /// Send this creation request to the node.
     Create(NodeId, Box<CreateSegment>),
-    /// The writer or opener has something to send to this membership's segments, new ones perhaps.
+    /// The writer or recovery has messages for this membership's segments, some of which may be new.
     Wake(PgId, Arc<Membership>),
     /// The replacement of the first member by the second has begun.
     Replacing(PgId, Member, Member, ChangeReason),
     /// A repair has begun, with these new members.
     Repairing(PgId, Vec<Member>),
-    /// A change is over, and this membership is in force.
+    /// A change has finished, and this membership is in effect.
     Done(PgId, Arc<Membership>),
 }
 
@@ -104,58 +106,60 @@ enum Kind {
 #[derive(Debug)]
 struct Change {
     kind: Kind,
-    /// Each segment that leaves, and the one in its place.
+    /// Each leaving segment, with the member that replaces it.
     swaps: Vec<(SegmentId, Member)>,
     step: ChangeStep,
     begun_ms: u64,
-    /// The member whose node was away, if that is the only reason.
+    /// The member whose node was unreachable, if that is the only reason for the change.
     absent: Option<Member>,
 }
 
-/// See the module. One serves one volume epoch: first its opener, then its writer.
+/// The state machine that replaces, repairs and rebalances segments. One instance serves one volume epoch: first its
+/// recovery, then its writer.
 #[derive(Debug)]
 pub struct MembershipCore {
     epoch: VolumeEpoch,
     new: NewSegment,
     patience_ms: u64,
-    /// How long the making of a segment is waited for. It doubles when one is made after it was given up (rule 30).
+    /// The timeout for creating a segment. It doubles when a segment is created after it had timed out (rule 30).
     creation_ms: u64,
-    /// The last such segment of each node.
+    /// For each node, the last segment whose creation timed out.
     overdue: BTreeMap<NodeId, SegmentId>,
     now_ms: u64,
-    /// Unknown until `set_pool`. Until then segments stay on their nodes.
+    /// The nodes that may store segments, or `None` before `set_pool`. Until then, segments stay on their nodes.
     pool: Option<NodePool>,
     away_since_ms: BTreeMap<NodeId, u64>,
-    /// When a node last failed to make a segment.
+    /// When each node last failed to create a segment.
     failed_at_ms: BTreeMap<NodeId, u64>,
     lost: BTreeSet<Address>,
-    /// Segments that were lost and have answered since the last tick.
+    /// Segments that were considered lost but have responded since the last tick.
     found: Vec<Address>,
     /// The highest membership epoch that each member has reported.
     reported: BTreeMap<Address, MembershipEpoch>,
     changes: BTreeMap<PgId, Change>,
-    /// Identities taken from the store for the next tick, and how many more the present one needs.
+    /// The segment IDs allocated from the store for the next tick. `segment_ids_needed` is how many more the current
+    /// tick needs.
     identities: Range<u64>,
     identities_wanted: u64,
-    /// No lower identity may be taken, whatever the store says.
+    /// The lowest segment ID that may be used, even if the store hands out a lower one.
     next_segment: u64,
-    /// The spares that this machine has made active.
+    /// The spare nodes that this state machine has activated.
     activated: BTreeSet<NodeId>,
-    /// Work for the store, which gets one request at a time.
+    /// The queue of work for the metadata store, which gets one request at a time.
     jobs: VecDeque<Job>,
     is_asking: bool,
     is_deposed: bool,
     /// The group that was last compared with the store, and when.
     audited: (u32, u64),
-    /// Ticks that need not look at the groups.
+    /// The number of upcoming ticks that skip the scan of the groups.
     rest_ticks: usize,
     outputs: VecDeque<MembershipOutput>,
     bugs: Bugs,
 }
 
 impl MembershipCore {
-    /// A machine for the holder of a volume epoch. Its time begins at zero. The node of a new segment may be silent for
-    /// `patience_ms` before another is chosen.
+    /// Creates the state machine for the owner of a volume epoch. Its clock starts at zero. The node of a new segment
+    /// may be unresponsive for `timeout_ms` before another is chosen.
     pub fn new(epoch: VolumeEpoch, new: NewSegment, patience_ms: u64) -> Self {
         Self {
             epoch,
@@ -185,15 +189,15 @@ impl MembershipCore {
         }
     }
 
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// Which nodes may hold segments. It must have been read after the last `on_answer`.
+    /// Sets the nodes that may store segments. The pool must have been read after the last `on_response`.
     pub fn set_pool(&mut self, pool: Option<NodePool>) {
-        // A node that has just been added gets its full time to come up.
+        // A newly added node gets the full timeout to come up.
         if let Some((before, now)) = self.pool.as_ref().zip(pool.as_ref()) {
             self.away_since_ms
                 .retain(|node, _| before.active.contains_key(node) || !now.active.contains_key(node));
@@ -203,13 +207,13 @@ impl MembershipCore {
         }
     }
 
-    /// Notes that the segment numbers below this one are taken. Returns the lowest that is not known to be.
+    /// Records that all segment IDs below `next_segment` are in use. Returns the lowest ID not known to be in use.
     pub fn reserve_segments_below(&mut self, next_segment: u64) -> u64 {
         self.next_segment = self.next_segment.max(next_segment);
         self.next_segment
     }
 
-    /// Tells the time, and to which nodes there is no connection. To be called before each tick.
+    /// Supplies the current time and the unreachable nodes. Call this before each tick.
     pub fn observe(&mut self, now_ms: u64, unreachable: impl Iterator<Item = NodeId>) {
         let since = |node| (node, self.away_since_ms.get(&node).copied().unwrap_or(now_ms));
         let away: BTreeMap<_, _> = unreachable.map(since).collect();
@@ -219,7 +223,7 @@ impl MembershipCore {
         (self.away_since_ms, self.now_ms) = (away, now_ms);
     }
 
-    /// Whether `on_message` has a use for a message. Acknowledgements and pages need not be passed on.
+    /// Whether `on_message` needs this message. Acknowledgements and pages need not be forwarded.
     pub fn wants(message: &Message) -> bool {
         matches!(message, Message::Status(_) | Message::Refused(_) | Message::SealReport(_))
     }
@@ -253,19 +257,19 @@ impl MembershipCore {
         }
     }
 
-    /// The next thing to do.
+    /// The next action for the driver.
     pub fn poll_output(&mut self) -> Option<MembershipOutput> {
         self.outputs.pop_front()
     }
 
-    /// The change of a group, if one is under way.
+    /// The status of a group's membership change, if one is in progress.
     pub fn change(&self, pg: PgId) -> Option<ChangeStatus> {
         let Change { swaps, step, .. } = self.changes.get(&pg)?;
         let (leaving, Member { segment: joining, join_point, .. }) = *swaps.first()?;
         Some(ChangeStatus { leaving, joining, join_point, step: *step })
     }
 
-    /// Takes every change of an open volume a step further, and begins those that are needed.
+    /// Advances every change in an open volume by one step, and starts any that are needed.
     pub fn tick_writer(&mut self, writer: &mut WriterCore) {
         if self.is_deposed || writer.fenced_by().is_some() {
             return;
@@ -281,7 +285,8 @@ impl MembershipCore {
         let groups = || (0_u32..).map(PgId::new).map_while(|pg| writer.newest_membership(pg).cloned());
         let groups: Vec<Arc<Membership>> = groups().collect();
         if !groups.iter().any(|group| self.reaches_read_quorum(group)) {
-            // The writer itself is cut off. Its connections return one by one, and the later ones get their full time.
+            // The writer itself is partitioned. Its connections return one by one, so restart the timers to give the
+            // later ones the full timeout.
             self.away_since_ms.values_mut().for_each(|since_ms| *since_ms = self.now_ms);
         }
         let mut loads = self.loads(&groups);
@@ -320,7 +325,7 @@ impl MembershipCore {
             return;
         }
         if self.highest_epoch(pg, newest) > newest.epoch() {
-            // The store has forgotten a change that reached a few segments. They serve again under a higher epoch.
+            // The store has lost a change that reached a few segments. A higher epoch lets them serve again.
             return self.begin_writer_repair(writer, pg, newest, loads);
         }
         if let Some(core) = ReplacementCore::resume(pg, newest) {
@@ -370,7 +375,7 @@ impl MembershipCore {
         self.changes.insert(pg, Change { kind, swaps, step, begun_ms: self.now_ms, absent: None });
     }
 
-    /// Returns whether the change goes on.
+    /// Advances a change by one step. Returns whether it is still in progress.
     fn take_step(&mut self, writer: &mut WriterCore, pg: PgId, change: &mut Change) -> bool {
         let Kind::Replacement(core) = &mut change.kind else {
             return self.step_writer_repair(writer, pg, change);

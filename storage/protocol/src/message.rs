@@ -1,5 +1,5 @@
-//! Every message between compute and segments and between segments, as typed values. `storage/protocol/MESSAGES.md`
-//! describes the encoded form byte by byte.
+//! The messages between compute instances and segments, and between segments. `storage/protocol/MESSAGES.md` describes
+//! their encoding byte by byte.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -17,115 +17,117 @@ use crate::ids::{RequestId, SegmentId, VolumeId};
 use crate::refusal::Refusal;
 use crate::stored_page::PageImages;
 
-/// Which segment a message is to, or from.
+/// The segment that a message is sent to or from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
-    /// Its protection group.
+    /// The segment's protection group.
     pub pg: PgId,
-    /// The segment.
+    /// The segment's ID.
     pub segment: SegmentId,
 }
 
 impl Address {
-    /// Every address in a group.
+    /// The range of all addresses in a group.
     pub fn all_of(pg: PgId) -> core::ops::RangeInclusive<Self> {
         Self { pg, segment: SegmentId::new(0) }..=Self { pg, segment: SegmentId::new(u64::MAX) }
     }
 }
 
-/// The fencing numbers that every request carries.
+/// The fencing epochs that every request carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Epochs {
-    /// The writer's incarnation.
+    /// The writer's volume epoch.
     pub volume: VolumeEpoch,
-    /// The protection group's membership.
+    /// The protection group's membership epoch.
     pub membership: MembershipEpoch,
 }
 
-/// Writer to segment: records to keep, and how far the volume has come. Answered by `AppendAck` once the
-/// records are durable, or by `Refused`.
+/// Writer to segment: records to store, and the volume's current positions. The response is `AppendAck` once the
+/// records are durable, or `Rejected`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
-    /// The segment.
+    /// The destination segment.
     pub to: Address,
-    /// The writer's fencing numbers.
+    /// The writer's epochs.
     pub epochs: Epochs,
-    /// The VDL when the batch left; persisted with it.
+    /// The VDL when the batch was sent. It is persisted with the batch.
     pub vdl: Lsn,
     /// The last record of this protection group at or below `vdl`.
     pub pg_tail: Lsn,
-    /// The lowest read point that any live instance may still ask for; at most `vdl`.
+    /// The lowest read point that any live instance may still request. It is at most `vdl`.
     pub read_floor: Lsn,
-    /// The records. None is a notice of the positions alone.
+    /// The records, or `None` if the message only announces the positions.
     pub batch: Option<RecordBatch>,
 }
 
-/// Segment to whom it may concern: what it durably holds without a gap. Sent when that changes, asked or not.
+/// Segment to writer, recovery or peer: acknowledges all records up to its SCL. It is sent whenever SCL changes, even
+/// without a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendAck {
-    /// The segment.
+    /// The sending segment.
     pub from: Address,
-    /// The volume epoch in force when the records became durable. An acknowledgement of an older epoch
-    /// than the writer's does not count.
+    /// The volume epoch in effect when the records became durable. The writer ignores an acknowledgement with an older
+    /// epoch than its own.
     pub volume_epoch: VolumeEpoch,
     /// The segment's SCL.
     pub scl: Lsn,
 }
 
-/// Segment to asker: why not.
+/// Segment to requester: the request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// The segment.
+    /// The sending segment.
     pub from: Address,
-    /// The request refused; zero for an `Append` or a `Fill`, which have no number.
+    /// The ID of the rejected request, or zero for an `Append` or a `Fill`, which have none.
     pub request: RequestId,
-    /// The reason.
+    /// Why the request was rejected.
     pub reason: Refusal,
 }
 
-/// Instance to segment: a page as of a read point. Answered by `PageReply`, or by `Refused`.
+/// Instance to segment: requests a page as of a read point. The response is `PageReply` or `Rejected`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadPage {
-    /// The segment.
+    /// The destination segment.
     pub to: Address,
-    /// Echoed in the answer.
+    /// The request ID, echoed in the response.
     pub request: RequestId,
-    /// The instance's fencing numbers.
+    /// The instance's epochs.
     pub epochs: Epochs,
-    /// The page.
+    /// The page to read.
     pub page: PageId,
-    /// A VDL that the instance has established.
+    /// The LSN as of which to read. It is a VDL that the instance has established.
     pub read_point: Lsn,
     /// The last record of the protection group at or below some VDL that is **not below** `read_point`.
     pub pg_tail: Lsn,
 }
 
-/// Segment to instance: the page's image as of the read point asked for.
+/// Segment to instance: the page's image as of the requested read point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageReply {
-    /// The segment.
+    /// The sending segment.
     pub from: Address,
-    /// The request answered.
+    /// The ID of the request.
     pub request: RequestId,
-    /// For [`crate::served_page`].
+    /// The page in encoded form. Decode it with [`crate::decode_served_page`].
     pub image: SharedBytes,
 }
 
-/// Instance to segment: up to 64 neighbouring pages as of one read point. Answered by `RangeReply`, or refused as a whole.
+/// Instance to segment: requests up to 64 adjacent pages as of one read point. The response is `RangeReply`, or
+/// `Rejected` for the whole range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadRange {
-    /// The read of the first page.
+    /// The read request for the first page.
     pub first: ReadPage,
-    /// A bit for each page that is wanted, the lowest for the first.
+    /// A bit mask of the requested pages. The lowest bit is the first page.
     pub wanted: u64,
-    /// Which of their rows are wanted, if not all.
+    /// A filter that selects the rows to return, or `None` for whole pages.
     pub filter: Option<Arc<RowFilter>>,
-    /// What is wanted of them. Only `Pages` goes with a filter.
+    /// What the response should contain. Only `Pages` can be combined with a filter.
     pub form: RangeForm,
 }
 
 impl ReadRange {
-    /// The pages that bits stand for, in rising order.
+    /// The pages selected by a page mask, in ascending order.
     pub fn pages(first: PageId, wanted: u64) -> impl Iterator<Item = PageId> {
         (0..64)
             .filter(move |bit| wanted >> bit & 1 != 0)
@@ -133,317 +135,319 @@ impl ReadRange {
     }
 }
 
-/// Segment to instance: the pages of a range.
+/// Segment to instance: the response to a [`ReadRange`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeReply {
-    /// The segment.
+    /// The sending segment.
     pub from: Address,
-    /// The request answered.
+    /// The ID of the request.
     pub request: RequestId,
-    /// For each page a `u16` and so many bytes: the sealed page, or, if they are fewer, what the filter left of it.
-    /// Without a filter, fewer are its [`crate::PageParts`]. For the other forms, a [`crate::CopyReport`].
+    /// For each page, a `u16` length and that many bytes. A full-length entry is the checksummed page. A shorter one is
+    /// the filter's output, or the page's [`crate::PageParts`] if there is no filter. For the other range forms, this
+    /// is a [`crate::CopyReport`].
     pub parts: SharedBytes,
 }
 
-/// An `Append` with compressed records. Transports make it and turn it back; the machines never see one.
+/// An `Append` with compressed records. Transports pack and unpack it, so the state machines never see one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PackedAppend {
-    /// Without its records.
+    /// The `Append` without its records.
     pub head: Append,
-    /// The records, in the blocks that a log stores.
+    /// The records, in the compressed blocks that a log stores.
     pub blocks: SharedBytes,
 }
 
-/// Recovery to segment: promise to refuse every older epoch, then tell what you hold. Answered by
-/// `SealReport` once the promise is durable, or by `Refused`.
+/// Recovery to segment: promise to reject all older epochs, then report the stored records. The response is
+/// `SealReport` once the promise is durable, or `Rejected`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seal {
-    /// The segment.
+    /// The destination segment.
     pub to: Address,
-    /// Echoed in the answer.
+    /// The request ID, echoed in the response.
     pub request: RequestId,
     /// The epoch to promise.
     pub volume_epoch: VolumeEpoch,
 }
 
-/// Segment to recovery: what it held when its promise had become durable.
+/// Segment to recovery: the segment's state at the time that its promise became durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealReport {
-    /// The segment.
+    /// The sending segment.
     pub from: Address,
-    /// The request answered.
+    /// The ID of the request.
     pub request: RequestId,
-    /// The epoch promised.
+    /// The epoch that the segment has promised.
     pub volume_epoch: VolumeEpoch,
-    /// The newest membership durable here.
+    /// The newest membership that is durable on the segment.
     pub membership: Arc<Membership>,
-    /// Whether the segment has once reached its join point, and so counts in quorums.
+    /// Whether the segment has ever reached its join point, and so counts in quorums.
     pub joined: bool,
-    /// Whether everything in the range re-reads from media; a segment with rot is not a clean voter.
+    /// Whether all of the segment's data can be read back from disk. A damaged segment cannot vote.
     pub clean: bool,
-    /// The history durable here, under which everything below is meant.
+    /// The history that is durable on the segment. The following positions are relative to it.
     pub history: Arc<History>,
-    /// The last record durably held and linked without a gap.
+    /// The last record up to which the segment has all records durably, without a gap.
     pub scl: Lsn,
-    /// The highest VDL persisted here.
+    /// The highest VDL that the segment has persisted.
     pub persisted_vdl: Lsn,
-    /// The read floor persisted here.
+    /// The read floor that the segment has persisted.
     pub read_floor: Lsn,
-    /// The last linked record at or below `persisted_vdl`, from which `chain` goes on.
+    /// The last linked record at or below `persisted_vdl`, from which `chain` continues.
     pub chain_base: Lsn,
-    /// The linked records above `persisted_vdl`, in rising order; the last one is `scl` unless empty.
+    /// The linked records above `persisted_vdl`, in ascending order. If there are any, the last is `scl`.
     pub chain: Vec<LsnRun>,
-    /// Which of those end a mini-transaction, in rising order.
+    /// The records in `chain` that end a mini-transaction, in ascending order.
     pub cpls: Vec<Lsn>,
 }
 
-/// Recovery or writer to segment: replace your history by this whole one. Also promises the epoch.
-/// Answered by `HistoryWritten` once durable, or by `Refused`.
+/// Recovery or writer to segment: replace the truncation history with this one, and promise the epoch. The response is
+/// `HistoryWritten` once that is durable, or `Rejected`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteHistory {
-    /// The segment.
+    /// The destination segment.
     pub to: Address,
-    /// Echoed in the answer.
+    /// The request ID, echoed in the response.
     pub request: RequestId,
     /// The epoch of the recovery or writer that sends it.
     pub volume_epoch: VolumeEpoch,
-    /// The history. Its own epoch may be older than `volume_epoch`, when recovery brings a segment to the
-    /// history it starts from: up to it, or back from one whose recovery never opened.
+    /// The history. Its own epoch may be older than `volume_epoch` when a recovery installs its base history, either to
+    /// update the segment or to roll back the history of a recovery that never completed.
     pub history: Arc<History>,
 }
 
-/// Segment to recovery or writer: the history durable here, and the SCL that is left under it.
+/// Segment to recovery or writer: reports the history that is now durable, and the SCL under it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryWritten {
-    /// The segment.
+    /// The sending segment.
     pub from: Address,
-    /// The request answered.
+    /// The ID of the request.
     pub request: RequestId,
-    /// The epoch promised.
+    /// The epoch that the segment has promised.
     pub volume_epoch: VolumeEpoch,
-    /// The epoch of the history durable here.
+    /// The epoch of the history that is durable on the segment.
     pub history_epoch: VolumeEpoch,
-    /// The segment's SCL under that history. It may have fallen.
+    /// The segment's SCL under that history. It may have decreased.
     pub scl: Lsn,
 }
 
-/// Writer to segment: install this membership if it is newer. Answered by `MembershipWritten` once
-/// durable, or by `Refused`.
+/// Writer to segment: install this membership if it is newer. The response is `MembershipWritten` once it is durable,
+/// or `Rejected`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteMembership {
-    /// The segment.
+    /// The destination segment.
     pub to: Address,
-    /// Echoed in the answer.
+    /// The request ID, echoed in the response.
     pub request: RequestId,
-    /// The writer's incarnation.
+    /// The writer's volume epoch.
     pub volume_epoch: VolumeEpoch,
-    /// The membership.
+    /// The membership to install.
     pub membership: Arc<Membership>,
 }
 
-/// Segment to writer: the membership durable here.
+/// Segment to writer: reports the membership that is now durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MembershipWritten {
-    /// The segment.
+    /// The sending segment.
     pub from: Address,
-    /// The request answered.
+    /// The ID of the request.
     pub request: RequestId,
-    /// The epoch of the membership durable here.
+    /// The epoch of the membership that is durable on the segment.
     pub membership_epoch: MembershipEpoch,
 }
 
-/// Writer to node: create an empty segment, durably, before the metadata store names it. Creating one that
-/// exists changes nothing. Answered by `Status`, or by `Refused`.
+/// Writer to node: durably create an empty segment, before it is recorded in the metadata store. Creating an existing
+/// segment changes nothing. The response is `Status` or `Rejected`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateSegment {
     /// The segment to create.
     pub to: Address,
-    /// Echoed in the answer.
+    /// The request ID, echoed in the response.
     pub request: RequestId,
-    /// The volume.
+    /// The volume that the segment belongs to.
     pub volume: VolumeId,
-    /// Pages in each segment of the volume.
+    /// The number of pages in each segment of the volume.
     pub segment_pages: u64,
-    /// The writer's incarnation.
+    /// The writer's volume epoch.
     pub volume_epoch: VolumeEpoch,
-    /// The history in force.
+    /// The truncation history in effect.
     pub history: Arc<History>,
     /// The protection group's membership.
     pub membership: Arc<Membership>,
 }
 
-/// Recovery to segment: send back linked records of a range. Answered by `Records`, or by `Refused`.
+/// Recovery to segment: requests the linked records in an LSN range. The response is `Records` or `Rejected`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchRecords {
-    /// The segment.
+    /// The destination segment.
     pub to: Address,
-    /// Echoed in the answer.
+    /// The request ID, echoed in the response.
     pub request: RequestId,
-    /// The asker's incarnation; the segment must have promised exactly this one.
+    /// The requester's volume epoch. The segment must have promised exactly this epoch.
     pub volume_epoch: VolumeEpoch,
-    /// Records above this one,
+    /// The start of the LSN range, exclusive.
     pub after: Lsn,
-    /// up to this one,
+    /// The end of the LSN range, inclusive.
     pub upto: Lsn,
-    /// and no more bytes than this, but at least one record.
+    /// The maximum size of the response. At least one record is sent regardless.
     pub max_bytes: u32,
 }
 
-/// Segment to recovery: records of the range asked for, from its start on.
+/// Segment to recovery: the records at the start of the requested range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Records {
-    /// The segment.
+    /// The sending segment.
     pub from: Address,
-    /// The request answered.
+    /// The ID of the request.
     pub request: RequestId,
-    /// The records; none when the range holds none.
+    /// The records, or `None` if the range contains none.
     pub batch: Option<RecordBatch>,
 }
 
-/// On whose behalf records, or pages in their place, are filled in.
+/// On whose behalf missing records, or pages that replace them, are sent to a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FillSource {
-    /// A recovery copies records to a write quorum, before its history is written.
+    /// A recovery that copies records to a write quorum before it writes its history.
     Recovery,
-    /// A peer closes a gap (gossip). Needs the history of the epoch, as an append does.
+    /// A peer that closes a gap (gossip). As for an append, the segment must have the epoch's history.
     Peer,
 }
 
-/// Recovery or peer to segment: records that it lacks. Answered as `Append` is.
+/// Recovery or peer to segment: records that the segment is missing. The response is the same as for `Append`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fill {
-    /// The segment.
+    /// The destination segment.
     pub to: Address,
-    /// The sender's fencing numbers.
+    /// The sender's epochs.
     pub epochs: Epochs,
-    /// Who sends it.
+    /// Whether a recovery or a peer sent the records.
     pub source: FillSource,
-    /// From a recovery: the highest VDL that any segment persisted, which no recovery can void any more. A log may have
-    /// no room for the records before it knows. Zero from a peer.
+    /// From a recovery, the highest VDL that any segment has persisted, which no recovery can truncate. A full log may
+    /// need it to free space for the records. Zero from a peer.
     pub vdl: Lsn,
     /// The last record of the group at or below `vdl`.
     pub pg_tail: Lsn,
-    /// The records.
+    /// The missing records.
     pub batch: RecordBatch,
 }
 
 impl Fill {
-    /// A peer's answer to `AskGaps`.
+    /// Creates a peer's response to a `GapRequest`.
     pub fn of_peer(to: Address, epochs: Epochs, batch: RecordBatch) -> Fill {
         Fill { to, epochs, source: FillSource::Peer, vdl: Lsn::ZERO, pg_tail: Lsn::ZERO, batch }
     }
 }
 
-/// Segment to peer: send me records above my SCL, up to the one from which I hold on. Answered by `Fill`.
+/// Segment to peer: requests the records above the sender's SCL, up to the end of its gap. The response is `Fill`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AskGaps {
-    /// The peer.
+    /// The destination peer.
     pub to: Address,
-    /// The segment that asks.
+    /// The requesting segment.
     pub from: SegmentId,
-    /// The asker's fencing numbers.
+    /// The requester's epochs.
     pub epochs: Epochs,
-    /// The asker's SCL.
+    /// The requester's SCL.
     pub scl: Lsn,
-    /// The last record of the gap when the asker holds records above it, or the highest possible LSN.
+    /// The last LSN of the gap if the requester has records above it, and otherwise the highest possible LSN.
     pub upto: Lsn,
 }
 
-/// Segment to peer: go on with the images that you began to send. Answered by `Images`: the next ones, or
-/// the first ones as of a later point when the earlier one cannot be served any more.
+/// Segment to peer: requests the next pages of a transfer. The response is `Images`, with the next pages, or with the
+/// first pages as of a later LSN if the earlier one can no longer be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AskImages {
-    /// The peer.
+    /// The destination peer.
     pub to: Address,
-    /// The segment that asks.
+    /// The requesting segment.
     pub from: SegmentId,
-    /// The asker's fencing numbers.
+    /// The requester's epochs.
     pub epochs: Epochs,
-    /// On whose behalf.
+    /// Whether the transfer is for a recovery or between peers.
     pub source: FillSource,
-    /// As of this VDL, or zero: as of one of the peer's choice, from the first page on,
+    /// The VDL as of which to send the pages, as offered by the peer. With zero, the peer chooses one and starts at the
+    /// first page.
     pub at: Lsn,
-    /// and this last record of the group at or below it, both as the peer gave them,
+    /// The group's last record at or below `at`, as offered by the peer.
     pub pg_tail: Lsn,
-    /// the pages with records above this one,
+    /// Only pages with a record above this LSN are requested.
     pub above: Lsn,
-    /// from this page on.
+    /// The page at which to start.
     pub first_page: PageId,
 }
 
-/// Peer to segment: whole pages in the place of records that the peer's log no longer has. The first ones
-/// answer `AskGaps`, the others `AskImages`.
+/// Peer to segment: whole pages that replace records which the peer's log no longer has. The first message responds to
+/// a `GapRequest`, and the others to an `ImageRequest`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Images {
-    /// The segment.
+    /// The destination segment.
     pub to: Address,
-    /// The peer.
+    /// The sending peer.
     pub from: SegmentId,
-    /// The epochs under which the question was admitted.
+    /// The epochs under which the request was accepted.
     pub epochs: Epochs,
-    /// On whose behalf they are sent. A recovery passes questions and answers on.
+    /// Whether the transfer is for a recovery or between peers. A recovery relays the requests and responses.
     pub source: FillSource,
     /// The pages are as of this VDL.
     pub at: Lsn,
     /// The last record of the group at or below `at`.
     pub pg_tail: Lsn,
-    /// Pages without a record above this one are left out: the asker must have them as images.
+    /// Pages without a record above this LSN are omitted. The requester must already have images of them.
     pub above: Lsn,
-    /// The images are those of the pages from this one on,
+    /// The start of the page range that this message covers.
     pub first_page: PageId,
-    /// up to and without this one, from which to go on; none when these were the last.
+    /// The end of that range, exclusive, at which the transfer continues. `None` if these are the last pages.
     pub next_page: Option<PageId>,
-    /// The pages.
+    /// The page images.
     pub images: PageImages,
 }
 
-/// Anyone to segment: how are you? Answered by `Status`. As the answer carries the epoch promised, a read
-/// quorum of answers renews a writer's read lease.
+/// Requests a segment's `Status`. The response includes the promised epoch, so a read quorum of responses renews a
+/// writer's read lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AskStatus {
-    /// The segment.
+    /// The destination segment.
     pub to: Address,
-    /// Echoed in the answer.
+    /// The request ID, echoed in the response.
     pub request: RequestId,
 }
 
-/// A segment's positions.
+/// A segment's epochs and positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The segment.
+    /// The sending segment.
     pub from: Address,
-    /// The request answered.
+    /// The ID of the request.
     pub request: RequestId,
-    /// The newest volume epoch durably promised.
+    /// The newest volume epoch that the segment has durably promised.
     pub volume_epoch: VolumeEpoch,
-    /// The epoch of the history durable here.
+    /// The epoch of the history that is durable on the segment.
     pub history_epoch: VolumeEpoch,
-    /// The epoch of the membership durable here.
+    /// The epoch of the membership that is durable on the segment.
     pub membership_epoch: MembershipEpoch,
-    /// The SCL.
+    /// The segment's SCL.
     pub scl: Lsn,
-    /// The highest record received, linked or not.
+    /// The highest record received, whether linked or not.
     pub highest_received: Lsn,
-    /// The highest VDL persisted here.
+    /// The highest VDL that the segment has persisted.
     pub persisted_vdl: Lsn,
-    /// Durable page images include records up to here.
+    /// The LSN up to which the durable page images include all records.
     pub coalesced: Lsn,
-    /// The lowest read point served.
+    /// The lowest read point that the segment serves.
     pub read_floor: Lsn,
     /// Whether the segment counts in quorums.
     pub joined: bool,
-    /// Whether everything re-reads from media.
+    /// Whether all of the segment's data can be read back from disk.
     pub clean: bool,
 }
 
-/// Any message.
+/// A message of the storage protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// See [`Append`].
     Append(Append),
     /// See [`AppendAck`].
     AppendAck(AppendAck),
-    /// See [`Refused`].
+    /// See [`Rejected`].
     Refused(Refused),
     /// See [`ReadPage`].
     ReadPage(ReadPage),
@@ -469,13 +473,13 @@ pub enum Message {
     Records(Records),
     /// See [`Fill`].
     Fill(Fill),
-    /// See [`AskGaps`].
+    /// See [`GapRequest`].
     AskGaps(AskGaps),
-    /// See [`AskStatus`].
+    /// See [`StatusRequest`].
     AskStatus(AskStatus),
     /// See [`Status`].
     Status(Status),
-    /// See [`AskImages`].
+    /// See [`ImageRequest`].
     AskImages(AskImages),
     /// See [`Images`].
     Images(Images),
@@ -485,15 +489,15 @@ pub enum Message {
     RangeReply(RangeReply),
     /// See [`PackedAppend`].
     PackedAppend(Box<PackedAppend>),
-    /// See [`AskHeld`].
+    /// See [`SegmentLookup`].
     AskHeld(AskHeld),
-    /// See [`Held`].
+    /// See [`SegmentLookupReply`].
     Held(Box<Held>),
 }
 
 impl Message {
-    /// Whether the message is to a segment, which answers it, if only by a refusal. What is from a segment is never
-    /// answered: two nodes that know nothing of each other's segments would go on for ever.
+    /// Whether the message is addressed to a segment, which must respond, if only with a rejection. Responses are never
+    /// responded to, or two nodes that do not know each other's segments would loop forever.
     pub fn is_to_segment(&self) -> bool {
         !matches!(
             self,
@@ -510,7 +514,7 @@ impl Message {
         )
     }
 
-    /// The segment that the message is to, or from.
+    /// The segment that the message is sent to or from.
     #[inline]
     pub fn address(&self) -> Address {
         match self {

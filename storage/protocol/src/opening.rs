@@ -1,8 +1,9 @@
-//! Recovery as a machine: seal, decide, copy, void, open.
+//! The recovery state machine: seal the segments, decide the VDL, copy missing records, truncate the rest, and open the
+//! volume.
 //!
-//! The driver takes the next volume epoch from the metadata store (step 1), connects to every segment, and
-//! carries messages; everything else is decided here and in `recovery`. Every message is idempotent and is
-//! sent again by `on_tick` until it is answered.
+//! The driver acquires the next volume epoch from the metadata store (step 1), connects to every segment, and carries
+//! messages. Everything else is decided here and in `recovery_decision`. Every message is idempotent, and `on_tick`
+//! resends it until there is a response.
 
 mod checking;
 mod copying;
@@ -26,37 +27,37 @@ use crate::refusal::Refusal;
 use crate::writer::{GroupStart, WriterStart};
 use copying::Transfer;
 
-/// Where an opening stands.
+/// The phase of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpeningState {
-    /// Promises and reports are being gathered.
+    /// Promises and reports are being collected from the segments.
     Sealing,
     /// Records up to the recovered VDL are being copied to a write quorum of every group.
     Copying,
     /// The new history is being written to a write quorum of every group.
     Voiding,
-    /// Done: a writer may start.
+    /// Recovery is complete, and a writer may start.
     Open,
-    /// Another opener has a newer epoch, or may have the same one.
+    /// Another recovery has a newer epoch, or may have the same one.
     Fenced(VolumeEpoch),
-    /// Nothing can be decided on these reports; `MembershipCore::tick_opening` resolves `NewerMembership`.
+    /// The reports do not allow a decision. `MembershipCore::tick_recovery` resolves the `NewerMembership` case.
     Stuck(Undecided),
 }
 
-/// One segment as the opener sees it.
+/// The recovery's view of one segment.
 #[derive(Debug)]
 struct Candidate {
     segment: SegmentId,
-    /// What it holds under the base history; unknown until it has reported or holds that history.
+    /// The segment's SCL under the base history. Unknown until it has reported or has stored that history.
     scl: Option<Lsn>,
-    /// The epoch of its history.
+    /// The epoch of the segment's history.
     history_epoch: VolumeEpoch,
     membership_epoch: MembershipEpoch,
     clean: bool,
-    /// Whether it holds a history from this opener.
+    /// Whether the segment has stored a history from this recovery.
     serves_reads: bool,
     transfer: Transfer,
-    /// The tick at which it was last sent a seal.
+    /// The tick at which the segment was last sent a seal.
     sealed_at: Option<usize>,
 }
 
@@ -66,7 +67,7 @@ struct Group {
     candidates: Vec<Candidate>,
 }
 
-/// See the module.
+/// The state machine that recovers and opens a volume for a new writer.
 #[derive(Debug)]
 pub struct OpeningCore {
     epoch: VolumeEpoch,
@@ -79,7 +80,7 @@ pub struct OpeningCore {
     has_news: bool,
     check: Option<checking::Check>,
     wants_early_reads: bool,
-    /// The decision is final, sealed or not.
+    /// Whether early reads have begun. The decision is then final, even if sealing is not complete.
     reads_early: bool,
     is_history_held: bool,
     next_request: u64,
@@ -89,11 +90,11 @@ pub struct OpeningCore {
 }
 
 impl OpeningCore {
-    /// An opener of the volume made of these groups, under an epoch that nobody had before.
-    /// `allocation_limit` is the volume's own, see `LSN_ALLOCATION_LIMIT`.
+    /// Starts recovering the volume with these groups, under an epoch that was never used before. `allocation_limit` is
+    /// the volume's own (see `LSN_ALLOCATION_LIMIT`).
     ///
     /// # Panics
-    /// When there is no group.
+    /// Panics if there is no group.
     pub fn start(
         epoch: VolumeEpoch,
         allocation_limit: u64,
@@ -130,34 +131,34 @@ impl OpeningCore {
         }
     }
 
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// The next message to send, and to whom.
+    /// The next message to send, and its destination.
     pub fn poll_output(&mut self) -> Option<(Address, Message)> {
         self.outputs.pop_front()
     }
 
-    /// Where the opening stands.
+    /// The current phase of the recovery.
     pub fn state(&self) -> &OpeningState {
         &self.state
     }
 
-    /// The reports gathered so far, group by group: for a trace, or for someone to look at when stuck.
+    /// The reports collected so far for each group, for traces and for diagnosing a stuck recovery.
     pub fn reports(&self) -> Vec<&GroupReports> {
         self.groups.iter().map(|g| &g.reports).collect()
     }
 
-    /// What was decided, once it was.
+    /// The recovery decision, once it has been made.
     pub fn decision(&self) -> Option<&Decision> {
         self.decision.as_ref()
     }
 
-    /// To be called at an interval of the driver's choice: whatever is unanswered is sent again. A decision
-    /// waits for every segment's report until the next tick, then is content with quorums.
+    /// Resends every request that has no response yet. Call this periodically. Until the next tick a decision waits for
+    /// all segments' reports, and after that quorums suffice.
     pub fn on_tick(&mut self) {
         self.ticks += 1;
         self.survey().into_iter().for_each(|survey| survey.on_tick());
@@ -189,7 +190,8 @@ impl OpeningCore {
         }
     }
 
-    /// A promise is refused only by a newer one. Anything else is tried again, or elsewhere, by a tick.
+    /// Handles a rejection. A seal is only rejected because of a newer epoch. Any other request is retried by a tick,
+    /// possibly at another segment.
     fn on_refused(&mut self, refused: &Refused) {
         if let Refusal::RecordsCollected { .. } = refused.reason {
             return self.ask_for_images(refused);
@@ -201,11 +203,11 @@ impl OpeningCore {
         }
     }
 
-    /// The source's log does not reach back to what a place to copy to lacks: that one gets pages instead.
+    /// Requests pages for a copy target, because the source's log no longer has the records that the target lacks.
     fn ask_for_images(&mut self, refused: &Refused) {
         let Some(group) = self.groups.get_mut(refused.from.pg.get() as usize) else { return };
         let membership = group.reports.membership.epoch();
-        // The request stays open: another source may have the records, and be slower.
+        // Leave the request outstanding: another, slower source may still have the records.
         let Some(candidate) = group.awaiting(refused.request) else { return };
         let Some(above) = candidate.scl.filter(|_| self.state == OpeningState::Copying) else { return };
         candidate.transfer.expect_images();
@@ -222,8 +224,8 @@ impl OpeningCore {
         self.outputs.push_back((refused.from, Message::AskImages(ask)));
     }
 
-    /// Images go from one segment to another by way of the recovery, as records do: what the one knows of the
-    /// other is its number only.
+    /// Relays a page transfer message. Like records, pages go between segments through the recovery, because the
+    /// segments know only each other's IDs.
     fn pass_on(&mut self, to: Address, epochs: Epochs, message: &Message) {
         if self.state != OpeningState::Copying || epochs.volume != self.epoch {
             return;
@@ -270,7 +272,7 @@ impl OpeningCore {
         }
     }
 
-    /// Returns whether the reports allow a decision.
+    /// Tries to make the recovery decision. Returns whether the reports allowed one.
     fn decide(&mut self, promises: Promises) -> bool {
         let reports: Vec<GroupReports> = self.groups.iter().map(|g| g.reports.clone()).collect();
         match decide_with(self.epoch, self.allocation_limit, &reports, promises, self.bugs) {
@@ -303,7 +305,7 @@ impl OpeningCore {
         self.send_missing();
     }
 
-    /// Sends whatever the state still lacks an answer to.
+    /// Sends the requests of the current phase that have no response yet.
     fn send_missing(&mut self) {
         match self.state {
             OpeningState::Sealing => self.send_seals(),
@@ -335,11 +337,11 @@ impl OpeningCore {
         }
     }
 
-    /// Step 5, rule 11.
+    /// Copies missing records to the segments that lack them (step 5, rule 11).
     fn send_copies(&mut self) {
         let Some(decision) = self.decision.clone() else { return };
         let base = decision.base_history.epoch();
-        // The new segments of a repair get nothing before the sealing is over (rule 20).
+        // The new segments of a repair receive nothing until sealing is complete (rule 20).
         let may_get = |g: &Group, segment| {
             g.reports.reports.iter().any(|r| r.from.segment == segment && (r.joined || self.is_sealed))
         };
@@ -355,8 +357,9 @@ impl OpeningCore {
                     || self.reads_early && !candidate.serves_reads
                     || (candidate.history_epoch > base && scl < Some(tail)) =>
                 {
-                    // It missed whole writers and must let go of what was voided meanwhile; or it holds the
-                    // history of a recovery that never opened and would refuse what that one had voided.
+                    // Install the base history first. Either the segment missed earlier writers and must drop what they
+                    // truncated, or it has the history of a recovery that never completed and would reject the records
+                    // which that one truncated.
                     let request = self.take_request();
                     let history = Arc::clone(&decision.base_history);
                     let volume_epoch = self.epoch;
@@ -385,14 +388,14 @@ impl OpeningCore {
         }
     }
 
-    /// Segments that have not reported are asked again: they are places to copy to.
+    /// Resends seals to the segments that have not reported, because they can serve as copy targets.
     fn send_seals_if_short(&mut self) {
         if self.ticks > 0 {
             self.send_seals();
         }
     }
 
-    /// Step 6, rule 11.
+    /// Sends the new history to the segments that lack it (step 6, rule 11).
     fn send_histories(&mut self) {
         let Some(history) = self.decision.as_ref().map(|d| Arc::clone(&d.history)) else { return };
         let volume_epoch = self.epoch;
@@ -434,7 +437,7 @@ impl OpeningCore {
         self.outputs.push_back((to, Message::Fill(fill)));
     }
 
-    /// A segment's SCL rose by a copy.
+    /// Handles a segment's acknowledgement of copied records.
     fn on_copied(&mut self, ack: &AppendAck) {
         if ack.volume_epoch != self.epoch || self.state != OpeningState::Copying {
             return;
@@ -442,12 +445,12 @@ impl OpeningCore {
         let Some(base) = self.decision.as_ref().map(|d| d.base_history.epoch()) else { return };
         let Some(group) = self.groups.get_mut(ack.from.pg.get() as usize) else { return };
         let Some(candidate) = group.candidate(ack.from.segment) else { return };
-        // What a segment says before it holds the base history may count the dead.
+        // An SCL reported before the segment has the base history may include truncated records.
         if candidate.history_epoch < base {
             return;
         }
-        // An acknowledgement that brings nothing new is a repeated one: asking again at once would go round
-        // in circles until the flush under way is done.
+        // An acknowledgement without progress is a duplicate. Requesting again at once would loop until the current
+        // flush finishes.
         if candidate.scl < Some(ack.scl) {
             candidate.scl = Some(ack.scl);
             candidate.transfer.on_progress();
@@ -465,7 +468,7 @@ impl OpeningCore {
         if !core::mem::replace(&mut candidate.serves_reads, true) && self.reads_early {
             candidate.transfer.is_busy = false;
         }
-        // Once it holds this recovery's history, an answer about the base one is an old answer.
+        // Once the segment has this recovery's history, a response about the base history is stale.
         if written.history_epoch != candidate.history_epoch && candidate.history_epoch < epoch {
             candidate.history_epoch = written.history_epoch;
             candidate.scl = Some(written.scl);
@@ -492,7 +495,8 @@ impl OpeningCore {
         request
     }
 
-    /// Where a writer begins, once the volume is readable (step 7). It may send nothing before the state is `Open`.
+    /// The new writer's initial state, once the volume is readable (step 7). The writer must not send anything before
+    /// the state is `Open`.
     pub fn writer_start(
         &self,
         geometry: VolumeGeometry,
@@ -538,7 +542,7 @@ impl Group {
         self.candidates.iter_mut().find(|c| c.segment == segment)
     }
 
-    /// The segment for which records were asked with this request.
+    /// The segment for which this request is fetching records.
     fn awaiting(&mut self, request: RequestId) -> Option<&mut Candidate> {
         self.candidates.iter_mut().find(|c| c.transfer.request == Some(request))
     }
@@ -547,7 +551,7 @@ impl Group {
         self.reports.reports.iter().any(|r| r.from.segment == segment)
     }
 
-    /// Reads every report under the decision's base history.
+    /// Recomputes each segment's SCL from its report, under the decision's base history.
     fn read_under(&mut self, decision: &Decision) {
         for candidate in &mut self.candidates {
             let report = self.reports.reports.iter().find(|r| r.from.segment == candidate.segment);
@@ -555,7 +559,7 @@ impl Group {
         }
     }
 
-    /// Whether a write quorum holds everything up to `tail`.
+    /// Whether a write quorum has all records up to `tail`.
     fn is_copied(&self, tail: Lsn) -> bool {
         let has = |s: SegmentId| {
             self.candidates.iter().any(|c| c.segment == s && c.clean && c.scl.is_some_and(|l| l >= tail))
@@ -563,7 +567,7 @@ impl Group {
         self.reports.membership.write().is_met(has)
     }
 
-    /// A segment to copy from: one that holds everything up to `tail`, another at each turn.
+    /// Chooses a segment to copy from that has all records up to `tail`. Each attempt picks a different one.
     fn source(&self, tail: Lsn, base: VolumeEpoch, turn: usize) -> Option<SegmentId> {
         let holds =
             |c: &&Candidate| c.clean && c.history_epoch >= base && c.scl.is_some_and(|scl| scl >= tail);

@@ -1,11 +1,12 @@
-//! Which writer owns a folder of the archive.
+//! Decides which writer owns a folder of the archive.
 //!
-//! The cluster's metadata hold a *claim*, which names the folder. The folder holds an *owner record*, which changes only by
-//! conditional writes. A writer takes a folder as recovery takes a volume: it seals the record, lists what the folder holds, and
-//! then writes itself in as the owner, with a fence that voids what earlier owners still deliver. An owner counts an object as
-//! archived only if it finds the record unsealed afterwards, so its successor's listing has that object.
+//! The cluster's metadata store has a *claim*, which identifies the folder. The folder has an *owner record*, which
+//! changes only by conditional writes. A writer takes over a folder much as recovery takes over a volume: it seals the
+//! record, lists the folder's objects, and then records itself as the owner, with a fence that invalidates whatever
+//! earlier owners still upload. An owner counts an object as archived only if the record is still unsealed after the
+//! upload, so its successor's listing includes that object.
 //!
-//! A writer whose history may not continue the folder's takes a new folder, and notes its departure in the old one.
+//! A writer whose history may not continue the folder's starts a new folder, and records its departure in the old one.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -14,10 +15,10 @@ use redoubt_page::{Lsn, VolumeEpoch};
 
 use crate::planted::{Bugs, Planted};
 
-/// A claim remembers so many writers, and a record so many fences that void nothing.
+/// How many writer tokens a claim retains, and how many fences that invalidate nothing an owner record retains.
 const REMEMBERED: usize = 32;
 
-/// Where a cluster lives. Unlike its files, this does not come along when it is copied.
+/// The physical location of a cluster. Unlike the cluster's files, it is not carried over when the cluster is copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHome {
     /// Identifies the data directory within its file system, or a cluster on several machines.
@@ -29,67 +30,68 @@ pub struct ClusterHome {
 }
 
 impl ClusterHome {
-    /// A rename changes the path, and a reboot may change the device. A snapshot mounted beside its original changes both.
+    /// Whether both describe the same cluster. A rename changes the path and a reboot may change the device, but a
+    /// snapshot mounted next to its original changes both.
     pub fn is_same(&self, other: &Self) -> bool {
         self.id == other.id && (self.path == other.path || self.device == other.device)
     }
 }
 
-/// Why a cluster with a folder's history goes on without it.
+/// Why a cluster that shares a folder's history has stopped using that folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Departure {
-    /// It was copied or moved, or its settings changed. An owner that still runs clears this.
+    /// The cluster was copied or moved, or its settings changed. An owner that is still running clears this.
     Moved,
-    /// It had as good a claim as the owner. Only an operator can tell which of the two is the primary.
+    /// The cluster had as valid a claim as the owner. Only an operator can determine which of the two is the primary.
     Rival,
 }
 
-/// What the cluster's metadata say of its archive.
+/// The entry in the cluster's metadata store that identifies its archive folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveClaim {
     /// The folder's number.
     pub folder: u64,
-    /// The newest writer that has tried to take it.
+    /// The epoch of the newest writer that has tried to take over the folder.
     pub epoch: VolumeEpoch,
-    /// Where that writer ran. Format 3 did not record it.
+    /// Where that writer ran. Format 3 did not record this.
     pub home: Option<ClusterHome>,
-    /// The tokens of this cluster's last writers.
+    /// The tokens of this cluster's most recent writers.
     pub tokens: Vec<u64>,
-    /// A former folder in which the departure is still to be noted.
+    /// A former folder in which the departure has not been recorded yet.
     pub left: Option<(u64, Departure)>,
 }
 
-/// One run of a writer.
+/// Identifies one run of a writer to the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchiveWriter {
-    /// Random. Copies of a volume count the same epochs, so the epoch does not identify a writer.
+    /// A random ID. Copies of a volume use the same epochs, so the epoch alone does not identify a writer.
     pub token: u64,
-    /// Its volume epoch.
+    /// The writer's volume epoch.
     pub epoch: VolumeEpoch,
-    /// Where it runs.
+    /// Where the writer runs.
     pub home: ClusterHome,
 }
 
-/// What a folder says of its owner. The default stands for a folder that has no record.
+/// The record in a folder that identifies its owner. The default value represents a folder without a record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnerRecord {
-    /// Who may add objects.
+    /// The writer that may add objects.
     pub owner: Option<ArchiveWriter>,
-    /// The token of a writer that is taking the folder over.
+    /// The token of a writer that is taking over the folder.
     pub sealed_by: Option<u64>,
-    /// Log of a lower epoch that ends above the LSN is void.
+    /// Pairs of an epoch and an LSN. A log object of a lower epoch that ends above the LSN is invalid.
     pub fences: Vec<(VolumeEpoch, Lsn)>,
-    /// Set when the primary may have gone on elsewhere.
+    /// Set if the primary may have continued in another folder.
     pub departure: Option<Departure>,
 }
 
 impl OwnerRecord {
-    /// Whether log that ends at `upto` arrived after its writer had lost the folder.
+    /// Whether a log object that ends at `upto` was uploaded after its writer had lost the folder.
     pub fn voids(&self, epoch: VolumeEpoch, upto: Lsn) -> bool {
         self.fences.iter().any(|(from, end)| epoch < *from && upto > *end)
     }
 
-    /// Whether no writer is known to have run after the one of this epoch.
+    /// Whether no writer is known to have run after the writer of this epoch.
     pub fn ends_with(&self, epoch: VolumeEpoch) -> bool {
         self.owner.is_none_or(|owner| owner.epoch <= epoch)
             && self.sealed_by.is_none()
@@ -100,28 +102,29 @@ impl OwnerRecord {
 /// Whether a folder's log is a prefix of the volume's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lineage {
-    /// It is not.
+    /// The folder's log is not a prefix of the volume's.
     Diverged,
-    /// It ends at a durable LSN of the volume. A copy may have used that LSN for another record.
+    /// The folder's log ends at a durable LSN of the volume, but a copy of the volume may have used that LSN for
+    /// another record.
     Plausible,
-    /// It is empty, or its last records were compared with the volume's.
+    /// The folder's log is empty, or its last records match the volume's.
     Proven,
 }
 
-/// A summary of the objects in a folder that are not void.
+/// A summary of the valid (not fenced off) objects in a folder.
 #[derive(Clone, Copy, Debug)]
 pub struct FolderListing {
-    /// The highest epoch among them; none if there is no object.
+    /// The highest epoch among the objects, or `None` if there are none.
     pub newest_epoch: Option<VolumeEpoch>,
-    /// The highest LSN.
+    /// The highest LSN among the objects.
     pub end: Lsn,
-    /// How they relate to the volume.
+    /// How the objects relate to the volume's log.
     pub lineage: Lineage,
-    /// Whether the folder also holds void objects.
+    /// Whether the folder also contains objects that are fenced off.
     pub has_void: bool,
 }
 
-/// What the driver does next. Writes are conditional on what it last read or wrote there.
+/// The driver's next step. Each write is conditional on the value that the driver last read or wrote there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnershipStep {
     /// Read the claim, and call [`OwnershipCore::on_claim`].
@@ -138,16 +141,17 @@ pub enum OwnershipStep {
     List {
         /// The folder whose record was read last.
         folder: u64,
-        /// Whether records are to be compared.
+        /// Whether the folder's last records must be compared with the volume's.
         wants_proof: bool,
     },
-    /// This writer owns the folder, which holds what was last listed.
+    /// This writer owns the folder, whose contents are as last listed.
     Owned(u64),
     /// The volume has a newer writer.
     Deposed(VolumeEpoch),
 }
 
-/// One attempt to own a folder. After a conflict or a failure of either store, the driver begins another.
+/// One attempt to take ownership of a folder. After a conflict or a failure of either store, the driver starts a new
+/// attempt.
 #[derive(Debug)]
 pub struct OwnershipCore {
     writer: ArchiveWriter,
@@ -166,23 +170,23 @@ enum Claim {
 }
 
 impl OwnershipCore {
-    /// `new_folder` is a random number, in case that a new folder is needed.
+    /// Starts an attempt. `new_folder` is a random number to use if a new folder is needed.
     pub fn new(writer: ArchiveWriter, new_folder: u64) -> Self {
         Self { writer, new_folder, claim: Claim::Unread, record: None, listing: None, bugs: Bugs::default() }
     }
 
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// The metadata hold this claim.
+    /// Supplies the claim that the metadata store contains.
     pub fn on_claim(&mut self, claim: Option<ArchiveClaim>) {
         self.claim = claim.map_or(Claim::Absent, Claim::Known);
     }
 
-    /// The location has these folders. One may be this cluster's, if its metadata were lost.
+    /// Supplies the folders at the archive location. One may belong to this cluster if its metadata was lost.
     pub fn on_folders(&mut self, folders: impl IntoIterator<Item = (u64, OwnerRecord)>) {
         let owned = folders.into_iter().filter_map(|(folder, record)| Some((folder, record.owner?)));
         let ours = owned.filter(|(_, owner)| owner.home.is_same(&self.writer.home));
@@ -190,12 +194,12 @@ impl OwnershipCore {
         self.claim = Claim::Known(ArchiveClaim { folder, ..ArchiveClaim::default() });
     }
 
-    /// A folder has this record.
+    /// Supplies the owner record that was read from a folder.
     pub fn on_record(&mut self, folder: u64, record: OwnerRecord) {
         (self.record, self.listing) = (Some((folder, record)), None);
     }
 
-    /// A folder has taken this record.
+    /// Reports that this owner record was written to a folder.
     pub fn on_record_written(&mut self, folder: u64, record: OwnerRecord) {
         if record.sealed_by.is_some() && !self.bugs.has(Planted::ArchiveListedBeforeSeal) {
             self.listing = None;
@@ -203,20 +207,20 @@ impl OwnershipCore {
         self.record = Some((folder, record));
     }
 
-    /// The folder holds this.
+    /// Supplies the listing of the folder.
     pub fn on_listing(&mut self, listing: FolderListing) {
         self.listing = Some(listing);
     }
 
-    /// Whether an object counts as archived. Both facts are read after it was written: the record, and whether the store
-    /// still has the object before it, which one that has gone back in time has not.
+    /// Whether an object counts as archived. Both inputs must be read after the upload: the owner record, and whether
+    /// the store still has the previous object, which it lacks if it was rolled back.
     pub fn confirms(&self, record: &OwnerRecord, has_previous_object: bool) -> bool {
         record.owner == Some(self.writer)
             && (record.sealed_by.is_none() || self.bugs.has(Planted::ArchiveSealIgnored))
             && (has_previous_object || self.bugs.has(Planted::ArchiveRollbackIgnored))
     }
 
-    /// What follows from all that is known.
+    /// Computes the next step from the results supplied so far.
     pub fn next_step(&self) -> OwnershipStep {
         let claim = match &self.claim {
             Claim::Unread => return OwnershipStep::ReadClaim,
@@ -253,7 +257,7 @@ impl OwnershipCore {
             Lineage::Diverged => false,
             Lineage::Plausible if is_known || self.bugs.has(Planted::ArchiveLsnTrusted) => true,
             Lineage::Plausible => record.owner.is_none() && listing.newest_epoch <= Some(claim.epoch),
-            // A writer of format 3 that has started since this claim may still run, and heeds no record.
+            // A format 3 writer that started after this claim may still be running, and it ignores owner records.
             Lineage::Proven if claim.home.is_none() && record.owner.is_none() => {
                 listing.newest_epoch <= Some(claim.epoch)
             }
@@ -261,7 +265,7 @@ impl OwnershipCore {
         };
         match self.listing {
             Some(listing) if !is_continued(listing) => return self.leave(claim, Departure::Rival),
-            // A stranger's folder is looked at before its owner is disturbed.
+            // List the folder of an unknown owner before disturbing that owner with a seal.
             None if !is_known || self.bugs.has(Planted::ArchiveListedBeforeSeal) => return list,
             _ => {}
         }
@@ -275,7 +279,7 @@ impl OwnershipCore {
         }
         let mut next = OwnerRecord { sealed_by: None, ..record.clone() };
         match self.listing {
-            // Without the seal, the conditional write of whoever has set it fails.
+            // Clear the seal, which makes the conditional write of the writer that set it fail.
             _ if is_mine && record.sealed_by.is_some() => {}
             _ if !is_mine && record.sealed_by != Some(me.token) => next.sealed_by = Some(me.token),
             None => return list,
@@ -294,10 +298,11 @@ impl OwnershipCore {
         OwnershipStep::WriteRecord(folder, next)
     }
 
-    /// The claim changes first. That fails for a deposed writer, which takes its successor for a stranger.
+    /// Moves to a new folder. The claim is changed first. That fails for a deposed writer, which would mistake its
+    /// successor for an unknown owner.
     fn leave(&self, claim: &ArchiveClaim, departure: Departure) -> OwnershipStep {
         OwnershipStep::WriteClaim(ArchiveClaim {
-            // A twin may have beaten this attempt to its first new folder.
+            // Another copy of the cluster may already have taken this attempt's first new folder.
             folder: self.new_folder.wrapping_add(u64::from(claim.folder == self.new_folder)),
             epoch: self.writer.epoch,
             home: Some(self.writer.home),

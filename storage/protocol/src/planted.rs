@@ -1,158 +1,158 @@
-//! Deliberately wrong variants, one at a time, so that the tests can prove that they would notice.
+//! Deliberate bugs, injected one at a time, to prove that the tests would detect them.
 //!
-//! In a product build the only variant is "none" and every question below is answered at compile time.
+//! In a production build no bug can be injected, and every check is resolved at compile time.
 
-/// A known way in which such systems have lost data.
+/// A bug that tests can inject. Each is a known way in which such systems have lost data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Planted {
-    /// The machines as they are meant to be.
+    /// No bug: the state machines behave correctly.
     #[default]
     None,
-    /// The writer takes a read quorum of acknowledgements for a write quorum.
+    /// The writer treats a read quorum of acknowledgements as a write quorum.
     AckAtReadQuorum,
     /// A segment's SCL skips over gaps.
     SclOverGaps,
-    /// A segment acknowledges on receipt.
+    /// A segment acknowledges records on receipt, before they are flushed.
     AckBeforeFlush,
     /// A segment checks the epoch when records arrive but not when their flush completes.
     EpochCheckedOnlyAtReceipt,
-    /// A segment's promise to refuse older epochs is lost when it restarts.
+    /// A segment's promise to reject older epochs is lost when it restarts.
     VolatileEpoch,
-    /// A segment reports what it held when the seal arrived, and refuses older epochs only once its promise
-    /// is durable.
+    /// A segment reports its state at the time that the seal arrived, and rejects older epochs only once its promise is
+    /// durable.
     ReportBeforeSeal,
-    /// Recovery takes the lowest SCL of the voters.
+    /// Recovery uses the voters' lowest SCL instead of the highest.
     RecoverMinimum,
-    /// Recovery adds its range to the union of all histories it saw.
+    /// Recovery adds its range to the union of all histories that it saw.
     HistoryMerged,
-    /// Recovery writes only its own range.
+    /// Recovery writes only its own range, and drops the earlier ones.
     HistoryForgotten,
-    /// A segment takes records from peers whatever their epoch, the voided ones included.
+    /// A segment accepts records from peers of any epoch, including truncated records.
     StaleGossipTaken,
     /// Recovery and the writer count a joining segment before it has reached its join point.
     JoinerCountsEarly,
-    /// The writer lets PGCL pass a joining segment's join point on the old write quorum alone, for as long as the change
-    /// is not installed.
+    /// Until a change is installed, the writer lets PGCL pass a joining segment's join point with only the old write
+    /// quorum.
     JoinPointPassed,
-    /// A segment takes the first of the images that a peer gives it for all of them.
+    /// A segment commits a page transfer after its first message.
     ImagesCountInPart,
-    /// Growth takes its own write, whose answer was lost, for another process's.
+    /// Growth mistakes its own write, whose response was lost, for another process's.
     LostAnswerTakenForFailure,
-    /// Growth does not look at the stored epoch.
+    /// Growth does not check the stored epoch.
     DeposedWriterGrows,
-    /// Growth takes segment numbers from a store that has gone back in time.
+    /// Growth allocates segment IDs from a store that was rolled back.
     GrowthTrustsStaleStore,
-    /// Growth counts a group however few of its segments exist.
+    /// Growth adds a group regardless of how few of its segments exist.
     GroupCountedWithoutQuorum,
-    /// A survey ignores the groups that the store does not count.
+    /// A survey ignores groups beyond the store's group count.
     SurveyStopsAtStoredCount,
     /// A survey ignores the epochs that segments have promised.
     SurveyKeepsStoredEpoch,
-    /// A survey ends while the silent nodes could hold a write quorum.
+    /// A survey ends although the unresponsive nodes could contain a write quorum.
     SurveyEndsEarly,
-    /// Recovery starts from the history of an empty group that a later writer has left out.
+    /// Recovery starts from the history of an empty group that a later writer has omitted.
     AbandonedHistoryBelieved,
-    /// A survey keeps the store's attempt at a group although a later one was used.
+    /// A survey keeps the stored attempt to add a group, although a later attempt was used.
     AbandonedGroupKept,
-    /// An opener relies on the survey that came before its seals.
+    /// A recovery relies on the survey that preceded its seals.
     NoSurveyAfterSealing,
-    /// Growth does not ask group 0 whether the writer has been deposed.
+    /// Growth does not confirm with group 0 that the writer has not been deposed.
     GrowthUnconfirmed,
-    /// Growth counts on nodes that a survey takes for spares.
+    /// Growth counts nodes in its quorum that a survey treats as spares.
     GrowthHiddenOnSpares,
-    /// A change of membership ignores the segment numbers that its epoch and its growth have reserved.
+    /// A membership change ignores the segment IDs that its epoch and growth have reserved.
     RepairReusesNumbers,
-    /// An opener counts promises that were made to another one with the same epoch.
+    /// A recovery counts promises that were made to another recovery with the same epoch.
     EpochShared,
-    /// An opener serves reads of records that only part of its read quorum holds.
+    /// A recovery serves reads of records that only part of its read quorum has.
     ReadBeforeCopied,
-    /// A segment that lacks the new history serves pages with records that it voids.
+    /// A segment that lacks the new history serves pages with records that the history truncates.
     EarlyReadOfVoided,
-    /// A segment takes the images of one peer's range for all of them.
+    /// A segment commits a page transfer when only one donor's range is complete.
     RangeTakenForAll,
-    /// Vacuum passes the snapshots of a reader that was given up before the barrier is logged.
+    /// Vacuum advances past the snapshots of an evicted reader before the barrier is logged.
     VacuumBeforeBarrier,
     /// A new writer logs no barrier for the readers that it does not know of.
     NoBarrierAtStart,
-    /// The voided range ends at the highest LSN seen rather than the highest that could exist.
+    /// The truncated range ends at the highest LSN seen rather than the highest that could exist.
     VoidOnlySeen,
     /// A segment serves a page although its SCL is below what the read point needs.
     ReadsBehind,
-    /// The writer takes the newest VCL for the VDL, splitting mini-transactions.
+    /// The writer uses the newest VCL as the VDL, which splits mini-transactions.
     VdlIgnoresCpl,
-    /// A writer that paces sends nothing to the trailing segments while the leading ones are connected.
+    /// A pacing writer sends nothing to the trailing segments while the leading ones are connected.
     TrailersLeftOut,
-    /// With several batches under way, a write quorum for the first counts for all.
+    /// With several batches in flight, a write quorum for the first counts for all.
     FirstBatchCoversAll,
-    /// A node that was once slow is not asked for pages again.
+    /// A node that was once slow never gets page reads again.
     SlowNodeNeverProbed,
-    /// Page reads go to a node however many it has left unanswered.
+    /// Page reads go to a node regardless of how many it has outstanding.
     ReadQueueIgnored,
-    /// Groups without changes are told every new position.
+    /// Every new position is announced even to idle groups.
     IdleGroupsTold,
-    /// A group falls quiescent once its positions were sent, whether they arrived or not.
+    /// A group becomes quiescent once its positions were sent, whether or not they arrived.
     QuiescentUnconfirmed,
-    /// A tail sheds what one full segment holds.
+    /// A tail segment trims records that only one full segment has.
     ShedForOne,
-    /// A node stores a discard while the page may still be read as it was, or the record be voided.
+    /// A node stores a discard while the old page may still be read, or the record may still be truncated.
     DiscardedEarly,
-    /// A node stores a discard that a recovery has voided.
+    /// A node stores a discard that a recovery has truncated.
     VoidDiscardStored,
-    /// A segment takes only the pages that changed above its SCL, although older records are not in its images.
+    /// A segment fetches only the pages that changed above its SCL, although its images lack older records.
     PagesAboveSclSuffice,
     /// A shard without a network never repeats a request for pages.
     EmbeddedRequestNotRepeated,
-    /// A shard without a network does not ask its neighbours again after a transfer has timed out.
+    /// A shard without a network does not retry its neighbours after a transfer has timed out.
     EmbeddedTransferNotRestarted,
-    /// A tail goes on using its images after it has shed records.
+    /// A tail segment continues to use its images after it has trimmed records.
     ImagesUsedAfterShedding,
-    /// The new segments of a repair vote before they hold anything.
+    /// The new segments of a repair vote before they have any data.
     RepairedVoteAtOnce,
-    /// A repair gives segments up although no read quorum is left.
+    /// A repair abandons segments although no read quorum is left.
     RepairFromTooFew,
-    /// An opener repairs without segments that are merely silent.
+    /// A recovery replaces segments that are merely unresponsive.
     SilenceTakenForLoss,
-    /// An opener keeps the metadata store's membership although segments report a newer one.
+    /// A recovery keeps the metadata store's membership although segments report a newer one.
     StoreBelieved,
-    /// A membership is installed although the request to name it has timed out.
+    /// A membership is installed although the request to publish it has timed out.
     TimeoutTakenForNamed,
-    /// A writer names and installs memberships after another has taken a newer epoch.
+    /// A writer publishes and installs memberships after another has acquired a newer epoch.
     DeposedNames,
-    /// A copied directory takes its original's folder of the archive.
+    /// A copied data directory takes over the original's archive folder.
     ArchiveTakenByCopy,
-    /// A writer lists the archive before it has sealed it, and not again.
+    /// A writer lists the archive only before sealing it.
     ArchiveListedBeforeSeal,
     /// An owner counts objects as archived although the folder is sealed.
     ArchiveSealIgnored,
     /// A new owner sets no fence against late objects.
     ArchiveUnfenced,
-    /// A stranger's log is continued because it ends at an LSN that the volume has.
+    /// An unknown owner's log is continued merely because it ends at an LSN that the volume has.
     ArchiveLsnTrusted,
-    /// A writer takes a new folder without saying so in the old one.
+    /// A writer starts a new folder without recording that in the old one.
     ArchiveLeftSilently,
     /// An owner does not notice that the store has lost its last objects.
     ArchiveRollbackIgnored,
-    /// A reader lets its pages be seen between the records of a mini-transaction.
+    /// A reader exposes its pages between the records of a mini-transaction.
     HalfMtrShown,
-    /// A reader takes records that are not durable.
+    /// A reader applies records that are not durable.
     AppliedAboveVdl,
-    /// A reader drops the records of a page that it is fetching.
+    /// A reader drops the records for a page that it is fetching.
     FetchedBesideStream,
-    /// The writer's floors do not wait for its readers.
+    /// The writer's floors ignore its readers.
     FloorForgotten,
-    /// A router obeys an older appointment after the metadata store has gone back in time.
+    /// A router obeys an older appointment after the metadata store was rolled back.
     OldAppointmentBelieved,
-    /// A router takes a failed write of an appointment for a success.
+    /// A router treats a failed write of an appointment as a success.
     AppointedWithoutAnswer,
-    /// A router that does not hear the writer's router deposes the writer at once.
+    /// A router that cannot reach the writer's router deposes the writer at once.
     DeposedWithoutChallenge,
-    /// A new writer does not wait for the read lease of one that nobody has seen end.
+    /// A new writer does not wait for the read lease of a previous writer that is not known to have stopped.
     ReadLeaseNotAwaited,
     /// Segments that a newer writer has sealed count for the read lease.
     ConfirmedUnderAnyEpoch,
-    /// Answers to earlier questions count for the read lease.
+    /// Responses to earlier requests count for the read lease.
     ConfirmedByOldAnswers,
-    /// A writer is appointed while the lease of the one before still runs.
+    /// A writer is appointed while the previous writer's lease is still valid.
     LeaseCutShort,
     /// A deposed writer's lease is renewed.
     DeposedRenewed,
@@ -162,11 +162,11 @@ pub enum Planted {
     BaseDelayNeverRenewed,
     /// Light sessions queue with the heavy ones.
     LightSessionsThrottled,
-    /// A reader, the archive or a node that falls behind slows nobody.
+    /// A lagging reader, archive or node does not slow down writers.
     PressureIgnored,
 }
 
-/// Which wrong variant is in force.
+/// The injected bug that is active, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Bugs {
     #[cfg(any(test, feature = "planted-bugs"))]
@@ -174,19 +174,19 @@ pub(crate) struct Bugs {
 }
 
 impl Bugs {
-    /// Plants one.
+    /// Activates one bug.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub(crate) fn planted(planted: Planted) -> Bugs {
         Bugs { planted }
     }
 
-    /// Whether this one is in force.
+    /// Whether this bug is active.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub(crate) fn has(self, planted: Planted) -> bool {
         self.planted == planted
     }
 
-    /// None ever is.
+    /// Always false, because a production build has no injected bugs.
     #[cfg(not(any(test, feature = "planted-bugs")))]
     pub(crate) fn has(self, _planted: Planted) -> bool {
         false

@@ -1,36 +1,37 @@
 //! Quorums as data (SIGMOD 2018, section 4.1): `k of {segments}`, **and**, **or**.
 //!
-//! A quorum expression is monotone: adding a segment to a set that meets it never unmeets it. Everything
-//! here relies on that, and the three forms cannot express anything else.
+//! A quorum expression is monotone: a set that meets it still does after a segment is added. Everything here relies on
+//! that, and the three forms cannot express anything else.
 
 use alloc::vec::Vec;
 use redoubt_page::Lsn;
 
 use crate::ids::SegmentId;
 
-/// The most distinct segments that two expressions compared with each other may name. A protection group
-/// has six; two nested replacements make eight.
+/// The maximum number of distinct segments in two expressions that are compared. A protection group has six, or eight
+/// during two nested replacements.
 pub const MAX_QUORUM_SEGMENTS: usize = 16;
 
-/// The deepest nesting of **and** / **or** that is accepted.
+/// The maximum nesting depth of **and** and **or**.
 pub const MAX_QUORUM_DEPTH: usize = 6;
 
-/// The most terms an expression may have in all. Three nested replacements of a full/tail geometry need 31.
+/// The maximum total number of terms in an expression. Three nested replacements in a group with full and tail segments
+/// need 31.
 pub const MAX_QUORUM_TERMS: usize = 128;
 
-/// A condition on the set of segments that have done something.
+/// A quorum expression: a condition on a set of segments, such as those that have acknowledged a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumSet {
-    /// Met when at least `k` of the segments in `of` have.
+    /// Met if the set contains at least `k` of `segments`.
     AtLeast {
-        /// How many are needed, from 1 to `of.len()`.
+        /// The number of segments needed, from 1 to `segments.len()`.
         k: u8,
-        /// The segments that count; no segment twice.
+        /// The segments that count, without duplicates.
         of: Vec<SegmentId>,
     },
-    /// Met when every term is.
+    /// Met if every term is met.
     And(Vec<QuorumSet>),
-    /// Met when one term is.
+    /// Met if any term is met.
     Or(Vec<QuorumSet>),
 }
 
@@ -40,38 +41,37 @@ pub enum QuorumError {
     /// `k` is zero or above the number of segments.
     #[error("a quorum count is zero or above the number of its segments")]
     ImpossibleCount,
-    /// A segment is named twice in one `AtLeast`.
+    /// A segment appears twice in one `AtLeast`.
     #[error("a quorum names a segment twice")]
     DuplicateSegment,
-    /// An **and** or **or** without terms.
+    /// An **and** or **or** has no terms.
     #[error("a quorum has no terms")]
     NoTerms,
-    /// Nested deeper than `MAX_QUORUM_DEPTH`.
+    /// The expression is nested deeper than `MAX_QUORUM_DEPTH`.
     #[error("a quorum is nested too deeply")]
     TooDeep,
-    /// More than `MAX_QUORUM_TERMS` terms or `MAX_QUORUM_SEGMENTS` segments.
+    /// There are more than `MAX_QUORUM_TERMS` terms or `MAX_QUORUM_SEGMENTS` segments.
     #[error("a quorum has too many terms or segments")]
     TooLarge,
-    /// Some set of segments meets the write quorum while the others alone meet the read quorum: a read
-    /// could miss a write.
+    /// A write quorum and a read quorum could be disjoint, so a read could miss a write.
     #[error("a read quorum could miss a write quorum")]
     ReadMissesWrite,
-    /// Two disjoint sets meet the write quorum: two writers could both succeed.
+    /// Two disjoint sets meet the write quorum, so two writers could both succeed.
     #[error("two write quorums could be disjoint")]
     WritesDisjoint,
-    /// A quorum names a segment that is no member, or a member is in no quorum.
+    /// A quorum includes a segment that is not a member, or a member is in no quorum.
     #[error("the quorums and the members name different segments")]
     MembersDiffer,
     /// The segment to replace is not a member, or the new one already is.
     #[error("the segment cannot be replaced by the one given")]
     NotReplaceable,
-    /// A change would leave no expression at all.
+    /// A change would leave no quorum expression at all.
     #[error("the change would leave no quorum")]
     NothingLeft,
 }
 
 impl QuorumSet {
-    /// `k` of the given segments.
+    /// A quorum of at least `k` of the given segments.
     pub fn at_least(k: u8, of: &[SegmentId]) -> QuorumSet {
         QuorumSet::AtLeast { k, of: of.to_vec() }
     }
@@ -89,11 +89,11 @@ impl QuorumSet {
         }
     }
 
-    /// The highest LSN that the positions of a quorum have reached: the highest `l` for which the segments
-    /// with `position(s) >= l` meet this expression. This is how PGCL comes from SCLs.
+    /// The highest LSN that a quorum has reached: the highest `l` for which the segments with `position(s) >= l` meet
+    /// this expression. This computes PGCL from the SCLs.
     ///
-    /// Because expressions are monotone, the threshold distributes over them: the k-th highest for
-    /// `AtLeast`, the minimum for **and**, the maximum for **or**. Nothing is allocated.
+    /// Because expressions are monotone, the threshold distributes over them: the k-th highest for `AtLeast`, the
+    /// minimum for **and**, and the maximum for **or**. Nothing is allocated.
     pub fn reached(&self, position: impl Fn(SegmentId) -> Lsn) -> Lsn {
         self.threshold(&position)
     }
@@ -101,7 +101,7 @@ impl QuorumSet {
     fn threshold(&self, position: &impl Fn(SegmentId) -> Lsn) -> Lsn {
         match self {
             QuorumSet::AtLeast { k, of } => {
-                // The k highest so far, highest first: an insertion sort over at most sixteen places.
+                // Track the k highest so far, in descending order, by insertion sort over at most sixteen entries.
                 let mut highest = [Lsn::ZERO; MAX_QUORUM_SEGMENTS];
                 let k = usize::from(*k);
                 for segment in of {
@@ -117,7 +117,7 @@ impl QuorumSet {
         }
     }
 
-    /// Fewer segments than this never meet the expression.
+    /// A lower bound on the number of segments needed to meet the expression.
     pub(crate) fn fewest_segments(&self) -> usize {
         match self {
             QuorumSet::AtLeast { k, .. } => usize::from(*k),
@@ -126,7 +126,7 @@ impl QuorumSet {
         }
     }
 
-    /// Calls `visit` for every segment named, repeats included.
+    /// Calls `visit` for every segment in the expression, including repeats.
     pub fn for_each_segment(&self, visit: &mut dyn FnMut(SegmentId)) {
         match self {
             QuorumSet::AtLeast { of, .. } => of.iter().for_each(|s| visit(*s)),
@@ -136,7 +136,7 @@ impl QuorumSet {
         }
     }
 
-    /// Every distinct segment named, in rising order.
+    /// The distinct segments in the expression, in ascending order.
     pub fn segments(&self) -> Vec<SegmentId> {
         let mut all = Vec::new();
         self.for_each_segment(&mut |s| all.push(s));
@@ -145,14 +145,14 @@ impl QuorumSet {
         all
     }
 
-    /// Whether the expression names this segment anywhere.
+    /// Whether this segment appears anywhere in the expression.
     pub fn names(&self, segment: SegmentId) -> bool {
         let mut found = false;
         self.for_each_segment(&mut |s| found |= s == segment);
         found
     }
 
-    /// The same expression with one segment put in the place of another.
+    /// Returns the expression with the segment `old` replaced by `new`.
     pub fn substituted(&self, old: SegmentId, new: SegmentId) -> QuorumSet {
         match self {
             QuorumSet::AtLeast { k, of } => QuorumSet::AtLeast {
@@ -164,7 +164,7 @@ impl QuorumSet {
         }
     }
 
-    /// Checks that the expression can be evaluated at all: counts, terms, depth, size.
+    /// Checks that the expression is well formed: its counts, terms, depth and size.
     pub fn check(&self) -> Result<(), QuorumError> {
         let mut terms_left = MAX_QUORUM_TERMS;
         self.check_term(MAX_QUORUM_DEPTH, &mut terms_left)?;
@@ -198,11 +198,11 @@ impl QuorumSet {
     }
 }
 
-/// Whether every set that meets `first` shares a segment with every set that meets `second`, where the
-/// segments in `uncounted` never count toward `first`. Looks at every subset of the segments named.
+/// Whether every set that meets `first` shares a segment with every set that meets `second`. The segments in
+/// `uncounted` never count toward `first`. Examines every subset of the segments.
 ///
 /// # Errors
-/// `TooLarge` when the two name more than `MAX_QUORUM_SEGMENTS` segments between them.
+/// Returns `TooLarge` if the two expressions together have more than `MAX_QUORUM_SEGMENTS` segments.
 pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) -> Result<bool, QuorumError> {
     let mut named = first.segments();
     named.extend(second.segments());
@@ -218,7 +218,7 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
     for subset in 0_u32..1 << named.len() {
         let in_subset = |s: SegmentId| subset & 1 << place(s) != 0;
         let outside = |s: SegmentId| !in_subset(s) && !uncounted.contains(&s);
-        // By monotonicity it is enough to give each side of the split all that it could have.
+        // By monotonicity, it suffices to test each subset against its full complement.
         if second.is_met(in_subset) && first.is_met(outside) {
             return Ok(false);
         }
@@ -226,7 +226,8 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
     Ok(true)
 }
 
-/// Settles the usual memberships without a search: an opening decodes one for every segment.
+/// A fast overlap check for the common memberships, without a search. A recovery decodes one membership for every
+/// segment.
 fn overlap_by_counts(first: &QuorumSet, second: &QuorumSet) -> bool {
     match (first, second) {
         (QuorumSet::AtLeast { k, of }, QuorumSet::AtLeast { k: other_k, of: other }) => {

@@ -1,25 +1,27 @@
-//! Which node a page read asks first, and how long it waits before it asks another (Verbitski and others, SIGMOD 2018,
-//! section 3.1). It goes by measured latency and by the pages that each node still owes, and needs to know no zones.
+//! Chooses the node that a page read goes to first, and how long to wait before hedging to another (Verbitski and
+//! others, SIGMOD 2018, section 3.1). It uses measured latency and each node's outstanding pages, and needs no
+//! knowledge of zones.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
 use crate::ids::{NodeId, RequestId};
 use crate::planted::{Bugs, Planted};
 
-/// Latencies kept of each node.
+/// The number of latency samples retained per node.
 const SAMPLES: usize = 32;
-/// A node's latency is the least of so many of its last ones: one slow page does not count, one quick answer does.
+/// A node's latency is the minimum of this many recent samples, so one slow response is ignored but one fast response
+/// counts.
 const RECENT_SAMPLES: usize = 3;
-/// An answer that had more pages before it measures the node's throughput, not its latency.
+/// A response that was queued behind more pages than this measures the node's throughput, not its latency.
 const SHORT_QUEUE_PAGES: u64 = 16;
-/// A request without an answer for so long counts as answered then.
+/// A request without a response for this long is treated as having completed at that time.
 const LOST_AFTER_US: u64 = 2_000_000;
-/// One read in so many also goes to the node that was asked least recently,
+/// One read in this many is also sent to the least recently used node.
 const PROBE_INTERVAL: u64 = 128;
-/// or one in so many if that was lately much quicker than the chosen node is.
+/// One read in this many is also sent to a node that was recently much faster than the chosen one.
 const EAGER_PROBE_INTERVAL: u64 = 8;
 
-/// See the module.
+/// Balances page reads across nodes, by their latency and queue length.
 #[derive(Debug, Default)]
 pub struct ReadBalancer {
     nodes: BTreeMap<NodeId, Node>,
@@ -30,12 +32,12 @@ pub struct ReadBalancer {
 
 #[derive(Debug, Default)]
 struct Node {
-    /// Newest first.
+    /// Recent latencies, newest first.
     latencies_us: VecDeque<u64>,
-    /// What each page of a long queue takes.
+    /// The time per page in a long queue.
     page_us: u64,
     queued_pages: u64,
-    /// When it last answered, or began to owe an answer.
+    /// When the node last responded, or when its queue last became non-empty.
     silent_since_us: u64,
     asked_at_us: u64,
 }
@@ -45,17 +47,18 @@ struct Request {
     node: NodeId,
     sent_at_us: u64,
     pages: u64,
-    /// The node's queue with it.
+    /// The number of pages queued at the node, including this request's.
     queued_pages: u64,
 }
 
 impl Node {
-    /// Zero until it has been measured, so that it will be.
+    /// The minimum of the last `samples` latencies. It is zero for an unmeasured node, so that the node gets chosen and
+    /// measured.
     fn least_latency_us(&self, samples: usize) -> u64 {
         self.latencies_us.iter().take(samples).copied().min().unwrap_or(0)
     }
 
-    /// Of 32 samples the second highest.
+    /// The 95th percentile latency: the second highest of 32 samples, or the highest if there are fewer.
     fn p95_us(&self) -> u64 {
         let two_highest = |(first, second): (u64, u64), &us: &u64| (first.max(us), second.max(first.min(us)));
         let (first, second) = self.latencies_us.iter().fold((0, 0), two_highest);
@@ -63,19 +66,19 @@ impl Node {
     }
 }
 
-/// Smaller differences are noise. They must not move a stripe away from the node that has cached it.
+/// Whether a latency difference is more than noise. Noise must not move a stripe away from the node that has cached it.
 fn is_much_slower(us: u64, than_us: u64) -> bool {
     us > than_us + than_us / 2 + 100
 }
 
 impl ReadBalancer {
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// Moves the candidates that are much slower than the best to the end, quickest first. The others keep their order.
+    /// Moves the candidates that are much slower than the best to the end, fastest first. The others keep their order.
     pub fn order<T>(&self, candidates: &mut [T], node_of: impl Fn(&T) -> NodeId, now_us: u64) {
         let expected_us = |candidate: &T| self.expected_us(node_of(candidate), now_us);
         let best_us = candidates.iter().map(expected_us).min().unwrap_or(0);
@@ -83,7 +86,8 @@ impl ReadBalancer {
             .sort_by_key(|candidate| Some(expected_us(candidate)).filter(|us| is_much_slower(*us, best_us)));
     }
 
-    /// Now and then: the place of a candidate to ask beside the first, to learn whether it has become quicker.
+    /// Occasionally returns the index of a candidate to query in addition to the first, to learn whether it has become
+    /// faster.
     pub fn probe<T>(&mut self, candidates: &[T], node_of: impl Fn(&T) -> NodeId) -> Option<usize> {
         self.reads += 1;
         if !self.reads.is_multiple_of(EAGER_PROBE_INTERVAL) || self.bugs.has(Planted::SlowNodeNeverProbed) {
@@ -100,11 +104,11 @@ impl ReadBalancer {
         due.min().map(|(_, at)| at)
     }
 
-    /// Notes a request; their numbers ascend. Returns how long to wait for it before another node is asked.
+    /// Records a request. Request IDs must be ascending. Returns how long to wait before hedging to another node.
     pub fn on_request(&mut self, request: RequestId, node: NodeId, pages: u64, now_us: u64) -> u64 {
-        /// A queue may take so many times as long as usual,
+        /// A queue may take this many times longer than usual.
         const QUEUE_SLACK: u64 = 8;
-        /// and each page of it as long as a disk needs.
+        /// The minimum time allowed per queued page, which is about one disk read.
         const DISK_PAGE_US: u64 = 100;
 
         while let Some((&oldest, sent)) = self.requests.first_key_value()
@@ -122,7 +126,7 @@ impl ReadBalancer {
         asked.p95_us() + (asked.queued_pages - 1) * asked.page_us.max(DISK_PAGE_US) * QUEUE_SLACK
     }
 
-    /// Pages have come, also if another node's came first.
+    /// Records a response with pages. Call this even if another node responded first.
     pub fn on_answer(&mut self, request: RequestId, now_us: u64) {
         let Some((request, node)) = self.settle(request, now_us) else { return };
         let taken_us = now_us.saturating_sub(request.sent_at_us);
@@ -136,7 +140,7 @@ impl ReadBalancer {
         }
     }
 
-    /// A refusal says nothing of how quick pages are.
+    /// Records a rejection, which gives no latency sample.
     pub fn on_refusal(&mut self, request: RequestId, now_us: u64) {
         self.settle(request, now_us);
     }

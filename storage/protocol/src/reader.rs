@@ -1,7 +1,7 @@
-//! A reader's side of the writer's stream: which records it may apply, and to what.
+//! A reader's side of the writer's replication stream: which records it may apply, and to which pages.
 //!
-//! A reader applies records to the pages that it has in memory and drops the others. A page that is on its way from a
-//! node is neither: its records are kept until it has arrived.
+//! A reader applies records to the pages that it has in memory, and drops the others. Records for a page that is being
+//! fetched from a node are buffered until the page arrives.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,10 +9,10 @@ use redoubt_page::{ApplyError, DecodeError, Lsn, Page, PageId, RecordRef, apply,
 
 use crate::planted::{Bugs, Planted};
 
-/// Why a reader cannot go on with a stream.
+/// Why a reader cannot continue with a stream.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StreamError {
-    /// The bytes are not records.
+    /// The bytes cannot be decoded as records.
     #[error("damaged records: {0}")]
     Damaged(#[from] DecodeError),
     /// Records are missing.
@@ -21,12 +21,12 @@ pub enum StreamError {
     /// A record is above VDL, or the last one is not a consistency point.
     #[error("LSN {0} is not durable")]
     NotDurable(Lsn),
-    /// A record does not fit its page.
+    /// A record cannot be applied to its page.
     #[error(transparent)]
     Apply(#[from] ApplyError),
 }
 
-/// Whole, durable mini-transactions that follow the reader's position without a gap.
+/// Complete, durable mini-transactions that follow the reader's position without a gap.
 #[derive(Debug)]
 pub struct Accepted<'a> {
     records: Vec<RecordRef<'a>>,
@@ -39,44 +39,45 @@ impl<'a> Accepted<'a> {
         &self.records
     }
 
-    /// The mini-transactions. Nobody may look at the pages of one between its first record and its last.
+    /// The records, grouped by mini-transaction. A mini-transaction's pages must not be visible between its first
+    /// record and its last.
     pub fn mtrs(&self) -> impl Iterator<Item = &[RecordRef<'a>]> {
         self.records
             .split_inclusive(|record| record.header().flags.is_cpl() || self.bugs.has(Planted::HalfMtrShown))
     }
 }
 
-/// See the module.
+/// The state machine that validates the records of a reader's replication stream.
 #[derive(Debug, Default)]
 pub struct ReaderCore {
     applied: Lsn,
-    /// Pages on their way, each with the records that came for it meanwhile.
+    /// The pages being fetched, each with the records that have arrived for it in the meantime.
     loading: BTreeMap<PageId, Vec<u8>>,
     bugs: Bugs,
 }
 
 impl ReaderCore {
-    /// A reader at a consistency point that the writer has granted.
+    /// Creates a reader at a consistency point that the writer has granted.
     pub fn new(applied: Lsn) -> Self {
         Self { applied, ..Self::default() }
     }
 
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// The last record accepted: the read point of fetches that begin now.
+    /// The LSN of the last accepted record, which is the read point for fetches that start now.
     pub fn applied(&self) -> Lsn {
         self.applied
     }
 
-    /// Takes the records from the reader's position up to `vdl`. The driver applies them to its pages before it calls
-    /// anything else here.
+    /// Accepts the records from the reader's position up to `vdl`. The driver must apply them to its pages before it
+    /// calls any other method.
     ///
     /// # Errors
-    /// When they are not exactly those. Nothing has changed then.
+    /// Fails, without changing anything, if `bytes` is not exactly those records.
     pub fn accept<'a>(&mut self, bytes: &'a [u8], vdl: Lsn) -> Result<Accepted<'a>, StreamError> {
         let records = records(bytes).collect::<Result<Vec<_>, _>>()?;
         let mut last = self.applied;
@@ -102,7 +103,7 @@ impl ReaderCore {
         Ok(Accepted { records, bugs: self.bugs })
     }
 
-    /// A page is about to be fetched, as of [`ReaderCore::applied`] now or later.
+    /// Registers a page that is about to be fetched, as of the current or a later [`ReaderCore::applied`].
     pub fn begin_fetch(&mut self, page: PageId) {
         self.loading.entry(page).or_default();
     }
@@ -110,7 +111,7 @@ impl ReaderCore {
     /// Brings a fetched page up to the reader's position.
     ///
     /// # Errors
-    /// When a record does not fit the page.
+    /// Fails if a record cannot be applied to the page.
     pub fn finish_fetch(&mut self, page: &mut Page) -> Result<(), StreamError> {
         for record in records(&self.loading.remove(&page.page_id()).unwrap_or_default()) {
             apply(page, &record?)?;
@@ -118,7 +119,7 @@ impl ReaderCore {
         Ok(())
     }
 
-    /// A fetch has failed.
+    /// Drops the buffered records of a page whose fetch has failed.
     pub fn abandon_fetch(&mut self, page: PageId) {
         self.loading.remove(&page);
     }

@@ -1,7 +1,7 @@
-//! What a volume is after a crash: pure functions over the reports of its sealed segments.
+//! Decides the state of a volume after a crash, as pure functions of its sealed segments' reports.
 //!
-//! There is no redo replay. Recovery finds the last consistency point up to which nothing is missing,
-//! copies what only a few hold, and voids everything above (SIGMOD 2017, section 4.3; SIGMOD 2018,
+//! There is no redo replay. Recovery finds the last consistency point up to which no record is missing, copies the
+//! records that only a few segments have, and truncates everything above (SIGMOD 2017, section 4.3; SIGMOD 2018,
 //! section 2.4). The design's numbered steps are cited below as "step n".
 
 use alloc::sync::Arc;
@@ -15,73 +15,74 @@ use crate::ids::SegmentId;
 use crate::message::SealReport;
 use crate::planted::{Bugs, Planted};
 
-/// The sealed segments of one protection group.
+/// The seal reports of one protection group.
 #[derive(Clone, Debug)]
 pub struct GroupReports {
-    /// The membership that the recovery works with.
+    /// The membership that the recovery uses.
     pub membership: Arc<Membership>,
-    /// At most one report per segment, all of the recovery's epoch.
+    /// At most one report per segment, all with the recovery's epoch.
     pub reports: Vec<SealReport>,
 }
 
-/// What a recovery decides. A function of the reports alone.
+/// The result of a recovery, which depends only on the reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// The volume is complete up to here,
+    /// The LSN up to which no record of the volume is missing.
     pub vcl: Lsn,
-    /// and consistent here: the highest consistency point at or below VCL.
+    /// The highest consistency point at or below VCL.
     pub vdl: Lsn,
-    /// The history that the reports are meant under, and that the new one extends.
+    /// The history under which the reports are interpreted, and which the new history extends.
     pub base_history: Arc<History>,
-    /// The history to write: the base, and everything above VDL that anyone could have allocated.
+    /// The history to write: the base history, plus every LSN above VDL that any writer could have allocated.
     pub history: Arc<History>,
-    /// The highest read floor that any segment persisted: no lower read point can be served.
+    /// The highest read floor that any segment persisted. No lower read point can be served.
     pub read_floor: Lsn,
-    /// Per protection group, its last record at or below VDL.
+    /// For each protection group, its last record at or below VDL.
     pub tails: Vec<Lsn>,
-    /// The highest VDL that any segment persisted. A writer was told that everything up to it is durable: it stays so
-    /// whatever becomes of this recovery, whereas `vdl` is certain only once copies are on write quorums.
+    /// The highest VDL that any segment persisted. A writer has seen everything up to it acknowledged, so it stays
+    /// durable whatever happens to this recovery. In contrast, `vdl` is only certain once the copies are on write
+    /// quorums.
     pub persisted_vdl: Lsn,
-    /// Per protection group, its last record at or below `persisted_vdl`.
+    /// For each protection group, its last record at or below `persisted_vdl`.
     pub persisted_tails: Vec<Lsn>,
 }
 
-/// Why nothing can be decided.
+/// Why no recovery decision can be made.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Undecided {
-    /// Too few clean voters of this group have reported.
+    /// Too few undamaged voters of this group have reported.
     #[error("protection group {0} has too few clean reports")]
     TooFewReports(PgId),
-    /// A segment holds a newer membership than the recovery's: `MembershipCore` has the opener adopt it.
+    /// A segment has a newer membership than the recovery's. `MembershipCore` makes the recovery adopt it.
     #[error("protection group {0} has a newer membership than recovery started with")]
     NewerMembership(PgId),
-    /// The reports contradict each other or themselves; nothing may be written on their word.
+    /// The reports contradict each other or themselves, so nothing may be written based on them.
     #[error("the reports of protection group {0} contradict each other")]
     Contradiction(PgId),
-    /// The nodes hold other groups than the recovery started with. It has to begin again with a survey.
+    /// The nodes store different groups than the recovery started with. It must restart with a new survey.
     #[error("the storage nodes hold other protection groups than recovery started with")]
     OtherGroups,
 }
 
-/// Who must have promised in group 0 before a decision.
+/// The quorum of group 0 that must have promised the epoch before a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Promises {
     WriteQuorum,
-    /// Enough for reads (rule 28).
+    /// A read quorum, which is enough for early reads (rule 28).
     ReadQuorum,
 }
 
-/// A voter's report as it reads under the base history.
+/// A voter's report, with its SCL under the base history.
 #[derive(Clone, Debug)]
 struct Voice<'a> {
     report: &'a SealReport,
     scl: Lsn,
 }
 
-/// Decides what the volume is (steps 3, 4 and 6).
+/// Decides the volume's recovered state (steps 3, 4 and 6).
 ///
 /// # Errors
-/// When more reports are needed, or when these cannot all be true.
+/// Fails if more reports are needed, or the reports are inconsistent.
 pub fn decide(
     epoch: VolumeEpoch,
     allocation_limit: u64,
@@ -114,7 +115,7 @@ pub(crate) fn decide_with(
     let (tails, persisted_tails) = (tails_at(vdl)?, tails_at(persisted)?);
     let limit_from = vdl.max(base.end());
     let upto = limit_from.checked_add(allocation_limit).filter(|upto| *upto < Lsn::MAX);
-    // Only reports that are wrong can bring the numbers to their end.
+    // Only incorrect reports can exhaust the LSN space.
     let mut upto = upto.ok_or(Undecided::Contradiction(PgId::new(0)))?;
     if bugs.has(Planted::VoidOnlySeen) {
         upto = all_voters().map(|r| r.scl).max().unwrap_or(Lsn::ZERO).max(limit_from).next();
@@ -130,7 +131,7 @@ fn numbered(groups: &[GroupReports]) -> impl Iterator<Item = (PgId, &GroupReport
     (0_u32..).map(PgId::new).zip(groups)
 }
 
-/// The reports that count: of members that have reached their join point and can read back what they hold.
+/// The reports that count: those of members that have reached their join point and can read back their data.
 pub(crate) fn voters(group: &GroupReports, bugs: Bugs) -> impl Iterator<Item = &SealReport> {
     let is_member = |r: &&SealReport| group.membership.member(r.from.segment).is_some();
     let joined = move |r: &&SealReport| r.joined || bugs.has(Planted::JoinerCountsEarly);
@@ -144,8 +145,8 @@ impl SealReport {
     }
 }
 
-/// Whether enough have reported for this group: a read quorum of voters, and for group 0 promises of a
-/// write quorum, so that two recoveries cannot both get past it (step 2).
+/// Checks that enough of a group's segments have reported: a read quorum of voters. Group 0 also needs promises from a
+/// write quorum, so that two recoveries cannot both pass (step 2).
 fn check_group(
     pg: PgId,
     group: &GroupReports,
@@ -170,12 +171,12 @@ fn check_group(
     if enough { Ok(()) } else { Err(Undecided::TooFewReports(pg)) }
 }
 
-/// The history to start from (step 6): of the lowest, over groups, of the highest history epoch in a group.
-/// A newer one was written by a recovery that never opened, because opening needs a write quorum of every
-/// group; its range must not be believed, for it would kill what a later writer was acknowledged (rule 10).
+/// Chooses the base history (step 6): the one whose epoch is the minimum, over all groups, of each group's highest
+/// history epoch. A newer one was written by a recovery that never completed, because completion needs a write quorum
+/// of every group. Its range must be ignored, or it would truncate records acknowledged to a later writer (rule 10).
 fn base_history(groups: &[GroupReports], epoch: VolumeEpoch, bugs: Bugs) -> Arc<History> {
     let highest = |g: &GroupReports| voters(g, bugs).map(|r| r.history.epoch()).max();
-    // An empty last group may be one that writers have opened without.
+    // Ignore an empty last group, because writers may have opened the volume without it.
     let is_empty =
         |g| voters(g, bugs).all(|r| r.scl == Lsn::ZERO) && !bugs.has(Planted::AbandonedHistoryBelieved);
     let witnesses = match groups {
@@ -194,7 +195,7 @@ fn base_history(groups: &[GroupReports], epoch: VolumeEpoch, bugs: Bugs) -> Arc<
     found.map_or_else(|| Arc::new(History::new(VolumeEpoch::ZERO)), Arc::clone)
 }
 
-/// Only for the planted bug of that name: the union of every range that any report lists.
+/// The union of all ranges in all reports. Only used by the injected bug `HistoryMerged`.
 fn merged<'a>(all: impl Iterator<Item = &'a Arc<History>>, epoch: VolumeEpoch) -> History {
     let mut ranges: Vec<_> = all.flat_map(|h| h.ranges().iter().copied()).collect();
     ranges.sort_by_key(|r| (r.after, core::cmp::Reverse(r.upto)));
@@ -206,9 +207,9 @@ fn merged<'a>(all: impl Iterator<Item = &'a Arc<History>>, epoch: VolumeEpoch) -
     union
 }
 
-/// The report that speaks for a group (step 3): the one with the **highest** SCL. A write quorum holds
-/// every acknowledged record and shares a segment with these voters, so the highest SCL reaches them all;
-/// with a lower one, acknowledged commits would be lost (rule 9).
+/// Chooses the report that represents a group (step 3): the one with the **highest** SCL. Every acknowledged record is
+/// on a write quorum, which intersects these voters, so the highest SCL covers them all. A lower one would lose
+/// acknowledged commits (rule 9).
 fn group_voice<'a>(
     pg: PgId,
     group: &'a GroupReports,
@@ -227,7 +228,7 @@ fn group_voice<'a>(
     chosen.ok_or(Undecided::Contradiction(pg))
 }
 
-/// Whether a report's positions fit together. It came over the network.
+/// Whether a report's positions are consistent with each other. The report comes from the network and is not trusted.
 fn check_report(report: &SealReport) -> bool {
     let runs_link = report.chain.windows(2).all(|w| w[1].prev_volume >= w[0].last);
     let starts = report.chain.first().is_none_or(|r| r.first > report.persisted_vdl);
@@ -237,8 +238,8 @@ fn check_report(report: &SealReport) -> bool {
     runs_link && starts && cpls_inside && base_below && ends == report.scl
 }
 
-/// A report's SCL under the base history, which may be newer than the reporter's own: whatever it holds
-/// from the first voided record on is dead. Nothing when even its base is.
+/// A report's SCL under the base history, which may be newer than the segment's own. Its records from the first
+/// truncated one on do not count. Returns `None` if even its chain base is truncated.
 pub(crate) fn live_scl(report: &SealReport, base: &History) -> Option<Lsn> {
     if base.is_voided(report.chain_base) {
         return None;
@@ -254,8 +255,8 @@ pub(crate) fn live_scl(report: &SealReport, base: &History) -> Option<Lsn> {
     Some(scl)
 }
 
-/// Walks the volume chain from the highest persisted VDL (step 4): VCL is where it breaks, VDL the last
-/// consistency point before.
+/// Follows the volume's record chain from the highest persisted VDL (step 4). VCL is where the chain breaks, and VDL is
+/// the last consistency point up to there.
 fn walk(persisted_vdl: Lsn, voices: &[Voice<'_>]) -> (Lsn, Lsn) {
     let runs_of = |v: &Voice<'_>| -> Vec<LsnRun> {
         let live = v.report.chain.iter().filter(|r| r.first <= v.scl);
@@ -270,7 +271,7 @@ fn walk(persisted_vdl: Lsn, voices: &[Voice<'_>]) -> (Lsn, Lsn) {
         }
         vcl = vcl.max(run.last);
     }
-    // A report under an older history may list consistency points that are dead: those above its live SCL.
+    // A report under an older history may list truncated consistency points, namely those above its live SCL.
     let cpls = voices.iter().flat_map(|v| v.report.cpls.iter().filter(|c| **c <= v.scl));
     let vdl = cpls.copied().filter(|c| *c > persisted_vdl && *c <= vcl).max().unwrap_or(persisted_vdl);
     (vcl, vdl)

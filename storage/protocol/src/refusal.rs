@@ -1,107 +1,112 @@
-//! Why a segment does not do what it was asked. Every refusal names what the asker needs to know next.
+//! The reasons for which a segment rejects a request. Each carries the information that the requester needs for its
+//! next step.
 
 use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
 
 use crate::ids::RequestId;
 use crate::message::{Address, Message, Refused};
 
-/// The request number of a refusal that answers nothing: the node has records that its disk has no room for.
+/// The request ID of an unsolicited rejection that reports that the node's disk has no space for its records.
 pub const DISK_FULL_NOTICE: RequestId = RequestId::new(1 << 59);
-/// Likewise: the node's disk will soon be full, so the writer is to keep few records on their way.
+/// The request ID of an unsolicited rejection that reports a nearly full disk, so that the writer keeps few records in
+/// flight.
 pub const DISK_LOW_NOTICE: RequestId = RequestId::new(1 << 55);
-/// The number of a request for status that also lets the node use its disk's reserve: records that free space are waiting.
+/// The ID of a status request that also lets the node use its disk reserve, because records that free space are
+/// waiting.
 pub const USE_RESERVE_REQUEST: RequestId = RequestId::new(1 << 55 | 1);
-/// For how long one such request counts.
+/// How long one such request keeps the disk reserve open.
 pub const USE_RESERVE_FOR: core::time::Duration = core::time::Duration::from_secs(3);
 
-/// A segment's reason for refusing a request.
+/// Why a segment rejects a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// A newer volume epoch has been promised: the asker is fenced, for good.
+    /// The segment has promised a newer volume epoch, so the requester is permanently fenced.
     #[error("fenced: volume epoch {current} has been promised")]
     Fenced {
-        /// The newest epoch promised.
+        /// The newest epoch that the segment has promised.
         current: VolumeEpoch,
     },
-    /// The history of the asked epoch is not durable here yet; it must be written first.
+    /// The history of the request's epoch is not durable on the segment yet, and must be written first.
     #[error("the history of this volume epoch is not installed; that of epoch {installed} is")]
     NeedHistory {
-        /// The epoch of the history that is durable here.
+        /// The epoch of the history that is durable on the segment.
         installed: VolumeEpoch,
     },
-    /// The asker's membership has been replaced.
+    /// The requester's membership has been superseded.
     #[error("membership epoch {current} has replaced the one asked under")]
     StaleMembership {
-        /// The newest membership epoch here.
+        /// The segment's newest membership epoch.
         current: MembershipEpoch,
     },
-    /// The asker's membership is not durable here yet; it must be written first.
+    /// The requester's membership is not durable on the segment yet, and must be written first.
     #[error("this membership is not installed; that of epoch {installed} is")]
     NeedMembership {
-        /// The epoch of the membership that is durable here.
+        /// The epoch of the membership that is durable on the segment.
         installed: MembershipEpoch,
     },
-    /// The segment is not complete up to what is asked; another one is.
+    /// The segment lacks records up to the requested LSN. Another segment has them.
     #[error("complete only up to {scl}")]
     Behind {
         /// The segment's SCL.
         scl: Lsn,
     },
-    /// Versions as old as the read point may have been collected.
+    /// Page versions as old as the read point may have been garbage-collected.
     #[error("the read point is below the read floor {floor}")]
     BelowReadFloor {
-        /// The lowest read point still served.
+        /// The lowest read point that is still served.
         floor: Lsn,
     },
-    /// The node does not hold this segment. It is not an empty one: a segment is created before it is used.
+    /// The node does not have this segment. That never means an empty segment, because segments are created before they
+    /// are used.
     #[error("no such segment here")]
     UnknownSegment,
     /// The page lies outside the segment's range.
     #[error("the page lies in another protection group")]
     WrongPage,
-    /// The records contradict what the segment holds, or are voided: the asker has a fault.
+    /// The records conflict with the segment's or are truncated, which indicates a fault in the requester.
     #[error("the records contradict the segment's")]
     BadRecords,
-    /// The records do not link and too many such already wait; records in between must come first.
+    /// The records leave a gap, and too many such records are already waiting. The missing records must arrive first.
     #[error("too many records wait for a gap to close")]
     TooManyGaps,
-    /// A flush failed: the segment's log is dead and the segment must be rebuilt from its peers.
+    /// A flush failed, so the segment's log is unusable and the segment must be rebuilt from its peers.
     #[error("the segment's log is dead after a failed flush")]
     LogDead,
     /// Records or pages that were durable cannot be read back.
     #[error("damaged on media")]
     Damaged,
-    /// The disk is full; freeing space resumes service.
+    /// The disk is full. Service resumes when space is freed.
     #[error("out of space")]
     OutOfSpace,
-    /// The records asked for have been collected; their effect is in the pages.
+    /// The requested records have been garbage-collected. Their changes are in the pages.
     #[error("records at or below {floor} have been collected")]
     RecordsCollected {
-        /// The highest LSN whose records are gone.
+        /// The highest LSN that has been garbage-collected.
         floor: Lsn,
     },
-    /// A tail segment has shed what is asked for, and has no pages in its place.
+    /// A tail segment has trimmed the requested data, and has no pages to offer instead.
     #[error("a tail segment keeps no pages")]
     NoPages,
-    /// The history voids records of which this segment no longer knows the links; it must be rebuilt.
+    /// The history truncates records that this segment no longer tracks individually, so the segment must be rebuilt.
     #[error("the history voids records at or below {linked}, which can no longer be undone here")]
     HistoryTooDeep {
-        /// The record up to which links are no longer known one by one.
+        /// The LSN up to which records are no longer tracked individually.
         linked: Lsn,
     },
 }
 
-/// The request number of a refusal that answers nothing, and has the fill of the node's log in its low 16 bits. Bits 63
-/// and 60 mark answers to the reads of writers and readers, so those of releases up to 0.5.0 drop it as one that nobody waits for.
+/// The request ID of an unsolicited rejection that reports the node's log usage in its low 16 bits. Bits 63 and 60 mark
+/// responses to writers' and readers' reads, so releases up to 0.5.0 drop it as an unexpected read response.
 const LOG_FILL_NOTICE: u64 = 1 << 63 | 1 << 60 | 1 << 55;
 
-/// Tells a writer how full a node's log is: 0 up to its lazy share, and 1000 when records find no room.
+/// Creates a notice of how full a node's log is, in thousandths: 0 up to the share that it may fill lazily, and 1000
+/// when there is no space for records.
 pub fn log_fill_notice(from: Address, permille: u16) -> Message {
     let request = RequestId::new(LOG_FILL_NOTICE | u64::from(permille));
     Message::Refused(Refused { from, request, reason: Refusal::OutOfSpace })
 }
 
-/// The fill that a message reports, if it is a [`log_fill_notice`].
+/// The log usage that a message reports, if it is a [`log_fill_notice`].
 pub fn log_fill_of(message: &Message) -> Option<u16> {
     let Message::Refused(refused) = message else { return None };
     u16::try_from(refused.request.get() ^ LOG_FILL_NOTICE).ok()

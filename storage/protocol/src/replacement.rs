@@ -1,9 +1,9 @@
-//! Replacing one segment of a protection group by another, step by step (SIGMOD 2018, section 4.1).
+//! Replaces one segment of a protection group with another, step by step (SIGMOD 2018, section 4.1).
 //!
-//! The driver asks `next_step` whenever something may have changed, carries the step out, and says what came of
-//! it; asked again it names the same step again, so that nothing depends on a message or an answer that is lost.
-//! I/O goes on throughout. Every step is in the metadata store before it is in force, so a writer that ends
-//! half-way leaves a membership from which the next one's `resume` goes on.
+//! The driver calls `next_step` whenever something may have changed, performs the step, and reports the result. Until
+//! then `next_step` returns the same step, so a lost message or response does no harm. I/O continues throughout. Every
+//! step is in the metadata store before it takes effect, so if a writer stops halfway, the next one can `resume` from
+//! the stored membership.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -15,39 +15,39 @@ use crate::message::{Address, CreateSegment, Status};
 use crate::quorum::QuorumError;
 use crate::writer::WriterCore;
 
-/// What a new segment is made with, besides what its membership says.
+/// The parameters for creating a segment, other than its membership.
 #[derive(Clone, Copy, Debug)]
 pub struct NewSegment {
-    /// The volume.
+    /// The volume that the segment belongs to.
     pub volume: VolumeId,
-    /// Pages in each segment of the volume.
+    /// The number of pages in each segment of the volume.
     pub segment_pages: u64,
-    /// The number of the request to make it.
+    /// The ID of the creation request.
     pub request: RequestId,
 }
 
-/// Where a replacement stands, and what the driver has to do.
+/// The state of a replacement, and what the driver must do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplacementState {
-    /// Send this to the node of the joining segment until it is answered, then `on_created` (rule 13).
+    /// Send this to the joining segment's node until it responds, then call `on_created` (rule 13).
     Create(Box<CreateSegment>),
-    /// Put this membership into the metadata store in the place of the one before, by compare-and-set; then
-    /// `on_named`, or `on_overtaken`. Whether it was done before a crash is seen there.
+    /// Replace the previous membership in the metadata store with this one, by compare-and-set, then call
+    /// `on_published` or `on_superseded`. The store shows whether this was already done before a crash.
     Name(Arc<Membership>),
-    /// Hand this to `WriterCore::change_membership`, and connect the segments that are new in it.
+    /// Pass this to `WriterCore::change_membership`, and connect to its new segments.
     Install(Arc<Membership>),
-    /// Wait: the membership is not on a write quorum of both sides yet.
+    /// Wait until the membership is on a write quorum of both alternatives.
     Settling,
-    /// Wait: the joining segment has not reached its join point. Its peers fill it.
+    /// Wait until the joining segment has reached its join point. Its peers send it the data.
     Filling,
-    /// The group is whole again, under this membership.
+    /// The replacement is complete, with this membership.
     Done(Arc<Membership>),
-    /// The metadata store has another membership than this replacement started from, or it was given up before it was
-    /// named: look there, start anew.
+    /// The store's membership differs from the one that this replacement started from, or the replacement was abandoned
+    /// before it was published. Reread the store and start again.
     Overtaken,
 }
 
-/// What the present step leads to.
+/// The internal phase of a replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
     Creating(Box<CreateSegment>),
@@ -57,27 +57,27 @@ enum Phase {
     Overtaken,
 }
 
-/// See the module.
+/// The state machine that replaces one segment of a protection group with another.
 #[derive(Clone, Debug)]
 pub struct ReplacementCore {
     pg: PgId,
     leaving: SegmentId,
     joining: SegmentId,
-    /// The membership that the phase is about: the one to be named, installed, or in force.
+    /// The membership that the current phase concerns: the one being published, being installed, or in effect.
     target: Arc<Membership>,
     phase: Phase,
     gives_up: bool,
 }
 
 impl ReplacementCore {
-    /// Begins to replace `failed` by a segment that nobody has heard of, on any node: the same one with an empty
-    /// disk, say. Its identity was taken from the metadata store and is never used again. The join point is set
-    /// here: what is durable in the group now. From here on the writer counts nothing as durable that misses the
-    /// write quorum of the next membership. A record that got past the join point on the old quorum alone, before the
-    /// change is installed, would be missing in a read quorum that the joining segment is part of by then.
+    /// Starts replacing `failed` with a brand-new segment on any node, such as the same node with an empty disk. Its ID
+    /// comes from the metadata store and is never reused. The join point is set here, to the group's current PGCL. From
+    /// now on the writer counts a record as durable only if it also meets the next membership's write quorum. Otherwise
+    /// a record above the join point that reached only the old quorum, before the change is installed, could be missing
+    /// from a later read quorum that includes the joining segment.
     ///
     /// # Errors
-    /// When the group is being changed already or lacks `failed`, or when the quorums would not overlap.
+    /// Fails if the group is already being changed or does not contain `failed`, or if the quorums would not overlap.
     pub fn begin(
         writer: &mut WriterCore,
         pg: PgId,
@@ -90,8 +90,8 @@ impl ReplacementCore {
         if known.alternatives().len() != 1 {
             return Err(QuorumError::NotReplaceable);
         }
-        // A join point of zero would make it a founding member, which counts from the start. Nothing was
-        // durable when such a group was made; here something may be by the time the change is in force.
+        // A join point of zero would mark an original member, which counts from the start. That is safe for a new,
+        // empty group, but here records may be durable by the time that the change takes effect.
         let join_point = join_point.max(Lsn::ZERO.next());
         let joining = Member { join_point, ..joining };
         let target = Arc::new(known.replacing(failed, joining)?);
@@ -109,8 +109,8 @@ impl ReplacementCore {
         Ok(ReplacementCore { pg, leaving: failed, joining: joining.segment, target, phase, gives_up: false })
     }
 
-    /// Goes on with a change that the metadata store names and an earlier writer did not finish; nothing when
-    /// the membership is not in the middle of one. Of nested changes the newest comes first.
+    /// Resumes a change that is in the metadata store but that an earlier writer did not finish. Returns `None` if the
+    /// membership has no change in progress. Of nested changes, the newest is resumed first.
     pub fn resume(pg: PgId, known: &Arc<Membership>) -> Option<ReplacementCore> {
         let joining = known.members().last().filter(|_| known.alternatives().len() > 1)?.segment;
         let with = known.alternatives().iter().find(|p| p.write.names(joining))?;
@@ -125,27 +125,27 @@ impl ReplacementCore {
         self.pg
     }
 
-    /// The segment that leaves, unless the change is taken back.
+    /// The segment that is leaving, unless the change is reverted.
     pub fn leaving(&self) -> SegmentId {
         self.leaving
     }
 
-    /// The segment that joins.
+    /// The segment that is joining.
     pub fn joining(&self) -> SegmentId {
         self.joining
     }
 
-    /// What was durable when the change began: the joining segment counts once it holds that.
+    /// The group's durable LSN when the change began. The joining segment counts once it has reached it.
     pub fn join_point(&self) -> Lsn {
         self.target.member(self.joining).map_or(Lsn::ZERO, |member| member.join_point)
     }
 
-    /// The change is taken back, if it is not complete before.
+    /// Reverts the change, unless it completes first.
     pub fn give_up(&mut self) {
         self.gives_up = true;
     }
 
-    /// The joining segment exists, durably. Its `Status` is the answer to `Create`.
+    /// Handles the `Status` response to `Create`, which shows that the joining segment durably exists.
     pub fn on_created(&mut self, status: &Status) {
         let is_it = status.from == Address { pg: self.pg, segment: self.joining };
         if is_it && matches!(self.phase, Phase::Creating(_)) {
@@ -153,22 +153,23 @@ impl ReplacementCore {
         }
     }
 
-    /// The metadata store has the membership that `Name` asked for.
+    /// Reports that the metadata store now has the membership from `Publish`.
     pub fn on_named(&mut self) {
         if self.phase == Phase::Naming {
             self.phase = Phase::Installing;
         }
     }
 
-    /// The metadata store has another one, or a newer writer has.
+    /// Reports that the metadata store has a different membership, or that there is a newer writer.
     pub fn on_overtaken(&mut self) {
         self.phase = Phase::Overtaken;
     }
 
-    /// What is to be done now, as far as the writer has come.
+    /// Returns the next step, given the writer's progress.
     ///
     /// # Errors
-    /// When the next membership's quorums would not overlap: a fault of the memberships, not of a moment.
+    /// Fails if the next membership's quorums would not overlap. That is a permanent fault in the memberships, not a
+    /// transient one.
     pub fn next_step(&mut self, writer: &mut WriterCore) -> Result<ReplacementState, QuorumError> {
         loop {
             let in_force = writer.membership(self.pg).map(|m| m.epoch());
@@ -205,12 +206,12 @@ impl ReplacementCore {
         }
     }
 
-    /// Whether both segments are still members.
+    /// Whether both the leaving and the joining segment are still members.
     fn is_between(&self) -> bool {
         self.target.member(self.leaving).is_some() && self.target.member(self.joining).is_some()
     }
 
-    /// Whether the joining segment holds all that was durable when it joined (rule 8).
+    /// Whether the joining segment has everything that was durable when it joined (rule 8).
     fn is_complete(&self, writer: &WriterCore) -> bool {
         self.target.member(self.joining).is_some_and(|member| writer.has_joined(self.pg, member))
     }

@@ -1,7 +1,7 @@
-//! The writer's list of its readers: what they still need, and when one is given up.
+//! The writer's list of its readers: what they still need retained, and when one is evicted.
 //!
-//! A *barrier* is a record that a reader may pass only in the stream of the writer that logged it. So a reader that was given up
-//! cannot go on under a later writer, whatever the routers and the metadata store remember.
+//! A *barrier* is a record that a reader may pass only in the stream of the writer that logged it. So an evicted reader
+//! cannot continue under a later writer, whatever state the routers and the metadata store have.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -10,22 +10,22 @@ use redoubt_page::Lsn;
 use crate::planted::{Bugs, Planted};
 use crate::throttle::Pressure;
 
-/// A reader that has applied nothing for so long slows writers no more.
+/// A reader that has applied nothing for this long no longer slows down writers.
 const PROGRESS_MS: u64 = 1000;
 
-/// The oldest things that an instance may still ask for.
+/// The oldest page versions and snapshots that an instance may still need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Floors {
-    /// No page is read as of an earlier position. Holds the nodes' log.
+    /// No page is read as of an earlier LSN. This holds back the nodes' log.
     pub read_point: Lsn,
-    /// No snapshot is older. With `xmin`, holds vacuum.
+    /// No snapshot is older than this. Together with `xmin`, it holds back vacuum.
     pub snapshot: Lsn,
-    /// Every transaction below is settled for every snapshot.
+    /// Every transaction below this ID has finished as seen by every snapshot.
     pub xmin: u64,
 }
 
 impl Floors {
-    /// What both need.
+    /// The floors that satisfy both: the minimum of each field.
     pub fn lowest(self, other: Self) -> Self {
         Self {
             read_point: self.read_point.min(other.read_point),
@@ -39,33 +39,33 @@ impl Floors {
 struct Entry {
     floors: Floors,
     heard_ms: u64,
-    /// When its read point last rose.
+    /// When the reader's read point last advanced.
     advanced_ms: Option<u64>,
 }
 
-/// See the module. Readers are named by a number that each start of a process draws anew.
+/// The writer's list of its readers. Each is identified by a number that its process chooses anew at each start.
 #[derive(Debug)]
 pub struct Roster {
     timeout_ms: u64,
     max_lag_bytes: u64,
-    /// The end of the stream: where the next reader will begin.
+    /// The end of the stream, where the next reader will start.
     head: Floors,
     streamed_bytes: u64,
-    /// Positions that some reader has not passed, with the bytes streamed before them.
+    /// The LSNs that some reader has not passed yet, each with the number of bytes streamed before it.
     marks: VecDeque<(Lsn, u64)>,
     readers: BTreeMap<u64, Entry>,
-    /// For each barrier that is not in the log yet, the floors that hold vacuum until it is.
+    /// For each barrier that is not logged yet, the floors that hold back vacuum until it is.
     unlogged_barriers: VecDeque<Floors>,
-    /// How many of them the driver has been asked for.
+    /// How many of those barriers the driver has been requested to log.
     requested_barriers: usize,
     bugs: Bugs,
 }
 
 impl Roster {
-    /// No readers, and a stream that begins at `head`.
+    /// Creates a roster without readers, for a stream that starts at `head`.
     pub fn new(head: Floors, timeout_ms: u64, max_lag_bytes: u64) -> Self {
         let (marks, readers, bugs) = Default::default();
-        // For readers that this writer is not told of.
+        // Start with one barrier, for readers that this writer does not know about.
         let unlogged_barriers = [Floors::default()].into();
         Self {
             timeout_ms,
@@ -80,7 +80,7 @@ impl Roster {
         }
     }
 
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
@@ -89,27 +89,27 @@ impl Roster {
         }
     }
 
-    /// A new reader begins at the end of the stream.
+    /// Adds a new reader, which starts at the end of the stream.
     pub fn attach(&mut self, reader: u64, now_ms: u64) {
         self.readers.insert(reader, Entry { floors: self.head, heard_ms: now_ms, advanced_ms: None });
     }
 
-    /// A reader of the writer before may need anything, until it reports.
+    /// Adds a reader of the previous writer. Everything is retained for it until it reports its floors.
     pub fn inherit(&mut self, reader: u64, now_ms: u64) {
         self.readers.insert(reader, Entry { floors: Floors::default(), heard_ms: now_ms, advanced_ms: None });
     }
 
-    /// Whether a reader's floors count.
+    /// Whether the reader is in the roster, so that its floors are respected.
     pub fn contains(&self, reader: u64) -> bool {
         self.readers.contains_key(&reader)
     }
 
-    /// Silence until now is not held against anybody.
+    /// Restarts every reader's timeout.
     pub fn excuse(&mut self, now_ms: u64) {
         self.readers.values_mut().for_each(|entry| entry.heard_ms = now_ms);
     }
 
-    /// A reader says what it needs.
+    /// Handles a reader's report of its floors.
     pub fn on_report(&mut self, reader: u64, floors: Floors, now_ms: u64) {
         if let Some(entry) = self.readers.get_mut(&reader) {
             let has_advanced = floors.read_point > entry.floors.read_point;
@@ -118,7 +118,7 @@ impl Roster {
         }
     }
 
-    /// The stream has grown by so many bytes of records.
+    /// Records that `bytes` more bytes of records were streamed, up to `head`.
     pub fn on_streamed(&mut self, head: Floors, bytes: u64) {
         if bytes > 0 {
             self.marks.push_back((head.read_point, self.streamed_bytes));
@@ -127,7 +127,7 @@ impl Roster {
         self.marks.drain(..self.marks_up_to(self.floors().read_point));
     }
 
-    /// Bytes of records above a position that some reader is at.
+    /// The number of bytes streamed above an LSN that some reader is at.
     fn bytes_above(&self, lsn: Lsn) -> u64 {
         self.marks.get(self.marks_up_to(lsn)).map_or(0, |(_, before)| self.streamed_bytes - before)
     }
@@ -136,7 +136,7 @@ impl Roster {
         self.marks.partition_point(|(mark, _)| *mark <= lsn)
     }
 
-    /// How much the readers that are behind, and still make progress, slow heavy sessions.
+    /// The backpressure on heavy sessions from readers that are lagging but still making progress.
     pub fn pressure(&self, now_ms: u64) -> Option<Pressure> {
         let advancing = |entry: &&Entry| entry.advanced_ms.is_some_and(|at_ms| now_ms < at_ms + PROGRESS_MS);
         let lags =
@@ -144,7 +144,7 @@ impl Roster {
         Pressure::of_reader(lags.max()?, self.max_lag_bytes)
     }
 
-    /// Readers that are silent or too far behind. They count until [`Roster::remove`].
+    /// The readers that have timed out or are too far behind. They still count until [`ReaderRoster::remove`].
     pub fn overdue(&self, now_ms: u64) -> Vec<u64> {
         let is_overdue = |entry: &Entry| {
             now_ms > entry.heard_ms + self.timeout_ms
@@ -153,32 +153,33 @@ impl Roster {
         self.readers.iter().filter(|(_, entry)| is_overdue(entry)).map(|(reader, _)| *reader).collect()
     }
 
-    /// A reader gets no further record, from this writer or a later one.
+    /// Evicts a reader. It gets no further records from this writer or any later one.
     pub fn remove(&mut self, reader: u64) {
         self.unlogged_barriers.push_back(self.floors());
         self.readers.remove(&reader);
     }
 
-    /// Whether the driver has to log one more barrier, and then call [`Roster::on_barrier_logged`].
+    /// Whether the driver must log another barrier, and then call [`ReaderRoster::on_barrier_logged`].
     pub fn poll_barrier(&mut self) -> bool {
         let is_due = self.requested_barriers < self.unlogged_barriers.len();
         self.requested_barriers += usize::from(is_due);
         is_due
     }
 
-    /// The oldest barrier that was asked for has its LSN.
+    /// Reports that the oldest requested barrier has been assigned its LSN.
     pub fn on_barrier_logged(&mut self) {
         self.unlogged_barriers.pop_front();
         self.requested_barriers = self.requested_barriers.saturating_sub(1);
     }
 
-    /// What vacuum must keep. The nodes' log need not wait for a barrier, because a read below the floor fails.
+    /// The floors that vacuum must respect. The nodes' log need not wait for a barrier, because a read below the read
+    /// floor fails.
     pub fn vacuum_floors(&self) -> Floors {
         let held = self.unlogged_barriers.iter().filter(|_| !self.bugs.has(Planted::VacuumBeforeBarrier));
         held.copied().fold(self.floors(), Floors::lowest)
     }
 
-    /// What must be kept for the readers, present and to come.
+    /// The floors needed by current and future readers.
     pub fn floors(&self) -> Floors {
         let counted = self.readers.values().filter(|_| !self.bugs.has(Planted::FloorForgotten));
         counted.fold(self.head, |lowest, entry| lowest.lowest(entry.floors))

@@ -1,8 +1,9 @@
-//! A segment's side of the protocol: receive, link, count what is durable, acknowledge, promise, answer.
+//! A segment's side of the protocol: it receives and links records, acknowledges them once durable, promises epochs,
+//! and responds to requests.
 //!
-//! The machine owns positions and promises; bytes, files and sockets are the driver's. Every entry point
-//! takes an event and leaves outputs to be polled; nothing waits. The driver carries outputs out **in the
-//! order given**, as far as one kind of device is concerned, and reports completions.
+//! The state machine owns the positions and promises. The driver owns the bytes, files and sockets. Every entry point
+//! takes an event and queues outputs to be polled, and none blocks. The driver executes the outputs for each kind of
+//! device **in the order given**, and reports their completion.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -22,31 +23,31 @@ use crate::refusal::Refusal;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Health {
     Running,
-    /// A flush failed. The log is dead: nothing is retried on it.
+    /// A flush failed. The log is unusable, and nothing is retried on it.
     LogDead,
 }
 
-/// An intent given out and not yet reported durable.
+/// A request to persist records that the driver has not yet reported durable.
 #[derive(Clone, Copy, Debug)]
 struct Unflushed {
     token: PersistToken,
-    /// The first record, or zero for positions alone.
+    /// The LSN of the first record, or zero if only positions are written.
     first: Lsn,
     positions: Positions,
     from: Origin,
 }
 
-/// A control state given out and not yet reported durable, and who waits for it.
+/// A control state that the driver has not yet reported durable, and the request that is waiting for it.
 #[derive(Clone, Debug)]
 struct UnflushedControl {
     token: ControlToken,
     control: ControlState,
     then: Option<(Origin, RequestId, Then)>,
-    /// Only for a planted bug: a report taken too early.
+    /// A report taken too early. Only used by an injected bug.
     early_report: Option<SealReport>,
 }
 
-/// What to answer once a control state is durable.
+/// The response to send once a control state is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Then {
     Seal,
@@ -55,43 +56,43 @@ enum Then {
     Status,
 }
 
-/// See the module.
+/// The state machine of one segment.
 #[derive(Debug)]
 pub struct SegmentCore {
-    /// Durable promises.
+    /// The control state that is durable.
     durable: ControlState,
-    /// Promises made and on their way to the disk; older epochs are refused from here on already.
+    /// The newest control state, which may still be being flushed. Older epochs are already rejected.
     promised: ControlState,
     unflushed_control: VecDeque<UnflushedControl>,
     next_control_token: u64,
-    /// The seal that an epoch was first promised to (rule 25). A restart forgets it.
+    /// The seal to which an epoch was first promised (rule 25). It is lost on restart.
     first_seal: Option<Seal>,
     links: Links,
     unflushed: VecDeque<Unflushed>,
     next_token: u64,
-    /// The newest positions heard of.
+    /// The newest positions received.
     heard: Positions,
     /// The newest positions persisted.
     persisted: Positions,
     coalesced: Lsn,
     collected: Lsn,
-    /// Where SCL changes are pushed, unasked: whoever appended last.
+    /// The sender of the last append, to which SCL changes are pushed unsolicited.
     writer: Option<Origin>,
-    /// The transfer of pages to this segment.
+    /// The incoming page transfer, if any.
     receiver: Receiver,
     tail: tail::Tail,
     health: Health,
     clean: bool,
     out_of_space: bool,
-    /// Nothing is taken that leaves a gap: it would wait in a log that has no room for what it waits for.
+    /// Whether records that leave a gap are rejected, because the log has no space for the records that would close it.
     is_cramped: bool,
     outputs: VecDeque<CompactOutput>,
     bugs: Bugs,
 }
 
 impl SegmentCore {
-    /// A segment whose control state is durable and whose log begins at a restore point (all zero for one
-    /// just created). What the log holds above it is fed to `restore_batch`, in log order, before any event.
+    /// Restores a segment from its durable control state and a restore point, which is all zero for a new segment. Pass
+    /// the log's contents above that point to `restore_batch`, in log order, before any event.
     pub fn restore(control: ControlState, point: RestorePoint) -> SegmentCore {
         let positions = Positions {
             volume_epoch: control.volume_epoch,
@@ -110,7 +111,7 @@ impl SegmentCore {
             next_token: 1,
             heard: positions,
             persisted: positions,
-            // Between `linked` and the persisted VDL the group has no record, so nothing is lost by this.
+            // The group has no record between `linked` and the persisted VDL, so this loses nothing.
             coalesced: point.coalesced.min(point.linked),
             collected: point.collected.min(point.linked),
             writer: None,
@@ -127,12 +128,11 @@ impl SegmentCore {
         core
     }
 
-    /// Takes in what a scan of the log found: records that are durable, with the positions logged beside
-    /// them. Voided records are left out: a log keeps them until it is recycled. Returns the parts that
-    /// count, for the driver's index.
+    /// Adds durable records found by a log scan, with the positions logged alongside them. Truncated records are
+    /// skipped, since a log keeps them until it is recycled. Returns the accepted parts, for the driver's index.
     ///
     /// # Errors
-    /// `BadRecords` when the records contradict those before: the log is damaged.
+    /// Returns `BadRecords` if the records conflict with earlier ones, which means that the log is damaged.
     pub fn restore_batch(
         &mut self,
         batch: Option<&RecordBatch>,
@@ -163,20 +163,21 @@ impl SegmentCore {
         Ok(taken)
     }
 
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
         if self.bugs.has(Planted::VolatileEpoch) {
-            // Planted right after a restart: what was promised and is in no history yet is forgotten.
+            // This is injected right after a restart. It loses any promised epoch that is not in a history yet.
             self.durable.volume_epoch = self.durable.history_writer;
             self.promised = self.durable.clone();
         }
     }
 
-    /// Handles a message addressed to this segment. Answers are ignored, and ranges, which go to `admit_range`.
+    /// Handles a message addressed to this segment. Responses are ignored, and so are range reads, which go to
+    /// `admit_range`.
     pub fn on_message(&mut self, from: Origin, message: Message) {
-        // A restart may have found what was missing; nothing else would say so in an idle group.
+        // A restart may have recovered the missing records, and in an idle group nothing else would trigger the join.
         self.join_if_reached();
         self.note_recovery(from, &message);
         match message {
@@ -208,7 +209,7 @@ impl SegmentCore {
         }
     }
 
-    /// Takes records from the writer (SIGMOD 2017, figure 4, steps 1 and 2).
+    /// Handles records from the writer (SIGMOD 2017, figure 4, steps 1 and 2).
     pub fn on_append(&mut self, from: Origin, append: Append) {
         self.join_if_reached();
         if let Err(reason) = self.admit_append(&append) {
@@ -219,7 +220,7 @@ impl SegmentCore {
         self.join_if_reached();
         match append.batch {
             None => self.persist_positions_alone(from),
-            // A log that fills up with what must wait has no room left for what it waits for.
+            // A log that fills up with waiting records has no space left for the records that they wait for.
             Some(batch) if self.is_beyond_images(&batch) || self.leaves_gap_when_cramped(&batch) => {
                 self.refuse(from, RequestId::new(0), Refusal::TooManyGaps);
             }
@@ -234,14 +235,14 @@ impl SegmentCore {
             return Err(Refusal::BadRecords);
         }
         let Some(batch) = &append.batch else { return Ok(()) };
-        // A writer allocates only above everything that was ever voided.
+        // A writer only allocates LSNs above every truncated range.
         if batch.summary().first() <= self.durable.history.end() {
             return Err(Refusal::BadRecords);
         }
         Ok(())
     }
 
-    /// Takes records that a recovery or a peer found missing here.
+    /// Handles missing records sent by a recovery or a peer.
     pub fn on_fill(&mut self, from: Origin, fill: Fill) {
         let admitted = self.admit_fill(fill.epochs, fill.source);
         match admitted {
@@ -258,8 +259,8 @@ impl SegmentCore {
         self.check_order();
     }
 
-    /// The rule for appends, gossip and reads: exactly the epochs that are durable here, with the history
-    /// of that volume epoch, and no newer promise on its way (rules 3 and 5).
+    /// Checks the epochs of an append, gossip or read. They must equal the durable ones, the history must be of that
+    /// volume epoch, and no newer promise may be pending (rules 3 and 5).
     #[inline]
     fn admit(&self, epochs: Epochs) -> Result<(), Refusal> {
         self.admit_recovery(epochs.volume)?;
@@ -278,8 +279,8 @@ impl SegmentCore {
         if self.is_retired() { Err(Refusal::UnknownSegment) } else { Ok(()) }
     }
 
-    /// Takes what a fill brought. It may well go on from before a voided range to behind it, as the two sides are
-    /// neighbours in the group's chain. They are taken apart: what is kept as one may be cut at a voided range.
+    /// Accepts the records of a fill. They may span a truncated range, because its two sides are adjacent in the
+    /// group's chain. They are split there, since a stored extent is cut off at the first truncated LSN.
     fn take_fill(&mut self, from: Origin, batch: &RecordBatch) {
         let history = Arc::clone(&self.durable.history);
         if !history.voids_any(batch.summary().first(), batch.summary().last()) {
@@ -305,7 +306,8 @@ impl SegmentCore {
         }
     }
 
-    /// The rule for a recovery's copies: its promise must be durable here, its history cannot be yet (rule 5).
+    /// Checks the epoch of a recovery's copies. Its promise must be durable here, but its history is not written yet
+    /// (rule 5).
     fn admit_recovery(&self, epoch: VolumeEpoch) -> Result<(), Refusal> {
         self.check_health()?;
         let current = self.promised.volume_epoch;
@@ -338,7 +340,7 @@ impl SegmentCore {
         }
     }
 
-    /// Links what is new in a batch and gives it out to be persisted.
+    /// Links the new records of a batch, and outputs them to be persisted.
     #[inline(always)]
     fn take_batch(&mut self, from: Origin, batch: RecordBatch) {
         if self.out_of_space {
@@ -361,7 +363,7 @@ impl SegmentCore {
         } else if !self.links.keep_what_has_room(&mut parts) {
             self.refuse(from, RequestId::new(0), Refusal::TooManyGaps);
         } else if parts.is_empty() {
-            // All of it is held. Tell what is durable, in case the earlier answer was lost.
+            // The segment has all these records. Acknowledge again, in case the earlier acknowledgement was lost.
             self.send_ack(from);
         } else {
             for part in parts {
@@ -373,7 +375,8 @@ impl SegmentCore {
     #[inline(always)]
     fn persist_part(&mut self, from: Origin, part: RecordBatch) {
         let token = self.take_token();
-        // Copies of a recovery are received under its promise, which may be newer than what was heard.
+        // A recovery's copies are received under its promised epoch, which may be newer than that of the received
+        // positions.
         let positions = Positions { volume_epoch: self.promised.volume_epoch, ..self.heard };
         self.links.insert(part.summary(), token, positions.volume_epoch);
         self.unflushed.push_back(Unflushed { token, first: part.summary().first(), positions, from });
@@ -394,8 +397,8 @@ impl SegmentCore {
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
-    /// The log has no room for records. What was heard beside them may be what frees it, so it is persisted by itself,
-    /// unless that is under way.
+    /// Persists the received positions without their records, unless that is in progress. Used when the log has no
+    /// space for records, because the new positions may free some.
     pub fn persist_heard(&mut self) {
         let positions = Positions { volume_epoch: self.promised.volume_epoch, ..self.heard };
         let alone = self.unflushed.iter().rev().find(|intent| intent.first == Lsn::ZERO);
@@ -414,8 +417,8 @@ impl SegmentCore {
         token
     }
 
-    /// Every intent up to and including `upto` is durable. Only now do its records count, and only when the
-    /// epoch under which they were received is still the newest promised (rules 1 and 2).
+    /// Reports that every persist request up to and including `upto` is durable. Only now do their records count, and
+    /// only if the epoch under which they were received is still the newest promised (rules 1 and 2).
     pub fn on_persisted(&mut self, upto: PersistToken) {
         if self.health == Health::LogDead {
             return;
@@ -425,7 +428,7 @@ impl SegmentCore {
             self.unflushed.pop_front();
             let fenced = done.positions.volume_epoch != self.promised.volume_epoch;
             if fenced && !self.bugs.has(Planted::EpochCheckedOnlyAtReceipt) {
-                // It was discarded when the newer epoch was promised.
+                // These records were discarded when the newer epoch was promised.
                 continue;
             }
             self.links.mark_persisted(done.token, done.first);
@@ -435,7 +438,7 @@ impl SegmentCore {
                 self.send_ack_under(done.positions.volume_epoch, done.from);
                 continue;
             }
-            // One flush completes many batches, nearly always of one origin: one answer each.
+            // One flush completes many batches, nearly always from one sender, so send one acknowledgement per sender.
             if last_origin.is_some_and(|o| o != done.from) {
                 self.answer_persisted(last_origin);
             }
@@ -445,8 +448,8 @@ impl SegmentCore {
         self.check_order();
     }
 
-    /// Every intent of positions alone up to and including `upto` is durable. They may overtake records, which wait
-    /// for space that perhaps nothing but positions can free.
+    /// Reports that every positions-only persist request up to and including `upto` is durable. These may overtake
+    /// records, which may be waiting for space that only new positions can free.
     pub fn on_positions_persisted(&mut self, upto: PersistToken) {
         if self.health == Health::LogDead {
             return;
@@ -481,8 +484,8 @@ impl SegmentCore {
         }
     }
 
-    /// A newer epoch is being promised. What is still on its way to the disk will not count when it gets
-    /// there, so it is forgotten now: a recovery may send the same records again under its own epoch (rule 2).
+    /// Promises a newer epoch. Records that are still being flushed will not count, so they are discarded now. A
+    /// recovery may then send the same records again under its own epoch (rule 2).
     fn promise_epoch(&mut self, epoch: VolumeEpoch) {
         if epoch == self.promised.volume_epoch {
             return;
@@ -501,7 +504,7 @@ impl SegmentCore {
     #[inline(always)]
     fn persist_positions(&mut self, positions: Positions) {
         self.persisted.volume_epoch = self.persisted.volume_epoch.max(positions.volume_epoch);
-        // A history may have come into force since they were heard.
+        // A new history may have taken effect since the positions were received.
         let vdl = self.durable.history.clipped(positions.vdl);
         self.persisted.read_floor = self.persisted.read_floor.max(positions.read_floor.min(vdl));
         if vdl > self.persisted.vdl {
@@ -511,8 +514,8 @@ impl SegmentCore {
         }
     }
 
-    /// A write or flush of the log failed. The log is dead: its records are what their last completed
-    /// flush made them, nothing is retried, and the segment is rebuilt from its peers.
+    /// Reports that a write or flush of the log failed. The log is then unusable: it has only what its last completed
+    /// flush stored, nothing is retried, and the segment is rebuilt from its peers.
     pub fn on_flush_failed(&mut self) {
         self.health = Health::LogDead;
         self.outputs.clear();
@@ -520,20 +523,20 @@ impl SegmentCore {
         self.unflushed_control.clear();
     }
 
-    /// Records or images that were durable cannot be read back: the segment is not a clean voter until it
-    /// was repaired.
+    /// Sets whether all durable records and images can be read back. If not, the segment cannot vote until it is
+    /// repaired.
     pub fn set_clean(&mut self, clean: bool) {
         self.clean = clean;
     }
 
-    /// The device has no room for records, or has it again. Control state has reserved space and goes on.
+    /// Sets whether the disk has no space for records. Control state has reserved space and is still written.
     pub fn set_out_of_space(&mut self, out_of_space: bool) {
         self.out_of_space = out_of_space;
     }
 
-    /// The log is full, and cannot be freed because of records that wait for a gap to close, which would need space
-    /// itself: they are forgotten. Nobody counts on them, as SCL does not. Until `set_roomy` none are taken
-    /// that would wait. Returns whether there were any.
+    /// Drops the records that wait for a gap to close, and returns whether there were any. Used when they keep a full
+    /// log from being freed, since closing the gap needs space too. They are above SCL, so nothing relies on them.
+    /// Records that would wait are rejected until `allow_gaps`.
     pub fn forget_waiting(&mut self) -> bool {
         self.is_cramped = true;
         let had_any = self.links.forget_waiting();
@@ -541,7 +544,7 @@ impl SegmentCore {
         had_any
     }
 
-    /// The log has room again for records that wait.
+    /// Accepts records that leave a gap again, once the log has space for them.
     pub fn set_roomy(&mut self) {
         self.is_cramped = false;
     }
@@ -550,12 +553,13 @@ impl SegmentCore {
         self.is_cramped && batch.summary().prev_pg_lsn() > self.links.highest()
     }
 
-    /// Durable page images now include every record up to here, which no recovery can void any more. Records that
-    /// this segment lacked are among them when the images were made of a neighbour's: it holds those then, in that
-    /// form, and goes on from there.
+    /// Reports that the durable page images now include every record up to `upto`, which no recovery can truncate. If
+    /// the images were built from a neighbour's log, they may include records that this segment lacked. Its SCL then
+    /// advances to `upto`.
     pub fn on_coalesced(&mut self, upto: Lsn) {
         if upto > self.persisted.vdl {
-            // A neighbour said so, and the log does not have it yet. The images have: a restart finds it in them.
+            // This VDL came from a neighbour and is not in the log yet. The images contain it, so a restart finds it
+            // there.
             self.persisted.vdl = upto;
             self.persisted.pg_tail = upto;
             self.heard.vdl = self.heard.vdl.max(upto);
@@ -573,7 +577,7 @@ impl SegmentCore {
         self.check_order();
     }
 
-    /// Versions below here have been collected; never beyond what is coalesced.
+    /// Reports that page versions below `upto` have been garbage-collected. It is never above the coalesced LSN.
     pub fn on_collected(&mut self, upto: Lsn) {
         self.collected = self.collected.max(upto);
         self.check_order();

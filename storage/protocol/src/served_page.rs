@@ -1,27 +1,28 @@
-//! A page in the answer to a read: sealed, or in the parts that the node stores.
+//! The encoding of a page in a read response: either a checksummed image, or the parts in which the node stores it.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, apply, records};
 
-/// Decompresses a zstd frame, and returns the length of its contents. Nothing if it is damaged or longer.
+/// A function that decompresses a zstd frame and returns its length, or `None` if it is damaged or longer than a page.
 pub type Decompress = fn(&[u8], &mut [u8; PAGE_BYTES]) -> Option<usize>;
 
-/// A page that its reader puts together.
+/// A page as a base image plus records, which the client assembles.
 #[derive(Clone, Copy, Debug)]
 pub struct PageParts<'a> {
-    /// Its LSN with all records applied.
+    /// The page's LSN after all records are applied.
     pub lsn: Lsn,
-    /// A sealed image, compressed.
+    /// The checksummed base image, compressed.
     pub image: &'a [u8],
-    /// The first records above it, compressed; perhaps empty.
+    /// The first records above the image, compressed. May be empty.
     pub compressed_records: &'a [u8],
-    /// The others.
+    /// The remaining records, uncompressed.
     pub records: &'a [u8],
 }
 
 impl<'a> PageParts<'a> {
-    /// Nothing unless it is shorter than a page, which tells it from a sealed one.
+    /// Encodes the parts. Returns `None` unless the result is shorter than a page, which distinguishes it from a whole
+    /// image.
     pub fn encode(&self) -> Option<Vec<u8>> {
         let length = |part: &[u8]| u16::try_from(part.len()).ok().map(u16::to_le_bytes);
         let (lsn, lengths) =
@@ -64,7 +65,7 @@ impl<'a> PageParts<'a> {
     }
 }
 
-/// The page of an answer, checked and unsealed. Nothing if it is damaged, or not the `expected` one.
+/// Decodes and verifies the page in a read response. Returns `None` if it is damaged, or is not the `expected` page.
 pub fn served_page(expected: Option<PageId>, bytes: &[u8], decompress: Decompress) -> Option<Page> {
     let page = match bytes.len() {
         PAGE_BYTES => unsealed(Page::from_slice(bytes).ok()?),

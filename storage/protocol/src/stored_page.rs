@@ -5,49 +5,49 @@ use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 
 use crate::bytes::SharedBytes;
 
-/// The most stored pages in one message.
+/// The maximum number of stored pages in one message.
 pub const MAX_STORED_PAGES: usize = 1024;
 
-/// Pages in rising order; perhaps none.
+/// The pages of an `Images` message, in ascending order. There may be none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PageImages {
-    /// As their sender stores them.
+    /// The pages in the form in which their sender stores them.
     Stored(Vec<StoredPage>),
-    /// Sealed, one after the other: the only form that release 0.3.0 knows.
+    /// Concatenated checksummed images. This is the only form that release 0.3.0 supports.
     Whole(SharedBytes),
 }
 
-/// A page as a node stores it, not encrypted.
+/// A page in the form in which a node stores it, but not encrypted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredPage {
-    /// Its number.
+    /// The page's ID.
     pub page: PageId,
-    /// Its LSN with the delta applied.
+    /// The page's LSN after the delta is applied.
     pub lsn: Lsn,
-    /// The sealed image; none for a discarded page.
+    /// The checksummed image, or `None` for a discarded page.
     pub image: Option<StoredBlob>,
     /// The records above the image.
     pub delta: Option<StoredBlob>,
 }
 
-/// An image or a delta: from one byte to a page's length, also when decompressed.
+/// A stored image or delta. Its length is between one byte and a page, both compressed and decompressed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredBlob {
-    /// Its bytes.
+    /// The stored bytes.
     pub bytes: SharedBytes,
-    /// Whether they are a zstd frame.
+    /// Whether the bytes are a zstd frame.
     pub is_compressed: bool,
 }
 
 impl StoredPage {
-    /// The bytes of image and delta.
+    /// The total size of the image and the delta.
     pub fn len_bytes(&self) -> usize {
         self.image.iter().chain(&self.delta).map(|blob| blob.bytes.len()).sum()
     }
 }
 
 impl PageImages {
-    /// The memory that they take.
+    /// The memory that the pages occupy.
     pub fn len_bytes(&self) -> usize {
         match self {
             Self::Stored(pages) => pages.iter().map(|page| size_of::<StoredPage>() + page.len_bytes()).sum(),
@@ -55,7 +55,8 @@ impl PageImages {
         }
     }
 
-    /// Nothing if the last page is cut off. Their contents are not checked.
+    /// Converts the pages to the stored form, without validating their contents. Returns `None` if the last page is
+    /// incomplete.
     pub(crate) fn to_stored(&self) -> Option<Vec<StoredPage>> {
         let whole = match self {
             Self::Stored(pages) => return Some(pages.clone()),

@@ -1,11 +1,12 @@
-//! The survey that precedes an opening: the volume's layout as the nodes have it, whatever the metadata store says.
+//! The layout survey that precedes a recovery. It determines the volume's layout from the nodes, regardless of the
+//! metadata store.
 //!
-//! Every node is asked about every group that the store counts, and about further ones until a group has no segments.
-//! An epoch, a membership or a group that ever took a write is on a write quorum, so the survey waits until the silent
-//! nodes cannot hold one.
+//! Every node is queried for every group that the store lists, and for further groups until one has no segments. Any
+//! epoch, membership or group that ever accepted a write is on a write quorum, so the survey waits until the
+//! unresponsive nodes cannot form one.
 //!
-//! There may have been several attempts to add a group. One that a writer may use is *activated* on a write quorum: its segments
-//! have a history (rule 26). No other attempt has a later history.
+//! There may have been several attempts to add a group. An attempt that a writer may use is *activated* on a write
+//! quorum, meaning that its segments have a history (rule 26). No other attempt has a later history.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -19,52 +20,54 @@ use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
 use crate::message::Address;
 use crate::planted::{Bugs, Planted};
 
-/// A volume as the nodes, or its running writer, know it.
+/// A volume's layout according to the nodes or its running writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeLayout {
-    /// Its identity.
+    /// The volume's ID.
     pub volume: VolumeId,
-    /// Pages in each segment.
+    /// The number of pages in each segment.
     pub segment_pages: u64,
-    /// The least that its record must say.
+    /// The minimum counters that the volume record must have.
     pub counters: VolumeCounters,
     /// Each group's membership.
     pub groups: Vec<Arc<Membership>>,
 }
 
-/// What the metadata store says when a survey begins.
+/// The layout in the metadata store at the start of a survey.
 #[derive(Clone, Debug)]
 pub struct StoredLayout {
-    /// From the volume's record.
+    /// The counters from the volume record.
     pub counters: VolumeCounters,
-    /// The nodes that get segments.
+    /// The active nodes, which receive segments.
     pub active: Vec<(NodeId, Zone)>,
-    /// The membership of each counted group, unless its key is missing.
+    /// The membership of each group in the group count, or `None` if its key is missing.
     pub groups: Vec<Option<Arc<Membership>>>,
 }
 
 /// The result of a survey.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Surveyed {
-    /// Nothing if the nodes hold no volume.
+    /// The layout, or `None` if the nodes store no volume.
     pub layout: Option<VolumeLayout>,
-    /// Something is unusual and not all nodes have answered. A node that lost its disk denies having a group, so the
-    /// driver gives the others a little longer.
+    /// Whether something is unusual and some nodes have not responded. A node that lost its disk reports having no
+    /// segment, so the driver waits a little longer for the others.
     pub is_tentative: bool,
 }
 
 impl Membership {
-    /// The highest number among its segments.
+    /// The highest segment ID in the membership.
     pub fn last_segment(&self) -> u64 {
         self.members().iter().map(|member| member.segment.get()).max().unwrap_or(0)
     }
 
-    /// Whether it came after another one of the same group. Attempts at one epoch differ in their segment numbers.
+    /// Whether this membership is later than another of the same group. Attempts with the same epoch are ordered by
+    /// their segment IDs.
     pub fn supersedes(&self, other: &Membership) -> bool {
         (self.epoch(), self.last_segment()) > (other.epoch(), other.last_segment())
     }
 
-    /// Whether this one, which segments hold, is to be written over a stored one. The store may be a step ahead of them.
+    /// Whether this membership, as reported by segments, should overwrite the stored one. The store may legitimately be
+    /// one step ahead of the segments.
     pub fn corrects(&self, stored: &Membership) -> bool {
         self != stored && !(self.shares_segment_with(stored) && stored.epoch() > self.epoch())
     }
@@ -75,7 +78,7 @@ impl Membership {
 }
 
 impl VolumeLayout {
-    /// What the volume's record is corrected to after a survey, if it is wrong.
+    /// The counters to write to the volume record after a survey, if the stored ones are wrong.
     pub fn correction_of(&self, stored: VolumeCounters) -> Option<VolumeCounters> {
         let groups = self.counters.groups;
         (stored.is_behind(self.counters) || stored.groups > groups)
@@ -83,33 +86,33 @@ impl VolumeLayout {
     }
 }
 
-/// What the answers say of a group.
+/// The state of a group according to the nodes' responses.
 enum Group {
-    /// No writer uses it, or any later group.
+    /// No writer uses this group or any later one.
     Absent,
-    /// The store counts it, and knows as little of it as the nodes.
+    /// The group is in the store's group count, but neither the store nor the nodes have its membership.
     Lost,
     InUse(Arc<Membership>),
 }
 
-/// See the module.
+/// The state machine that discovers a volume's layout by querying the nodes.
 #[derive(Debug)]
 pub struct SurveyCore {
     request: RequestId,
     stored: StoredLayout,
     nodes: BTreeMap<NodeId, Zone>,
-    /// The nodes that a new group can have relied on, unless memberships have changed behind the store's back.
+    /// The nodes that a new group can have relied on, unless memberships changed without the store recording it.
     holders: BTreeSet<NodeId>,
-    /// Earlier groups are not asked about.
+    /// The first group to query.
     first: usize,
-    /// By group. Nobody has reported a segment of the last one.
+    /// The responses for each group. No node has reported a segment of the last group.
     answers: Vec<BTreeMap<NodeId, Option<HeldSegment>>>,
     asked: BTreeSet<(usize, NodeId)>,
     bugs: Bugs,
 }
 
 impl SurveyCore {
-    /// Asks `nodes`, and every other node that the store or an answer names.
+    /// Creates a survey of `nodes`, and of every other node that the store or a response mentions.
     pub fn new(request: RequestId, nodes: &[(NodeId, Zone)], stored: StoredLayout) -> Self {
         let members = stored.groups.iter().flatten().flat_map(|group| group.members());
         let members = members.map(|member| (member.node, member.zone));
@@ -120,7 +123,7 @@ impl SurveyCore {
         Self { request, stored, nodes, holders, first: 0, answers, asked, bugs: Bugs::default() }
     }
 
-    /// A survey of the volume's end, for [`SurveyCore::confirms_stored_groups`].
+    /// Creates a survey of only the end of the volume, for [`SurveyCore::confirms_stored_groups`].
     pub(crate) fn from_last_group(
         request: RequestId,
         nodes: &[(NodeId, Zone)],
@@ -130,13 +133,13 @@ impl SurveyCore {
         Self { first: stored.groups.len().saturating_sub(1), bugs, ..Self::new(request, nodes, stored) }
     }
 
-    /// Switches a wrong variant on.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// The unanswered questions that have not been sent since the last tick.
+    /// Returns the lookups that have no response and have not been sent since the last tick.
     pub fn questions(&mut self) -> Vec<AskHeld> {
         let mut questions = Vec::new();
         for (pg, answers) in self.answers.iter().enumerate().skip(self.first) {
@@ -150,12 +153,12 @@ impl SurveyCore {
         questions
     }
 
-    /// Questions and answers may have been lost.
+    /// Makes all lookups without a response due again, because messages may have been lost.
     pub fn on_tick(&mut self) {
         self.asked.clear();
     }
 
-    /// Takes an answer.
+    /// Handles a node's response to a lookup.
     pub fn on_held(&mut self, Held { ask, segment }: Held) {
         let pg = ask.to.pg.get() as usize;
         if ask.request != self.request || pg >= self.answers.len() || !self.nodes.contains_key(&ask.node) {
@@ -168,7 +171,7 @@ impl SurveyCore {
         self.answers[pg].insert(ask.node, segment);
     }
 
-    /// The nodes that owe an answer.
+    /// The nodes that have not responded to every lookup.
     pub fn silent(&self) -> impl Iterator<Item = NodeId> {
         self.nodes
             .keys()
@@ -176,13 +179,13 @@ impl SurveyCore {
             .filter(|node| self.answers[self.first..].iter().any(|of| !of.contains_key(node)))
     }
 
-    /// The result, once enough nodes have answered.
+    /// The result, once enough nodes have responded.
     pub fn outcome(&self) -> Option<Surveyed> {
         let (groups, count) = self.groups()?;
         Some(Surveyed { is_tentative: self.is_tentative(&groups), layout: self.layout(groups, count) })
     }
 
-    /// Whether the stored last group is the volume's last, once enough nodes have answered.
+    /// Whether the store's last group is really the volume's last. `None` until enough nodes have responded.
     pub(crate) fn confirms_stored_groups(&self, takes_tentative: bool) -> Option<bool> {
         let (groups, _) =
             self.groups().filter(|(groups, _)| takes_tentative || !self.is_tentative(groups))?;
@@ -191,7 +194,7 @@ impl SurveyCore {
         )
     }
 
-    /// The memberships from the first group that is asked about, and how many groups the volume has.
+    /// The memberships starting at the first queried group, and the volume's number of groups.
     fn groups(&self) -> Option<(Vec<Arc<Membership>>, usize)> {
         let (mut groups, mut has_changed) = (Vec::new(), self.stored.groups.is_empty());
         for pg in self.first..self.answers.len() {
@@ -254,7 +257,8 @@ impl SurveyCore {
         self.stored.groups.get(pg)?.as_ref()
     }
 
-    /// Nothing while the answers leave it open. `has_changed` says that the store has missed a change of an earlier group.
+    /// Classifies a group, or returns `None` while the responses are inconclusive. `has_changed` means that the store
+    /// has missed a change of an earlier group.
     fn group(&self, pg: usize, has_changed: bool) -> Option<Group> {
         let counted = self.stored.groups.len();
         if pg >= counted && self.bugs.has(Planted::SurveyStopsAtStoredCount) {
@@ -275,7 +279,8 @@ impl SurveyCore {
             let is_silent = |member: &Member| !self.answers[pg].contains_key(&member.node);
             self.has_reported(pg, segment) || group.member(segment).is_some_and(is_silent)
         };
-        // Only a later attempt shows that a counted group was given up. Its segments might as well have been lost.
+        // Only a later attempt proves that a counted group was abandoned. Otherwise its segments may simply have been
+        // lost.
         let is_displaced = |stored: &Arc<Membership>| {
             self.held(pg)
                 .any(|held| held.membership.epoch().get() == 1 && held.id.get() > stored.last_segment())
@@ -287,7 +292,7 @@ impl SurveyCore {
 
     fn newest_membership(&self, pg: usize) -> Option<Arc<Membership>> {
         let stored = self.stored_group(pg).map(|stored| self.follow_changes(pg, stored));
-        // A segment is created with a membership that may never come into force, so a newcomer's word does not count.
+        // Ignore new segments: a segment is created with a membership that may never take effect.
         let is_witness = |held: &&HeldSegment| {
             let own = &held.membership;
             let is_settled = own.member(held.id).is_none() || own.alternatives()[0].write.names(held.id);
@@ -301,7 +306,7 @@ impl SurveyCore {
         let is_ahead = |stored: &Arc<Membership>| match stored.shares_segment_with(&found) {
             true => stored.epoch() > found.epoch(),
             false if self.bugs.has(Planted::AbandonedGroupKept) => true,
-            // Every segment has moved since the witness last heard.
+            // Every segment has moved since the witness was last updated.
             false => {
                 witness.has_records
                     && stored.epoch() > found.epoch()
@@ -311,7 +316,7 @@ impl SurveyCore {
         stored.filter(is_ahead).or(Some(found))
     }
 
-    /// The newest membership that the members of one after the other lead to.
+    /// Follows newer memberships reported by each membership's members, and returns the newest.
     fn follow_changes<'a>(&'a self, pg: usize, mut newest: &'a Arc<Membership>) -> Arc<Membership> {
         while let Some(held) = self.held(pg).find(|held| {
             held.joined && newest.member(held.id).is_some() && held.membership.supersedes(newest)
@@ -321,8 +326,8 @@ impl SurveyCore {
         Arc::clone(newest)
     }
 
-    /// Whether a group that a writer uses could be on silent nodes only. It began with a write quorum on nodes that held other
-    /// groups, or with all its segments (rule 26).
+    /// Whether a group in use could exist only on unresponsive nodes. Such a group started with a write quorum on nodes
+    /// that stored other groups, or with all its segments (rule 26).
     fn silent_could_hold(&self, pg: usize, has_changed: bool) -> bool {
         let could_hold = |copies: Copies| self.silent_could_hold_with(pg, has_changed, copies.per_zone());
         match self.stored_group(0).or_else(|| self.held(0).next().map(|held| &held.membership)) {
@@ -341,7 +346,7 @@ impl SurveyCore {
             zones.values().map(|count| per_zone.min(*count)).sum::<usize>()
         };
         let is_silent = |node: &NodeId| !self.answers[pg].contains_key(node);
-        // Groups that the store does not count have holders too.
+        // Nodes with segments of groups beyond the store's count are in use too.
         let is_holder = |node: &NodeId| {
             let mut uncounted = (self.stored.groups.len().saturating_sub(1)..pg).flat_map(|pg| self.held(pg));
             has_changed

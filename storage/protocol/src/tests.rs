@@ -1,4 +1,4 @@
-//! Tests that need more than one machine, or whole tables.
+//! Tests that involve several state machines, and table-driven tests.
 
 mod batch_tables;
 mod catch_up_tables;
@@ -38,7 +38,8 @@ fn lsn(raw: u64) -> Lsn {
     Lsn::new(raw)
 }
 
-/// A batch of records given as (LSN, previous in the volume, CPL), the first following `prev_pg`.
+/// Builds a batch from records given as (LSN, previous LSN in the volume, is CPL). The first follows `prev_pg` in its
+/// group.
 fn batch_of(pg: u32, prev_pg: u64, records: &[(u64, u64, bool)]) -> RecordBatch {
     let mut builder = BatchBuilder::default();
     let mut prev = prev_pg;
@@ -58,7 +59,7 @@ fn batch_of(pg: u32, prev_pg: u64, records: &[(u64, u64, bool)]) -> RecordBatch 
     builder.take().expect("a batch has records")
 }
 
-/// Neighbouring records `first..=last`, the last one a consistency point.
+/// Builds a batch of the consecutive records `first..=last`. The last is a consistency point.
 fn run_of(prev_pg: u64, first: u64, last: u64) -> RecordBatch {
     let records: Vec<(u64, u64, bool)> =
         (first..=last).map(|n| (n, if n == first { prev_pg } else { n - 1 }, n == last)).collect();

@@ -1,10 +1,11 @@
-//! Admission control for the log: keeps the queue in front of a commit short while other sessions write in bulk.
+//! Admission control for the log. It keeps the queue ahead of a commit short while other sessions write in bulk.
 //!
-//! The log is one stream, so a commit is durable only when all earlier records are. A session therefore asks for admission
-//! after each [`PORTION_BYTES`] that it has appended. Two rules decide:
+//! The log is one stream, so a commit is durable only when all earlier records are. A session therefore requests
+//! admission after every [`PORTION_BYTES`] that it appends. Two rules apply:
 //!
-//! 1. A *heavy* session waits, in order of arrival, until the bytes above VDL fit a window of a few milliseconds.
-//! 2. While a reader, the archive or a node falls behind, portions are spaced out to a rate that falls with the [`Pressure`].
+//! 1. A *heavy* session waits, in order of arrival, until the bytes above VDL fit in a window of a few milliseconds.
+//! 2. While a reader, the archive or a node is lagging, portions are spaced out to a rate that decreases with the
+//!    [`Pressure`].
 //!
 //! Decision 86 gives the reasons.
 
@@ -21,31 +22,31 @@ pub use pressure::Pressure;
 pub use session::{PORTION_BYTES, Portion, RecentWrites};
 use window::Window;
 
-/// An admitted session is expected to append its next portion within this time, or not at all.
+/// How long an admitted session is expected to take to append its next portion, if it appends one.
 const ADMISSION_US: u64 = 2_000;
-/// A session that writes faster than this is heavy.
+/// A session that writes faster than this rate counts as heavy.
 const LIGHT_BYTES_PER_MS: u32 = 1 << 10;
-/// A wait is reported as the present cause for so long.
+/// How long a wait is reported as the current throttling cause.
 const RECENT_US: u64 = 1_000_000;
 
-/// What a session waits for.
+/// The reason for which a session is throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ThrottleCause {
     /// Earlier records are not durable yet.
     Quorum,
     /// The nodes' logs fill faster than they are coalesced.
     Coalescing,
-    /// A reader is behind.
+    /// A reader is lagging.
     Reader,
-    /// The archive is behind.
+    /// The archive is lagging.
     Archive,
 }
 
 impl ThrottleCause {
-    /// Every cause, in the order of the declaration.
+    /// All causes, in declaration order.
     pub const ALL: [Self; 4] = [Self::Quorum, Self::Coalescing, Self::Reader, Self::Archive];
 
-    /// The name in metrics and in the status.
+    /// The cause's name in metrics and status output.
     pub fn name(self) -> &'static str {
         match self {
             Self::Quorum => "quorum",
@@ -59,73 +60,76 @@ impl ThrottleCause {
 /// The records that are not durable yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Backlog {
-    /// The last of them.
+    /// The LSN of the last record.
     pub last: Lsn,
-    /// Their size.
+    /// The total size of the records.
     pub bytes: u64,
 }
 
-/// A session's place in the queue. It ends with an admission, or with [`Throttle::withdraw`].
+/// A session's position in the admission queue. It is valid until admission or [`Throttle::withdraw`].
 #[derive(Debug)]
 #[must_use = "an abandoned ticket blocks the queue"]
 pub struct Ticket {
     number: u64,
     is_heavy: bool,
-    /// When the rate allows this portion, and how much of the rate's time the portion takes.
+    /// The earliest time at which the rate limit allows this portion. `cost_us` is the time that the portion takes at
+    /// that rate.
     start_us: u64,
     cost_us: u64,
 }
 
 impl Ticket {
-    /// Whether the session was judged heavy.
+    /// Whether the session was classified as heavy.
     pub fn is_heavy(&self) -> bool {
         self.is_heavy
     }
 
-    /// Unique among the tickets of one throttle.
+    /// The ticket's number, which is unique within one throttle.
     pub fn number(&self) -> u64 {
         self.number
     }
 }
 
-/// The answer to [`Throttle::poll`].
+/// The result of [`Throttle::poll`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
     /// The session may append another portion.
     Granted,
-    /// The session asks again when it is next in the queue, and VDL, the pressure or the queue has changed.
+    /// The session must wait. It polls again when it is next in the queue and VDL, the pressure or the queue has
+    /// changed.
     Wait {
-        /// What it waits for.
+        /// The reason for the wait.
         cause: ThrottleCause,
-        /// It also asks again at this time.
+        /// A time at which the session must also poll again.
         until_us: Option<u64>,
     },
 }
 
-/// What the throttle reports.
+/// The throttle's statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ThrottleStatus {
-    /// For how long the oldest bulk write that is not durable has been waiting.
+    /// How long the oldest bulk write that is not durable yet has been waiting.
     pub backlog_us: u64,
-    /// What a session has waited for within the last second.
+    /// Why a session has waited within the last second, if any has.
     pub cause: Option<ThrottleCause>,
-    /// The time that sessions have waited, in the order of [`ThrottleCause::ALL`].
+    /// The total time that sessions have waited for each cause, in the order of [`ThrottleCause::ALL`].
     pub waited_us: [u64; 4],
 }
 
-/// See the module.
+/// The admission control state machine, which keeps bulk writers from delaying commits.
 #[derive(Debug)]
 pub struct Throttle {
     window: Window,
     /// The tickets of heavy sessions, oldest first.
     queue: VecDeque<u64>,
     tickets: u64,
-    /// The highest LSN that anybody was known to wait for.
+    /// The highest LSN that any session is known to have waited for.
     awaited: Lsn,
-    /// The backlog once the sessions that were just admitted have appended, and until when that is expected.
+    /// The expected backlog once the just-admitted sessions have appended. `expected_until_us` is when the estimate
+    /// expires.
     expected_bytes: u64,
     expected_until_us: u64,
-    /// When the rate allows the next portion of a heavy session, and of a light one.
+    /// When the rate limit allows the next portion of a heavy session. `next_light_us` is the same for a light one.
     next_heavy_us: u64,
     next_light_us: u64,
     waited_us: [u64; 4],
@@ -134,7 +138,8 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// Heavy sessions get at most three quarters of `max_unacked_bytes`, so that light ones always find room.
+    /// Creates a throttle. Heavy sessions get at most three quarters of `max_unacked_bytes`, so that light ones always
+    /// have capacity.
     pub fn new(max_unacked_bytes: u64) -> Self {
         Self {
             window: Window::new(max_unacked_bytes / 4 * 3),
@@ -151,14 +156,14 @@ impl Throttle {
         }
     }
 
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// A session has appended a portion and wants to go on. If the ticket is heavy, the driver sends the backlog now.
-    /// `awaited` is the highest LSN that a commit has waited for.
+    /// Requests admission for a session that has appended a portion. If the ticket is heavy, the driver must send the
+    /// backlog now. `awaited` is the highest LSN that a commit has waited for.
     pub fn request(
         &mut self,
         now_us: u64,
@@ -181,7 +186,7 @@ impl Throttle {
             return ticket;
         };
         if is_heavy || pressure.slows_light_sessions() {
-            // Light sessions use up the rate of the heavy ones, but wait only for each other.
+            // Light sessions consume the heavy sessions' rate, but wait only for each other.
             ticket.start_us = now_us.max(if is_heavy { self.next_heavy_us } else { self.next_light_us });
             ticket.cost_us = pressure.time_us(portion.bytes);
             self.next_heavy_us = self.next_heavy_us.max(now_us) + ticket.cost_us;
@@ -192,7 +197,7 @@ impl Throttle {
         ticket
     }
 
-    /// Whether the holder of a ticket may go on. A granted ticket is used up.
+    /// Checks whether a ticket's session may continue. Admission consumes the ticket.
     pub fn poll(
         &mut self,
         now_us: u64,
@@ -208,7 +213,7 @@ impl Throttle {
         }
         let wait = |until_us| Admission::Wait { cause: ThrottleCause::Quorum, until_us };
         let window_bytes = self.window.bytes(now_us, self.bugs);
-        // Light sessions may fill the window by themselves. Heavy ones then get a portion for each round trip.
+        // Light sessions may fill the window by themselves. Heavy ones then get one portion per round trip.
         let is_full = backlog_bytes > window_bytes && self.window.has_probes();
         if self.queue.front() != Some(&ticket.number) || is_full {
             return wait(None);
@@ -226,7 +231,7 @@ impl Throttle {
         Admission::Granted
     }
 
-    /// A session has stopped waiting without an admission.
+    /// Removes the ticket of a session that has stopped waiting without being admitted.
     pub fn withdraw(&mut self, ticket: Ticket) {
         self.queue.retain(|number| *number != ticket.number);
         self.next_heavy_us = self.next_heavy_us.saturating_sub(ticket.cost_us);
@@ -235,24 +240,24 @@ impl Throttle {
         }
     }
 
-    /// The [`Ticket::number`] of the heavy session that is next.
+    /// The [`Ticket::number`] of the next heavy session in the queue.
     pub fn next_in_queue(&self) -> Option<u64> {
         self.queue.front().copied()
     }
 
-    /// Whether heavy sessions have written lately. Otherwise the driver need not call [`Throttle::on_send`] or
+    /// Whether heavy sessions have written recently. If not, the driver need not call [`Throttle::on_send`] or
     /// [`Throttle::on_durable`].
     #[inline]
     pub fn is_active(&self) -> bool {
         self.window.has_probes() || !self.queue.is_empty()
     }
 
-    /// The driver is sending the backlog.
+    /// Reports that the driver is sending the backlog.
     pub fn on_send(&mut self, now_us: u64, backlog: Backlog) {
         self.window.on_send(now_us, backlog);
     }
 
-    /// VDL has risen. `awaited` is the highest LSN that a commit has waited for.
+    /// Reports that VDL has advanced. `awaited` is the highest LSN that a commit has waited for.
     pub fn on_durable(&mut self, now_us: u64, vdl: Lsn, awaited: Lsn) {
         self.expected_bytes = 0;
         if !self.queue.is_empty() {
@@ -261,8 +266,8 @@ impl Throttle {
         self.window.on_durable(now_us, vdl);
     }
 
-    /// A job's own commits must not narrow its window. A commit is known to be another session's if it was made while a
-    /// heavy session was in the queue, or in the middle of a transaction.
+    /// Detects commits by other sessions, because a bulk job's own commits must not narrow its window. A commit is
+    /// known to be another session's if it occurred while a heavy session was queued or in the middle of a transaction.
     fn note_awaited(&mut self, now_us: u64, awaited: Lsn, is_within_transaction: bool) {
         if awaited > self.awaited && (is_within_transaction || !self.queue.is_empty()) {
             self.window.note_commit(now_us);
@@ -270,16 +275,16 @@ impl Throttle {
         self.awaited = awaited;
     }
 
-    /// Counts time that a session has waited.
+    /// Records time that a session has spent waiting.
     pub fn note_wait(&mut self, now_us: u64, cause: ThrottleCause, waited_us: u64) {
         self.waited_us[cause as usize] += waited_us;
-        // Sessions that are slowed for another cause also wait for the quorum now and then.
+        // Keep reporting another recent cause, because sessions throttled for it also wait for the quorum occasionally.
         if cause != ThrottleCause::Quorum || self.recent_cause(now_us).is_none_or(|recent| recent == cause) {
             self.last_wait = Some((now_us, cause));
         }
     }
 
-    /// The backlog, its cause and the totals.
+    /// The current backlog, the recent throttling cause, and the total wait times.
     pub fn status(&self, now_us: u64) -> ThrottleStatus {
         ThrottleStatus {
             backlog_us: self.window.backlog_us(now_us),

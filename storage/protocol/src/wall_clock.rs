@@ -1,38 +1,42 @@
-//! Times in the archived log, by a wall clock that may jump in either direction.
+//! Maps times to positions in the archived log, given a wall clock that may jump in either direction.
 //!
-//! Only the log has an order. Its objects carry *stamps*: readings of the writer's clock, with the VDL of that moment. A writer
-//! compares the wall clock with the monotonic one, and puts a *mark* where they disagree. So between two stamps the clock was
-//! either *steady*, and showed every time in between, or it jumped, or no writer was there to tell.
+//! Only the log has a reliable order. Its objects carry *stamps*: readings of the writer's clock, each with the VDL at
+//! that time. A writer compares the wall clock with the monotonic clock, and inserts a *mark* where they disagree. So
+//! between two stamps the clock was either *steady* and passed through every time in between, or it jumped, or no
+//! writer was running to observe it.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use redoubt_page::{Lsn, VolumeEpoch};
 
-/// The two clocks may disagree by so much between two readings.
+/// How far the two clocks may disagree between two readings without that counting as a jump.
 const TOLERANCE_US: u64 = 250_000;
-/// A clock that is set back by no more than this was adjusted, or is another machine's. That casts no doubt on a whole stop.
+/// A clock that is set back by no more than this was merely adjusted, or belongs to another machine. That does not make
+/// a whole period of downtime ambiguous.
 const ADJUSTMENT_US: i64 = 60_000_000;
-/// While nothing can be archived, further jumps are joined to the last one.
+/// The limit on stamps that wait to be archived. Beyond it, further jumps are merged into the last one.
 const MAX_OWED: usize = 192;
 
-/// No commit above `lsn` was acknowledged before the clock of the writer of `epoch` showed `time_us`.
+/// A wall clock reading tied to an LSN. No commit above `lsn` was acknowledged before the clock of the writer of
+/// `epoch` showed `time_us`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
-    /// A consistency point.
+    /// A consistency point: the VDL at the time of the reading.
     pub lsn: Lsn,
-    /// Since 1970, or [`Stamp::MARK_US`].
+    /// Microseconds since 1970, or [`Stamp::MARK_US`].
     pub time_us: i64,
-    /// Which writer read the clock.
+    /// The epoch of the writer that read the clock.
     pub epoch: VolumeEpoch,
 }
 
 impl Stamp {
-    /// The time of a mark. To a reader that knows no marks it says nothing false.
+    /// The time value that denotes a mark. Code that does not know about marks reads it as a stamp that is trivially
+    /// true.
     pub const MARK_US: i64 = 0;
 }
 
-/// Notices the jumps of one writer's clock.
+/// Detects jumps of one writer's wall clock.
 #[derive(Debug, Default)]
 pub struct ClockWatch {
     last: Option<(Stamp, i64)>,
@@ -40,7 +44,7 @@ pub struct ClockWatch {
 }
 
 impl ClockWatch {
-    /// Takes a reading of both clocks. Returns by how much the wall clock has jumped since the last one, if it has.
+    /// Records a reading of both clocks. Returns how far the wall clock has jumped since the last reading, if it has.
     pub fn observe(&mut self, now: Stamp, monotonic_us: i64) -> Option<i64> {
         let (before, before_us) = self.last.replace((now, monotonic_us))?;
         let jump_us = now.time_us.saturating_sub(before.time_us).saturating_sub(monotonic_us - before_us);
@@ -56,50 +60,52 @@ impl ClockWatch {
         Some(jump_us)
     }
 
-    /// A stamp that must be archived before any newer reading: one of the two around a jump, or the mark between them.
+    /// The next stamp that must be archived before any newer reading: one of the two around a jump, or the mark between
+    /// them.
     pub fn owed(&self) -> Option<Stamp> {
         self.owed.front().copied()
     }
 
-    /// The archive has the stamp that was owed.
+    /// Reports that the pending stamp has been archived.
     pub fn on_archived(&mut self) {
         self.owed.pop_front();
     }
 }
 
-/// A place in the log where the clock passed a time.
+/// A range of the log in which the clock passed a target time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crossing {
-    /// Commits up to here came before, whatever time they carry. Above it their times decide.
+    /// Commits up to this stamp precede the target time, whatever their timestamps. Above it, their timestamps decide.
     pub from: Stamp,
-    /// The last stamp before that time.
+    /// The LSN of the last stamp before the target time.
     pub last_before: Lsn,
-    /// Commits above this came later, whatever time they carry.
+    /// Commits above this LSN follow the target time, whatever their timestamps.
     pub upto: Lsn,
 }
 
-/// Where a time is in the log.
+/// The result of looking up a time in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Located {
-    /// Before its first stamp, or after all.
+    /// The time is before the log's first stamp, or after all of them.
     Outside,
-    /// At one place.
+    /// The time maps to one position in the log.
     At {
-        /// The place.
+        /// Where the clock passed the time.
         crossing: Crossing,
-        /// Whether stamps on one side of it carry times of the other.
+        /// Whether some stamps on one side of the crossing have times that belong to the other side.
         is_disputed: bool,
     },
-    /// The clock has shown it more than once, or may have passed it only by being wrong.
+    /// The clock has shown this time more than once, or may have passed it only because it was wrong.
     Ambiguous(Vec<Crossing>),
 }
 
-/// Finds a time among stamps, which are in the order of the log.
+/// Looks up a time among stamps, which must be in log order.
 pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> Located {
     let readings = readings(stamps);
     let time = |at: usize| readings[at].1.time_us;
     let crossing = |at: usize| {
-        // A stamp's VDL is read after its time, and a backlog's long after. Both were read before the second next time.
+        // Go back up to two stamps: a stamp's VDL is read after its time, much later if there is a backlog, but always
+        // before the time of the stamp after next.
         let steady = (0..at).rev().take(2).take_while(|at| readings[*at].0 == Interval::Steady).count();
         let from = Some(at - 1 - steady).filter(|from| *from > 0).map(|from| readings[from].1);
         Crossing {
@@ -130,8 +136,8 @@ pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> Loc
     }
 }
 
-/// How much of the first interval was the clock's error, to judge by later corrections. A step back is charged to the last
-/// stop or jump before it that was long enough to hide it.
+/// How much of the first interval was clock error, judging by later corrections. A backward step is attributed to the
+/// last downtime or jump before it that was long enough to hide it.
 fn taken_back_us(readings: &[(Interval, Stamp)]) -> i64 {
     let unwatched = readings.windows(2).filter(|pair| pair[1].0 != Interval::Steady);
     let mut steps_us = unwatched.map(|pair| pair[1].1.time_us.saturating_sub(pair[0].1.time_us));
@@ -145,9 +151,10 @@ fn taken_back_us(readings: &[(Interval, Stamp)]) -> i64 {
     sum_us
 }
 
-/// How much time is known to have passed from the first of these stamps to the last. Jumps do not count, nor does time that
-/// the clock has taken back. Neither does the longest time without a writer: the next may have started with a wrong clock.
-/// So may others, and each further such time counts up to `most_per_stop_us`.
+/// The time that is known to have passed from the first stamp to the last. It excludes jumps, and time by which the
+/// clock was later set back. It also excludes the longest period without a writer, because the next writer may have
+/// started with a wrong clock. Others may have too, so each further such period counts for at most
+/// `max_per_downtime_us`.
 pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>, most_per_stop_us: u64) -> u64 {
     let (mut sum_us, mut longest_us, mut end_us) = (0_u64, 0, i64::MAX);
     for pair in readings(stamps).windows(2).rev() {
@@ -167,7 +174,7 @@ pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>, most_per_stop_us: u64
     sum_us
 }
 
-/// What lies between two readings.
+/// What happened between two clock readings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Interval {
     Steady,
@@ -175,7 +182,8 @@ enum Interval {
     Jump,
 }
 
-/// Each reading with the interval before it. Marks are none, nor are a backlog's objects, which repeat the last time.
+/// Returns each clock reading with the kind of interval before it. Marks are skipped, and so are backlog objects, which
+/// repeat the previous time.
 fn readings(stamps: impl IntoIterator<Item = Stamp>) -> Vec<(Interval, Stamp)> {
     let (mut readings, mut is_marked) = (Vec::<(Interval, Stamp)>::new(), false);
     for stamp in stamps {
@@ -184,7 +192,7 @@ fn readings(stamps: impl IntoIterator<Item = Stamp>) -> Vec<(Interval, Stamp)> {
                 is_marked = true;
                 continue;
             }
-            // A deposed writer's objects overlap its successor's.
+            // A deposed writer's objects can overlap its successor's.
             Some((_, last)) if stamp.time_us == last.time_us || stamp.lsn < last.lsn => continue,
             Some((_, last)) if is_marked || stamp.time_us < last.time_us => Interval::Jump,
             Some((_, last)) if stamp.epoch == last.epoch => Interval::Steady,
@@ -200,7 +208,7 @@ fn readings(stamps: impl IntoIterator<Item = Stamp>) -> Vec<(Interval, Stamp)> {
 mod tests {
     use super::*;
 
-    /// Stamps are pairs of an epoch and seconds.
+    /// Whether the time is located among stamps, which are given as (epoch, seconds).
     fn is_found(stamps: &[(u64, i64)], time_s: i64) -> bool {
         let stamps = (1..).zip(stamps).map(|(lsn, (epoch, time_s))| Stamp {
             lsn: Lsn::new(lsn),
@@ -212,7 +220,7 @@ mod tests {
 
     #[test]
     fn a_late_correction_shows_that_a_stop_ended_earlier() {
-        // The second writer really began at 2000.
+        // The second writer actually started at time 2000.
         let stamps = [(1, 1), (1, 1000), (2, 5000), (2, 20_000), (2, 17_000)];
         assert!(is_found(&stamps, 1500));
         assert!(!is_found(&stamps, 3000));

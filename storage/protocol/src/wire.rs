@@ -27,20 +27,19 @@ use crate::stored_page::PageImages;
 mod data;
 mod images;
 
-/// The version of the protocol that this build speaks. Any change to the encoded form of a message raises it.
+/// The protocol version of this build. Any change to a message's encoding must increment it.
 pub const PROTOCOL_VERSION: u8 = 3;
 
-/// Bytes before a message's body.
+/// The size of the frame header, which precedes a message's body.
 pub const FRAME_HEADER_BYTES: usize = 8;
 
-/// The longest body that is accepted: a seal report over a full window of unacknowledged records, with room.
+/// The maximum accepted body size. It fits a seal report for a full window of unacknowledged records, with a margin.
 pub const MAX_BODY_BYTES: usize = 64 * 1024 * 1024;
 
-/// Reads the header of a frame and returns the length of the body that follows it, so that a stream can be
-/// cut into frames.
+/// Returns the length of the body that follows a frame header, so that a stream can be split into frames.
 ///
 /// # Errors
-/// When the version is not spoken here or the length is beyond its limit.
+/// Fails if the version is unsupported or the length exceeds its limit.
 pub fn body_length(header: &[u8; FRAME_HEADER_BYTES]) -> Result<usize, DecodeError> {
     let [version, _kind, reserved @ .., l0, l1, l2, l3] = *header;
     if version != PROTOCOL_VERSION {
@@ -56,8 +55,8 @@ pub fn body_length(header: &[u8; FRAME_HEADER_BYTES]) -> Result<usize, DecodeErr
 }
 
 impl Message {
-    /// Appends the message's frame to `head`, except for its records or page image, which are returned to
-    /// be sent right after: they are shared with other sends and need not be copied.
+    /// Appends the message's frame to `head`, except for its records or page image. Those are returned, to be sent
+    /// right after `head`, because they are shared with other sends and need not be copied.
     pub fn encode(&self, head: &mut Vec<u8>) -> Option<SharedBytes> {
         let start = head.len();
         head.extend_from_slice(&[PROTOCOL_VERSION, self.kind(), 0, 0, 0, 0, 0, 0]);
@@ -72,7 +71,7 @@ impl Message {
         tail
     }
 
-    /// The whole frame in one piece.
+    /// Encodes the whole frame into one buffer.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut frame = Vec::new();
         if let Some(tail) = self.encode(&mut frame) {
@@ -81,10 +80,10 @@ impl Message {
         frame
     }
 
-    /// Reads a whole frame, header included. Records and images share the frame's bytes.
+    /// Decodes a whole frame, including its header. Records and images share the frame's bytes.
     ///
     /// # Errors
-    /// When the bytes are anything but one well-formed message.
+    /// Fails unless the bytes are exactly one well-formed message.
     pub fn decode(frame: &SharedBytes) -> Result<Message, DecodeError> {
         let header = frame.first_chunk::<FRAME_HEADER_BYTES>().ok_or(DecodeError::Truncated)?;
         let length = body_length(header)?;
@@ -259,7 +258,7 @@ fn seal_report(w: &mut Writer<'_>, m: &SealReport) {
     [m.scl, m.persisted_vdl, m.read_floor, m.chain_base].into_iter().for_each(|l| w.lsn(l));
     w.membership(&m.membership);
     w.history(&m.history);
-    // Positions along the chain are close together: each is written as its distance from the one before.
+    // LSNs along the chain are close together, so each is written as its distance from the previous one.
     w.count(m.chain.len());
     let mut at = Lsn::ZERO;
     for run in &m.chain {
@@ -420,7 +419,7 @@ fn read_page_id(r: &mut Reader<'_>) -> Result<PageId, DecodeError> {
     PageId::try_new(value).ok_or(DecodeError::OutOfRange { field: "page id", value })
 }
 
-/// The rest of the body as shared bytes.
+/// Returns the rest of the body as shared bytes.
 fn read_rest(r: &mut Reader<'_>, body: &SharedBytes) -> Result<SharedBytes, DecodeError> {
     let rest = body.slice(r.position()..body.len());
     r.take(rest.len())?;
@@ -498,7 +497,7 @@ fn read_seal_report(from: Address, r: &mut Reader<'_>) -> Result<SealReport, Dec
     })
 }
 
-/// Moves a position up by a distance read from the message; distances are at least one.
+/// Reads a distance, which must be at least one, and adds it to `at`.
 fn read_step(r: &mut Reader<'_>, at: Lsn, field: &'static str) -> Result<Lsn, DecodeError> {
     let value = r.varint(field)?;
     let moved = if value == 0 { None } else { at.checked_add(value) };

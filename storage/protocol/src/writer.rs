@@ -1,8 +1,8 @@
-//! The writer's side of the protocol: number records, keep and send them, and learn what is durable.
+//! The writer's side of the protocol: it assigns LSNs to records, retains and sends them, and tracks which are durable.
 //!
-//! SCL -> PGCL -> VCL -> VDL (SIGMOD 2017, section 4.1; SIGMOD 2018, section 2.3). The writer alone
-//! allocates LSNs. Sending is pulled: a connection that has room asks for the next message, so that a batch
-//! fills until it really leaves and no timer is needed.
+//! SCL -> PGCL -> VCL -> VDL (SIGMOD 2017, section 4.1; SIGMOD 2018, section 2.3). Only the writer allocates LSNs.
+//! Sending is pull-based: a connection with capacity polls for the next message, so a batch keeps filling until it is
+//! actually sent and no timer is needed.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -26,78 +26,81 @@ use group::Group;
 pub use positions::SegmentView;
 pub use sending::DueSegments;
 
-/// How far above the allocation base LSNs may be allocated, unless a volume was created with another limit
-/// (SIGMOD 2017, section 4.2.1). A recovery voids as many, so both must use the volume's own.
+/// The default limit on how far above the allocation base LSNs may be allocated (SIGMOD 2017, section 4.2.1). A
+/// recovery truncates that many, so the writer and the recovery must both use the limit with which the volume was
+/// created.
 pub const LSN_ALLOCATION_LIMIT: u64 = 10_000_000;
 
-/// The least cap on unacknowledged bytes: one mini-transaction of any size must fit.
+/// The lowest allowed limit on unacknowledged bytes. One mini-transaction of any size must fit.
 pub const MIN_UNACKED_BYTES: u64 = 2 * MAX_MTR_BYTES as u64;
 
-/// Once an open batch holds this much it is closed and the next one begun.
+/// An open batch is closed when it reaches this size, and a new one is started.
 const BATCH_TARGET_BYTES: usize = 512 * 1024;
 
-/// An open batch of this size does not wait for the one before it: there is nothing to gain by letting it fill.
+/// An open batch of this size is sent without waiting for the previous one, because filling it further gains nothing.
 const BULK_BYTES: usize = 64 * 1024;
 
-/// How much a driver sends at a time (rule 17). It decides when records travel, never when they count.
+/// How much a driver sends at a time (rule 17). This affects when records are sent, but never when they count as
+/// durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
     /// One batch at a time, to the write quorum that was fastest with the last one.
     Leading,
-    /// Up to so many batches at a time, to every segment: for nodes that are farther away than a flush takes.
+    /// Up to this many batches at a time, to every segment. For nodes whose network latency exceeds a flush.
     Pipelined(usize),
-    /// Every batch that has left for some segments, to the others.
+    /// The batches that were already sent to some segments, to the remaining segments.
     Trailing,
-    /// Everything, to every segment.
+    /// All records, to every segment.
     All,
 }
 
-/// Where a writer begins: what a recovery decided, or a volume just created.
+/// A writer's initial state, from a recovery or for a newly created volume.
 #[derive(Clone, Debug)]
 pub struct WriterStart {
-    /// The writer's incarnation.
+    /// The writer's volume epoch.
     pub volume_epoch: VolumeEpoch,
-    /// How the volume's pages are divided.
+    /// How the volume's pages are divided into groups.
     pub geometry: VolumeGeometry,
     /// The history written under `volume_epoch`.
     pub history: Arc<History>,
-    /// The recovered VDL; zero for a volume just created.
+    /// The recovered VDL, or zero for a new volume.
     pub vdl: Lsn,
-    /// The read floor to begin with, at most `vdl`.
+    /// The initial read floor, at most `vdl`.
     pub read_floor: Lsn,
-    /// The protection groups, in order of their numbers from zero.
+    /// The protection groups, indexed by group number.
     pub groups: Vec<GroupStart>,
-    /// LSNs that may be allocated above the base; the volume's own, see `LSN_ALLOCATION_LIMIT`.
+    /// How many LSNs may be allocated above the allocation base. It must be the volume's own limit (see
+    /// `LSN_ALLOCATION_LIMIT`).
     pub allocation_limit: u64,
-    /// The cap on bytes of records above VDL; at least `MIN_UNACKED_BYTES`. No node can free them, so logs must hold
-    /// as many and still have room for a recovery's copies.
+    /// The limit on bytes of records above VDL, at least `MIN_UNACKED_BYTES`. No node can free those records, so the
+    /// logs must fit them and still have space for a recovery's copies.
     pub max_unacked_bytes: u64,
-    /// How many bytes that a write quorum already holds are kept for slower segments.
+    /// The maximum number of bytes that are retained for slower segments after a write quorum has acknowledged them.
     pub max_straggler_bytes: u64,
 }
 
-/// A protection group as a writer finds it.
+/// The initial state of a protection group for a writer.
 #[derive(Clone, Debug)]
 pub struct GroupStart {
-    /// Its segments and quorums.
+    /// The group's segments and quorums.
     pub membership: Arc<Membership>,
-    /// Its last record at or below the recovered VDL.
+    /// The group's last record at or below the recovered VDL.
     pub tail: Lsn,
 }
 
-/// A record to append: a page, the version of the page it changes, and encoded operations.
+/// A record to append: the page, the page version that it applies to, and its encoded operations.
 #[derive(Clone, Copy, Debug)]
 pub struct NewRecord<'a> {
-    /// The page.
+    /// The page that the record changes.
     pub page: PageId,
     /// The LSN of the page before this record.
     pub prev_page_lsn: Lsn,
-    /// Encoded operations.
+    /// The encoded operations.
     pub ops: &'a [u8],
 }
 
-/// Leave to append one mini-transaction of at most so many records and bytes. Taken before any page is
-/// latched, because after its first record a mini-transaction cannot fail or wait.
+/// Reserved capacity to append one mini-transaction of up to a given number of records and bytes. It is reserved before
+/// any page is latched, because a mini-transaction cannot fail or wait after its first record.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "a budget is used by `append` or given back by `release`"]
 pub struct Budget {
@@ -105,38 +108,38 @@ pub struct Budget {
     bytes: u64,
 }
 
-/// The LSNs that a mini-transaction got.
+/// The LSNs assigned to a mini-transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendedMtr {
-    /// Its first record.
+    /// The LSN of the first record.
     pub first: Lsn,
-    /// Its last record, a consistency point: the mini-transaction is durable when VDL reaches it.
+    /// The LSN of the last record, a consistency point. The mini-transaction is durable when VDL reaches it.
     pub cpl: Lsn,
 }
 
-/// What a message changed.
+/// The effect of a message on the writer, which the driver may have to act on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriterEvent {
     /// Nothing that the driver must act on.
     Nothing,
-    /// VDL rose: commits at or below it are durable.
+    /// VDL has advanced, so commits at or below it are durable.
     VdlAdvanced,
-    /// The segment now has to be sent something: ask `poll_send`.
+    /// There is now something to send to this segment. Call `poll_send`.
     Wake(Address),
-    /// A newer writer exists. This one is over: it acknowledges nothing more, ever.
+    /// A newer writer exists. This writer is fenced and never acknowledges anything again.
     Fenced {
-        /// The epoch that fences it.
+        /// The newer writer's epoch.
         by: VolumeEpoch,
     },
-    /// A newer membership than the writer's is installed at a segment; read it from the metadata store.
+    /// A segment has a newer membership than the writer's. Read it from the metadata store.
     StaleMembership(Address),
-    /// The segment cannot serve and must be looked after; nothing is sent to it until `on_connected`.
+    /// The segment cannot serve requests and needs attention. Nothing is sent to it until `on_connected`.
     SegmentFailed(Address, Refusal),
-    /// The segment says what cannot be true: an SCL above everything written, or that good records are bad.
+    /// The segment reported something impossible: an SCL above everything written, or that valid records are invalid.
     Contradiction(Address),
 }
 
-/// A run of records of one mini-transaction in one protection group, in LSN order.
+/// Consecutive records of one mini-transaction in one protection group.
 #[derive(Clone, Copy, Debug)]
 struct Run {
     group: u32,
@@ -146,7 +149,7 @@ struct Run {
     ends_mtr: bool,
 }
 
-/// See the module.
+/// The writer's state machine, which allocates LSNs, sends batches, and computes PGCL, VCL and VDL.
 #[derive(Debug)]
 pub struct WriterCore {
     volume_epoch: VolumeEpoch,
@@ -155,7 +158,7 @@ pub struct WriterCore {
     allocation_limit: u64,
     max_unacked_bytes: u64,
     max_straggler_bytes: u64,
-    /// The last record appended, or the recovered VDL: what the next record follows in the volume.
+    /// The last record appended, or the recovered VDL. The next record follows it in the volume.
     last: Lsn,
     next: Lsn,
     vcl: Lsn,
@@ -163,11 +166,11 @@ pub struct WriterCore {
     read_floor: Lsn,
     groups: Vec<Group>,
     awake: Vec<PgId>,
-    /// Records above VDL.
+    /// The records above VDL, in LSN order.
     runs: VecDeque<Run>,
-    /// How many runs at the front lie at or below VCL,
+    /// The number of leading runs that are at or below VCL.
     complete_runs: usize,
-    /// and how many of those up to and including the last that ends a mini-transaction.
+    /// The number of those runs up to and including the last one that ends a mini-transaction.
     durable_runs: usize,
     unacked_bytes: u64,
     reserved_records: u64,
@@ -178,10 +181,10 @@ pub struct WriterCore {
 }
 
 impl WriterCore {
-    /// A writer for a volume whose history of this epoch is on a write quorum of every protection group.
+    /// Creates the writer for a volume whose history of this epoch is on a write quorum of every protection group.
     ///
     /// # Panics
-    /// When the start contradicts itself: these are the opener's own facts, not a peer's.
+    /// Panics if `start` is inconsistent. It comes from the local recovery, not from a peer.
     pub fn open(start: WriterStart) -> WriterCore {
         assert!(start.history.epoch() == start.volume_epoch, "a writer opens under its own epoch's history");
         assert!(start.max_unacked_bytes >= MIN_UNACKED_BYTES, "the cap is below one mini-transaction");
@@ -218,15 +221,15 @@ impl WriterCore {
         core
     }
 
-    /// Plants a wrong variant, for the tests that must notice it.
+    /// Injects a bug, for tests that must detect it.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub fn plant(&mut self, planted: Planted) {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// Asks for leave to append up to this many records with up to this many bytes of operations. Nothing
-    /// when too many LSNs or bytes are above what is durable: ask again when VDL has
-    /// moved. This is where back-pressure is felt.
+    /// Reserves capacity for up to `records` records with up to `ops_bytes` bytes of operations. Returns `None` if too
+    /// many LSNs or bytes are not durable yet, in which case retry after VDL has advanced. This is how backpressure is
+    /// applied.
     #[inline]
     pub fn reserve(&mut self, records: u32, ops_bytes: u64) -> Option<Budget> {
         let (records, headers) = (u64::from(records), u64::from(records) * MAX_RECORD_HEADER_BYTES as u64);
@@ -253,18 +256,18 @@ impl WriterCore {
         numbers && (outstanding == 0 || outstanding + bytes <= self.max_unacked_bytes)
     }
 
-    /// Gives a budget back unused.
+    /// Releases an unused budget.
     #[inline]
     pub fn release(&mut self, budget: Budget) {
         self.reserved_records -= budget.records;
         self.reserved_bytes -= budget.bytes;
     }
 
-    /// Appends one mini-transaction: contiguous LSNs, the last a consistency point. Calls `stamp` with each
-    /// record's place and LSN, so that the caller can finish its pages. Does not wait and cannot fail.
+    /// Appends one mini-transaction. Its records get consecutive LSNs, and the last is a consistency point. Calls
+    /// `stamp` with each record's index and LSN, so that the caller can finish its pages. Never waits or fails.
     ///
     /// # Panics
-    /// When the records exceed the budget, are none, or change a page of no protection group.
+    /// Panics if there are no records, they exceed the budget, or one changes a page outside every protection group.
     pub fn append<'a>(
         &mut self,
         budget: Budget,
@@ -310,7 +313,7 @@ impl WriterCore {
         bytes
     }
 
-    /// Extends the newest run by the last record, or begins one.
+    /// Adds the last record to the newest run, or starts a new run.
     fn push_run(&mut self, group: u32, bytes: u64, ends_mtr: bool) {
         let lsn = self.last;
         match self.runs.back_mut() {
@@ -323,12 +326,12 @@ impl WriterCore {
         }
     }
 
-    /// Moves VCL and VDL as far as the PGCLs allow. Returns whether VDL moved.
+    /// Advances VCL and VDL as far as the PGCLs allow. Returns whether VDL changed.
     fn advance(&mut self) -> bool {
         while let Some(run) = self.runs.get(self.complete_runs) {
             let pgcl = self.groups[run.group as usize].pgcl();
             if pgcl < run.last {
-                // Within a run every number is a record of the run's own group.
+                // Within a run, every LSN is a record of the run's own group.
                 if pgcl >= run.first {
                     self.vcl = self.vcl.max(pgcl);
                 }
@@ -354,14 +357,15 @@ impl WriterCore {
         self.vdl > before
     }
 
-    /// A connection to a segment stands. It is asked for its positions first, then brought up to date.
+    /// Reports that a connection to a segment is established. The writer first queries its positions, then brings it up
+    /// to date.
     pub fn on_connected(&mut self, to: Address) {
         if let Some(group) = self.wake(to.pg) {
             group.on_connected(to.segment);
         }
     }
 
-    /// The connection to a segment is gone, and whatever was under way on it.
+    /// Reports that the connection to a segment is lost, along with any messages in flight.
     pub fn on_disconnected(&mut self, to: Address) {
         if let Some(group) = self.groups.get_mut(to.pg.get() as usize) {
             group.on_disconnected(to.segment);
@@ -383,7 +387,7 @@ impl WriterCore {
         }
     }
 
-    /// A segment's durable SCL. Allocates nothing.
+    /// Handles a segment's acknowledgement of its durable SCL. Does not allocate.
     #[inline]
     pub fn on_ack(&mut self, ack: &AppendAck) -> WriterEvent {
         if ack.volume_epoch > self.volume_epoch {
@@ -404,13 +408,13 @@ impl WriterCore {
             return WriterEvent::Nothing;
         };
         if self.history.is_voided(scl) {
-            // A late answer to the recovery, from before its history was there (rule 12).
+            // This is a late response to the recovery, from before the segment had its history (rule 12).
             return WriterEvent::Nothing;
         }
         if scl > group.last() {
             return WriterEvent::Contradiction(from);
         }
-        // An SCL that is no news may still raise PGCL: the quorum may have changed.
+        // Even an unchanged SCL may advance PGCL, because the quorum may have changed.
         group.take_scl(from.segment, scl);
         if !group.raise_pgcl(self.bugs) {
             return WriterEvent::Nothing;
@@ -444,7 +448,7 @@ impl WriterCore {
             return WriterEvent::Nothing;
         };
         if status.history_epoch < self.volume_epoch {
-            // Its SCL may count voided records and says nothing yet (rule 12).
+            // The segment's SCL may include truncated records, so it is ignored for now (rule 12).
             return group.needs_history(status.from);
         }
         group.take_positions(status);
@@ -471,7 +475,7 @@ impl WriterCore {
             return WriterEvent::Nothing;
         };
         let woken = group.is_up_to_date(written.from, written.membership_epoch);
-        // A change of membership that just took effect may have moved PGCL.
+        // A membership change that has just taken effect may have advanced PGCL.
         group.raise_pgcl(self.bugs);
         if self.advance() { WriterEvent::VdlAdvanced } else { woken }
     }
@@ -488,16 +492,17 @@ impl WriterCore {
         WriterEvent::Fenced { by }
     }
 
-    /// The driver learnt, from the metadata store say, that a newer writer exists.
+    /// Reports that a newer writer exists, as learned from the metadata store, for example.
     pub fn on_fenced(&mut self, by: VolumeEpoch) {
         assert!(by > self.volume_epoch, "a writer is fenced by a newer epoch only");
         self.fence(by);
     }
 
-    /// Adds the next protection group. Its segments exist, durably, and the metadata store names it (rule 13).
+    /// Adds the next protection group. Its segments must exist durably, and it must be recorded in the metadata store
+    /// (rule 13).
     ///
     /// # Panics
-    /// When the group would lie beyond the last page number.
+    /// Panics if the group would lie beyond the highest page number.
     pub fn add_group(&mut self, membership: Arc<Membership>) -> PgId {
         let pg = PgId::new(u32::try_from(self.groups.len()).expect("groups are numbered in 32 bits"));
         assert!(!self.geometry.pages_of(pg).is_empty(), "{pg} would hold no page");
@@ -505,37 +510,38 @@ impl WriterCore {
         pg
     }
 
-    /// Begins a change of membership, which the metadata store already names. Until its epoch is on a
-    /// write quorum of both the old and the new membership, records must reach a write quorum of both.
-    /// Nothing happens when the membership is not newer.
+    /// Starts a membership change that is already in the metadata store. Until its epoch is on a write quorum of both
+    /// the old and the new membership, records must reach a write quorum of both. Has no effect if the membership is
+    /// not newer.
     ///
     /// # Panics
-    /// When the group does not exist.
+    /// Panics if the group does not exist.
     pub fn change_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.wake(pg).expect("the group exists").change_membership(membership);
     }
 
-    /// Begins a repair, which the metadata store already names. It takes over from a change under way, and is in force once a
-    /// read quorum of the membership before holds it (rule 20).
+    /// Starts a repair that is already in the metadata store. It supersedes a change in progress, and takes effect once
+    /// a read quorum of the previous membership has it (rule 20).
     pub(crate) fn repair_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.wake(pg).expect("the group exists").repair_membership(membership);
     }
 
-    /// Only before anything was sent. The segments have to be connected again.
+    /// Replaces a group's membership outright. Only allowed before anything was sent. The segments must be connected
+    /// again.
     pub(crate) fn reset_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.groups[pg.get() as usize].reset_membership(membership);
     }
 
-    /// A membership is about to be named whose join point is the group's PGCL: what becomes durable from here on
-    /// meets its write quorum too, long before `change_membership`. None when that came to nothing.
+    /// Announces a membership that is about to be published, with its join point at the group's PGCL. From now on, well
+    /// before `change_membership`, records must also meet its write quorum. Pass `None` if the change was abandoned.
     pub(crate) fn expect_membership(&mut self, pg: PgId, expected: Option<Arc<Membership>>) {
         self.groups[pg.get() as usize].expect_membership(expected);
     }
 
-    /// Raises the lowest read point that any live instance may still ask for.
+    /// Raises the lowest read point that any live instance may still request.
     ///
     /// # Panics
-    /// When it would fall, or rise above VDL.
+    /// Panics if the floor would decrease or exceed VDL.
     pub fn set_read_floor(&mut self, floor: Lsn) {
         assert!(floor >= self.read_floor, "the read floor fell from {} to {floor}", self.read_floor);
         self.read_floor = floor;

@@ -1,4 +1,5 @@
-//! Whether an opening gets anywhere. Copying to a node that was away for long may take any time.
+//! Detects whether recovery is making progress. A fixed timeout would not do, because copying to a long-absent node can
+//! take arbitrarily long.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -6,13 +7,13 @@ use std::time::{Duration, Instant};
 use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::{Message, SegmentId};
 
-/// How often one that takes long says how far it is.
+/// How often a slow recovery logs its progress.
 const REPORT: Duration = Duration::from_secs(5);
 
 pub(super) struct Headway {
-    /// How far each segment has come: its SCL, and the page that it has asked for since.
+    /// Each segment's progress: its SCL, and the page that it has requested since reaching that SCL.
     reached: HashMap<SegmentId, (Lsn, Option<PageId>)>,
-    /// When one last came further.
+    /// When any segment last made progress.
     pub(super) moved_at: Instant,
     reported_at: Instant,
 }
@@ -22,7 +23,7 @@ impl Headway {
         Self { reached: HashMap::new(), moved_at: now, reported_at: now }
     }
 
-    /// An answer that repeats an earlier one is no headway.
+    /// Records the progress that a message shows. A repeated response does not count as progress.
     pub(super) fn note(&mut self, message: &Message, now: Instant) {
         let (segment, scl, page) = match message {
             Message::SealReport(report) => (report.from.segment, report.scl, None),

@@ -1,4 +1,5 @@
-//! Carries the opening machine's messages: on the opener's thread, and on one of its own once reads have begun early.
+//! Sends and receives the messages of `RecoveryCore`: on the thread that opens the volume, or on a background thread
+//! once early reads have begun.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -21,9 +22,9 @@ use crate::membership::{self, Changes};
 use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::transport::Transport;
 
-/// An opening that has taken so long lets reads begin.
+/// If recovery takes longer than this, reads are allowed to begin early.
 const READ_AFTER: Duration = Duration::from_secs(4);
-/// How long a volume is waited for that too few segments answer for.
+/// How long recovery waits without progress before it reports the volume as unavailable.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 
 /// One attempt to open a volume, under one epoch.
@@ -52,7 +53,7 @@ impl Recovery {
             return Err(OpenError::Absent);
         }
         let stored = StoredLayout { counters: record.counters(), active: record.nodes.clone(), groups };
-        // The highest bits of a request say whose it is.
+        // Leave the highest bits clear, because they identify the component that owns a request ID.
         let claim = RequestId::new(RandomState::new().hash_one(0) >> 10 | 1);
         let opening = OpeningCore::start_checked(claim, record.allocation_limit, &options.nodes, stored);
         let (nodes, now, epoch) = (nodes_of(&opening), Instant::now(), record.volume_epoch);
@@ -69,7 +70,7 @@ impl Recovery {
         })
     }
 
-    /// Returns when the volume is open, or with `reads_early` when it has taken long and pages can be read.
+    /// Runs until the volume is open. With `reads_early`, a slow recovery returns as soon as pages can be read.
     pub(super) fn run(&mut self, changes: &Changes, reads_early: bool) -> Result<(), OpenError> {
         let begun = Instant::now();
         while !self.opening.is_readable() {
@@ -81,7 +82,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Whether the attempt has failed because the metadata store misled it.
+    /// Whether the attempt failed because the metadata store's contents were stale.
     pub(super) fn was_misled(&self) -> bool {
         [OpeningState::Fenced(self.epoch), OpeningState::Stuck(Undecided::OtherGroups)]
             .contains(self.opening.state())
@@ -91,7 +92,7 @@ impl Recovery {
         *self.opening.state() == OpeningState::Open
     }
 
-    /// Goes on while the volume serves reads, and lets it write in the end.
+    /// Continues recovery on a background thread while the volume serves reads, and enables writes at the end.
     pub(super) fn finish_behind(mut self, core: Arc<Core>, read_lease: Duration) -> Result<(), OpenError> {
         tracing::warn!("the volume serves reads, and commits wait: {}", describe_standstill(&self.opening));
         let (tell, told) = mpsc::channel::<()>();
@@ -118,7 +119,7 @@ impl Recovery {
             if let Some(error) = core.waiters.ended() {
                 return Err(super::into_open_error(error));
             } else if !was_sealed {
-                // Another attempt would wait for the same nodes.
+                // Do not time out, because another attempt would wait for the same nodes.
                 self.headway.moved_at = Instant::now();
             }
             self.step(&core.changes)?;
@@ -142,7 +143,7 @@ impl Recovery {
         tracing::info!("the volume has its write quorum");
     }
 
-    /// Sends what there is, and takes a tick or the messages that have come.
+    /// Sends the pending messages, then processes either the received messages or a tick.
     fn step(&mut self, changes: &Changes) -> Result<(), OpenError> {
         let Self { opening, transport, receiver, .. } = self;
         let outputs = std::iter::from_fn(|| opening.poll_output());
@@ -152,7 +153,7 @@ impl Recovery {
         opening.questions().into_iter().for_each(|ask| transport.send(ask.node, Message::AskHeld(ask)));
         match opening.state() {
             OpeningState::Fenced(by) => return Err(OpenError::Overtaken { by: *by }),
-            // The next tick adopts it.
+            // The next tick adopts the newer membership.
             OpeningState::Stuck(Undecided::NewerMembership(_)) => {}
             OpeningState::Stuck(undecided) => return Err(undecided.clone().into()),
             _ => {}
@@ -185,7 +186,8 @@ impl Recovery {
 }
 
 impl Core {
-    /// Takes what concerns reads while the recovery goes on. Returns whether the message is of no use to that.
+    /// Handles the messages that concern reads while recovery continues. Returns whether the recovery does not need the
+    /// message.
     pub(super) fn take_while_recovering(&self, message: &Message) -> bool {
         if let Message::Status(status) = message {
             let writing = self.writing.lock();
@@ -204,7 +206,7 @@ fn nodes_of(opening: &OpeningCore) -> HashMap<SegmentId, NodeId> {
     members.map(|member| (member.segment, member.node)).collect()
 }
 
-/// What an opening waits for, and what the operator can do about it.
+/// Describes what a stalled recovery is waiting for, and what the operator can do about it.
 fn describe_standstill(opening: &OpeningCore) -> String {
     let Some((pg, group)) = opening.short_groups().next() else {
         return format!("recovery stands at {:?}", opening.state());

@@ -1,4 +1,4 @@
-//! Whom a read asks again, against segments that answer from a list.
+//! Tests which segments a read retries, using mock segments with scripted responses.
 
 use redoubt_page::{MembershipEpoch, PgId, VolumeEpoch};
 use redoubt_protocol::{PageReply, Refused, SegmentId};
@@ -7,10 +7,10 @@ use super::*;
 
 const BEHIND: Refusal = Refusal::Behind { scl: Lsn::ZERO };
 const TOO_OLD: Refusal = Refusal::BelowReadFloor { floor: Lsn::MAX };
-/// Stands for a request that is lost.
+/// A placeholder that makes the mock drop the request.
 const SILENCE: Refusal = Refusal::LogDead;
 
-/// Each segment serves the page once it has used up its refusals.
+/// Mock segments. Each serves the page once it has sent all its scripted rejections.
 struct Segments {
     reads: Reads,
     refusals: Mutex<Vec<Vec<Refusal>>>,
@@ -69,7 +69,7 @@ fn segments_that_are_behind_or_silent_are_asked_again() {
     let by = VolumeEpoch::new(9);
     check(&[&[BEHIND, BEHIND], &[Refusal::NoPages]], Ok(()));
     check(&[&[SILENCE], &[Refusal::NoPages], &[SILENCE]], Ok(()));
-    // A node's images may be newer than the read point although the floor is not.
+    // A node's page images may be newer than the read point even though the read floor is not.
     check(&[&[TOO_OLD], &[BEHIND, BEHIND]], Ok(()));
     check(&[&[TOO_OLD], &[BEHIND, TOO_OLD]], Err(VolumeError::ReadPointTooOld { page, at, floor: Lsn::MAX }));
     check(&[&[Refusal::Fenced { current: by }], &[BEHIND]], Err(VolumeError::Fenced { by }));

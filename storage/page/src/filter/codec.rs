@@ -1,4 +1,4 @@
-//! A program's bytes.
+//! The encoding of filter programs.
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,7 @@ use super::{Comparison, Folding, Role, RowFilter, RowLayout, Test};
 use crate::PageKind;
 
 impl RowFilter {
-    /// Appends the program.
+    /// Appends the encoded program.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend([self.layout.kind.get(), self.layout.header_bytes]);
         out.extend(self.layout.lengths);
@@ -24,7 +24,7 @@ impl RowFilter {
         }
     }
 
-    /// Nothing when the bytes are anything but a sound program.
+    /// Decodes a program. Returns `None` if the bytes are not exactly one valid program.
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
         let bytes = &mut bytes;
         let [kind, header_bytes] = take(bytes)?;

@@ -1,4 +1,4 @@
-//! The orders that a test can compare by.
+//! The comparison methods that a filter test can use.
 
 use core::cmp::Ordering;
 
@@ -7,28 +7,28 @@ use super::{EQUAL, GREATER, LESS, NULL, Test};
 /// How a field and an operand are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
-    /// The field's tag with the operand's one byte.
+    /// Compares the field's tag with a one-byte operand.
     Tag,
-    /// Up to eight bytes of two's complement, little endian.
+    /// Compares little-endian two's complement integers of up to eight bytes.
     Signed,
-    /// Byte by byte.
+    /// Compares byte by byte.
     Bytes,
-    /// The same without trailing spaces.
+    /// Compares byte by byte, ignoring trailing spaces.
     Padded,
-    /// IEEE 754 in eight bytes, little endian. NaN is not decided.
+    /// Compares little-endian IEEE 754 doubles. A comparison with NaN is undecided.
     Float,
-    /// A byte with the sign, one with the weight, then digits to base 10000, big endian.
+    /// Compares decimals: a sign byte, a weight byte, then big-endian digits in base 10000.
     Decimal,
 }
 
 impl Comparison {
-    /// In the order of their codes.
+    /// All comparison methods, in the order of their encoded values.
     pub(super) const ALL: [Self; 6] =
         [Self::Tag, Self::Signed, Self::Bytes, Self::Padded, Self::Float, Self::Decimal];
 }
 
 impl Test {
-    /// Nothing when it cannot be decided.
+    /// Compares a field with the operand and returns the outcome bit, or `None` if they cannot be compared.
     pub(super) fn outcome(&self, tag: u8, value: &[u8]) -> Option<u8> {
         let operand = self.operand.as_slice();
         let order = match self.comparison {
@@ -65,7 +65,7 @@ fn trimmed(bytes: &[u8], padding: u8) -> &[u8] {
     &bytes[..bytes.iter().rposition(|byte| *byte != padding).map_or(0, |last| last + 1)]
 }
 
-/// Sign, weight and digits of a finite number in the short form.
+/// Decodes the sign, weight and digits of a finite decimal in the short format.
 pub(super) fn decimal(bytes: &[u8]) -> Option<(i8, i8, &[u8])> {
     let [head @ ..0xf8, weight, digits @ ..] = bytes else { return None };
     let sign = *[1, -1].get(usize::from(head & 7))?;

@@ -1,4 +1,5 @@
-//! Partial aggregation: the rows of a page that are alike go as one, with their count and totals of their numbers.
+//! Partial aggregation: a page's rows that have the same key are sent as one row, with their count and totals of their
+//! numeric fields.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -8,47 +9,49 @@ use super::compare::{decimal, signed};
 use super::{COUNTED, RowFilter, Verdict};
 use crate::{PAGE_BYTES, Page, SLOT_BYTES};
 
-/// Where an answer's first slot would be, it says that the rows are folded.
+/// Marks a response as aggregated. It appears where the first slot number would be.
 pub(super) const MARK: [u8; 2] = [0xff; 2];
-/// The most fields of a program that are numbers.
+/// The maximum number of fields that a program can total.
 pub const MAX_TOTALS: usize = 64;
 const MAX_ROWS: usize = PAGE_BYTES / SLOT_BYTES;
-/// Larger numbers are not totalled: a page's sum fits 64 bits.
+/// The largest magnitude that is totalled, so that a page's sum fits in 64 bits.
 const MAX_UNITS: i64 = i64::MAX / MAX_ROWS as i64;
 const MAX_SCALE: u8 = 18;
 const TOTAL_BYTES: usize = 27;
 
-/// What folding does with a field.
+/// How aggregation treats a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// The first row's value stands for all, if their tests were decided.
+    /// The first row's value represents the whole group, provided that the rows' tests could be evaluated.
     Any,
-    /// Rows are alike only if it is the same.
+    /// A grouping key: rows are only grouped if their values are equal.
     Key,
-    /// It is totalled as [`super::Comparison::Signed`] reads it. What is no such number counts as a key.
+    /// Totalled as a [`super::Comparison::Signed`] integer. A value that is not one is treated as a key.
     Signed,
-    /// The same for [`super::Comparison::Decimal`], each scale apart.
+    /// Totalled as a [`super::Comparison::Decimal`] number, separately for each scale. Any other value is treated as a
+    /// key.
     Decimal,
 }
 
 impl Role {
-    /// In the order of their codes.
+    /// All roles, in the order of their encoded values.
     pub(super) const ALL: [Self; 4] = [Self::Any, Self::Key, Self::Signed, Self::Decimal];
 }
 
-/// Which pages are folded, and how.
+/// Specifies which pages are aggregated, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Folding {
-    /// Those that have one of these bits in the first byte of their special area. It says that headers make no difference.
+    /// A page is aggregated if the first byte of its special area has one of these bits, which indicates that its row
+    /// headers can be ignored.
     pub flag: u8,
-    /// By field; [`Role::Any`] for those beyond.
+    /// The role of each field. Fields beyond the end have [`FieldRole::Any`].
     pub roles: Vec<Role>,
 }
 
-/// Of one field in all rows of a group, in units of `10^-scale`.
+/// The minimum, maximum and sum of one field over the rows of a group, in units of `10^-scale`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Total {
-    /// Counted from zero.
+    /// The zero-based field number.
     pub field: u16,
     scale: u8,
     min: i64,
@@ -56,24 +59,24 @@ pub struct Total {
     sum: i64,
 }
 
-/// Rows that are alike.
+/// A group of rows that have the same key.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Group<Row> {
-    /// The first of them.
+    /// The group's first row.
     pub row: Row,
-    /// How many there are.
+    /// The number of rows in the group.
     pub count: u16,
-    /// In the order of the fields; none of a single row.
+    /// The totals, in field order. Empty for a group of one row.
     pub totals: Vec<Total>,
 }
 
 impl Total {
-    /// Decimals of its numbers, at most 18.
+    /// The number of decimal places in the values, at most 18.
     pub fn scale(&self) -> u8 {
         self.scale
     }
 
-    /// The one at `at` of `count` numbers that have this minimum, maximum and sum.
+    /// Returns the value at index `at` of `count` synthetic values that have this minimum, maximum and sum.
     pub fn stand_in(&self, at: u16, count: u16) -> i64 {
         let (rest, others) = (self.sum.wrapping_sub(self.min).wrapping_sub(self.max), i64::from(count) - 2);
         match at {
@@ -96,12 +99,12 @@ impl Total {
 }
 
 impl<'a> Group<&'a [u8]> {
-    /// Whether the items of a page that [`RowFilter::page_of`] has made are groups.
+    /// Whether the items of a page built by [`RowFilter::build_page`] are groups rather than rows.
     pub fn are_on(page: &Page) -> bool {
         page.special() == MARK
     }
 
-    /// Takes such an item apart.
+    /// Decodes an item of an aggregated page.
     pub fn of(item: &'a [u8]) -> Option<Self> {
         let (rest, &[totals, low, high]) = item.split_last_chunk()?;
         let (row, mut rest) = rest.split_at(rest.len().checked_sub(usize::from(totals) * TOTAL_BYTES)?);
@@ -126,14 +129,14 @@ impl Group<Vec<u8>> {
 }
 
 impl RowFilter {
-    /// The same program, folding. Nothing when more than [`MAX_TOTALS`] fields are numbers.
+    /// Adds aggregation to the program. Returns `None` if more than [`MAX_TOTALS`] fields are to be totalled.
     pub fn folding(self, folding: Folding) -> Option<Self> {
         let numbers = folding.roles.iter().filter(|role| matches!(role, Role::Signed | Role::Decimal));
         let fits = numbers.count() <= MAX_TOTALS && u16::try_from(folding.roles.len()).is_ok();
         fits.then_some(Self { folding: Some(folding), ..self })
     }
 
-    /// Groups come in the order of their first rows.
+    /// Aggregates the page's passing rows, and appends the groups in the order of their first rows.
     pub(super) fn put_groups(&self, roles: &[Role], page: &Page, out: &mut Vec<u8>) -> Option<()> {
         let (mut groups, mut places) = (Vec::<Group<Vec<u8>>>::new(), BTreeMap::<Vec<u8>, usize>::new());
         let (mut seen, mut key, mut totals) = (Vec::new(), Vec::new(), Vec::new());
@@ -161,7 +164,7 @@ impl RowFilter {
         Some(())
     }
 
-    /// What makes a row like others, and its numbers.
+    /// Computes a row's grouping key, and the values that it contributes to the totals.
     fn classify(
         &self,
         roles: &[Role],
@@ -202,7 +205,7 @@ impl RowFilter {
     }
 }
 
-/// A decimal as a whole number of `10^-scale`, and its scale.
+/// Converts a decimal to an integer in units of `10^-scale`, and returns it with the scale.
 fn units(value: &[u8]) -> Option<(i64, u8)> {
     let ((sign, weight, _), scale) = (decimal(value)?, value.first()? >> 3);
     let (digits, []) = value.get(2..)?.as_chunks() else { return None };

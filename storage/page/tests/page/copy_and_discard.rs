@@ -1,4 +1,4 @@
-//! A copied item is an inserted one, and a discard needs no earlier version.
+//! Tests that copying an item gives the same page as inserting it, and that a discard needs no earlier page version.
 
 use redoubt_page::{
     ApplyError, Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, apply, apply_op,
@@ -15,7 +15,7 @@ fn page_with(item: &[u8]) -> Page {
         Op::Initialise { kind: PageKind::new(1), special: b"special" },
         Op::InsertItem { slot: 0, bytes: &[1; 3000], shift: false },
         Op::InsertItem { slot: 1, bytes: item, shift: false },
-        // A long copy has to pack the page, which moves its source.
+        // A long copy then has to compact the page, which moves its source.
         Op::DeleteItem { slot: 0, shift: false },
     ] {
         apply_op(&mut page, &op).expect("it fits");

@@ -1,4 +1,4 @@
-//! Row filters: what they leave, and that no program or answer does harm.
+//! Tests the output of row filters, and that no program or response causes a panic.
 
 use redoubt_page::filter::{
     COUNTED, Comparison, DROP, Folding, Group, KEEP, LESS, Role, RowFilter, RowLayout, Test,
@@ -9,7 +9,8 @@ use crate::seeded::Seeded;
 
 const KIND: PageKind = PageKind::new(7);
 
-/// Rows whose first field is below five, without their second. A tag is its field's length.
+/// A filter that keeps rows whose first field is below five, and omits their second field. Each tag equals its field's
+/// length.
 fn below_five(on_pass: u8) -> Option<RowFilter> {
     let lengths = std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { COUNTED });
     let test = Test {
@@ -37,7 +38,7 @@ fn page_with(special: &[u8], items: &[&[u8]]) -> Page {
     page
 }
 
-/// Passing, failing, NULL, no row, of another tag, without the field.
+/// Test items, in order: passing, failing, NULL, too short for a row, with another tag, and without the field.
 const ITEMS: [&[u8]; 6] =
     [&[8, 8, 1, 0xff, 2, 1, 1], &[8, 8, 1, 5], &[8, 8, 0], &[3], &[8, 8, 9, 1, 7], &[8, 8]];
 
@@ -71,7 +72,8 @@ fn damaged_programs_and_answers_never_panic() {
     }
 }
 
-/// Folds rows of one field. Gives each group's stand-ins; a number that is not totalled shows as its tag.
+/// Aggregates rows of one field, and returns each group's synthetic values. A number that is not totalled appears as
+/// its tag.
 fn folded(role: Role, flags: u8, fields: &[&[u8]]) -> Option<Vec<Vec<i64>>> {
     let layout = RowLayout {
         kind: KIND,

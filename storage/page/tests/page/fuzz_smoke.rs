@@ -1,4 +1,4 @@
-//! Smoke runs of the fuzz bodies: random bytes, and sound inputs with a few bytes changed.
+//! Smoke tests of the fuzz targets, with random bytes and with slightly mutated valid inputs.
 
 use redoubt_page::fuzz::{fuzz_damaged_page, fuzz_decode_and_apply};
 use redoubt_page::{
@@ -8,7 +8,7 @@ use redoubt_page::{
 use crate::random_ops::Generator;
 use crate::seeded::Seeded;
 
-/// A log of one page and the page at its end.
+/// Generates a valid log for one page, and the page that results from it.
 fn sound_input(seed: u64, records: u64) -> (Vec<u8>, Page) {
     let mut generator = Generator::new(seed);
     let (mut page, mut log) = (Page::absent(PageId::new(0)), Vec::new());
@@ -59,7 +59,7 @@ fn random_bytes() {
     for _ in 0..20_000 {
         let len = random.below(60);
         let mut bytes = random.bytes(len);
-        // Small numbers, because most random bytes end at the first length or tag.
+        // Use small values, because most random bytes fail at the first length or tag.
         bytes.iter_mut().for_each(|byte| *byte %= [10, 32, 255][len % 3]);
         fuzz_decode_and_apply(&bytes);
     }
@@ -85,7 +85,8 @@ fn mutated_pages() {
     for seed in 0..60 {
         let (_, page) = sound_input(seed, 80);
         for _ in 0..60 {
-            // Operations that suit the page, after an image with a damaged header or slot array.
+            // The input is an image with a damaged header or slot array, followed by operations that suit the original
+            // page.
             let mut generator = Generator::new(random.next());
             let mut ops = OpsBuf::new();
             (0..20).for_each(|_| generator.push_op(&page, &mut ops));

@@ -1,6 +1,6 @@
-//! Golden vectors.
+//! Golden test vectors.
 //!
-//! Bytes that must never change: a stored page or record written by any earlier version is read by this one.
+//! These bytes must never change, so that pages and records written by any earlier version stay readable.
 
 use expect_test::{Expect, expect};
 use redoubt_page::{

@@ -1,8 +1,9 @@
-//! A page as a list of items, without offsets: what every operation must amount to.
+//! A reference model of a page as a list of items without offsets. Every operation must have the same effect on it as
+//! on a real page.
 
 use redoubt_page::{ApplyError, Op, PAGE_BYTES, PAGE_HEADER_BYTES, Page, PatchTarget, SLOT_BYTES};
 
-/// The page as its readers see it.
+/// A page's logical contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Model {
     pub kind: Option<u8>,
@@ -10,7 +11,7 @@ pub struct Model {
     pub slots: Vec<Option<Vec<u8>>>,
 }
 
-/// Why the model refuses, without the numbers.
+/// Why the model rejects an operation. It mirrors `ApplyError` without the details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     NotInitialised,
@@ -45,7 +46,7 @@ impl Model {
         }
     }
 
-    /// All bytes that no item, slot, header or special area takes.
+    /// The number of bytes not used by any item, slot, header or special area.
     pub fn free_bytes(&self) -> usize {
         let items: usize = self.slots.iter().flatten().map(Vec::len).sum();
         PAGE_BYTES - PAGE_HEADER_BYTES - self.special.len() - self.slots.len() * SLOT_BYTES - items

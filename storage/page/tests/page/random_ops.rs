@@ -1,4 +1,4 @@
-//! Random operation sequences: against the model, and as records against themselves.
+//! Tests with random operation sequences, compared with the model and with their own replay from records.
 
 use expect_test::expect;
 use redoubt_page::{
@@ -11,8 +11,8 @@ use crate::seeded::Seeded;
 
 const PAGE_ID: PageId = PageId::new(12);
 
-/// Operations that mostly fit the page at hand. The shapes change with the seed: uniform weights would
-/// never fill a page with tiny items, or leave it almost empty.
+/// Generates operations that are mostly valid for a given page. Its parameters vary with the seed, because uniform
+/// weights would never fill a page with tiny items or leave it almost empty.
 pub struct Generator {
     pub random: Seeded,
     item_bytes_max: usize,
@@ -31,7 +31,7 @@ impl Generator {
         }
     }
 
-    /// Encodes one operation suited, or in one case of twenty not suited, to `page`.
+    /// Encodes one operation that is valid for `page`, except in about one case in twenty.
     pub fn push_op(&mut self, page: &Page, ops: &mut OpsBuf) {
         let random = &mut self.random;
         let slot_count = usize::from(page.slot_count());
@@ -121,7 +121,7 @@ fn a_page_is_what_its_operations_say() {
     assert!(full > 500 && refused > 500, "the sequences reach full pages ({full}) and refusals ({refused})");
 }
 
-/// Builds records the way the writer does: operation by operation on its own page, then the LSN.
+/// Builds records as the writer does: it applies each operation to its own page, then sets the LSN.
 fn write_records(seed: u64, count: u64) -> (Page, Vec<u8>) {
     let mut generator = Generator::new(seed);
     let mut page = Page::absent(PAGE_ID);
@@ -175,7 +175,7 @@ fn do_is_redo() {
             lsn = record.lsn();
             assert_eq!(apply(&mut redone, &record), Ok(Applied::Done));
             assert_eq!(redone.lsn(), lsn);
-            // A record comes again, by gossip or after a reconnection: nothing happens.
+            // A duplicate record, as from gossip or after a reconnection, has no effect.
             let before = redone.clone();
             assert_eq!(apply(&mut redone, &record), Ok(Applied::AlreadyIn));
             assert!(redone == before);
@@ -237,8 +237,8 @@ fn a_record_whose_last_patch_is_refused_changes_nothing() {
     }
 }
 
-/// Where items land is part of the format: two versions of this code, on two nodes, must agree to the
-/// byte. This sum over many pages changes when placement, packing or clearing does.
+/// Item placement is part of the format, because nodes running different versions must produce identical bytes. This
+/// checksum over many pages changes if placement, packing or zeroing does.
 #[test]
 fn placement_and_packing_are_part_of_the_format() {
     let mut sums = Vec::new();

@@ -1,4 +1,4 @@
-//! What is refused: damaged images, damaged records, operations that do not fit.
+//! Tests that damaged images, damaged records and operations that do not fit are rejected.
 
 use redoubt_page::{
     ApplyError, DecodeError, Lsn, MAX_ITEM_BYTES, MAX_RECORD_BYTES, MAX_SPECIAL_BYTES, Op, PAGE_BYTES, Page,
@@ -72,14 +72,15 @@ fn torn_misdirected_and_blank_images_are_found() {
 
 #[test]
 fn contradictory_pages_are_refused_and_not_changed() {
-    // Each case changes one field of a sound page: where, to what (little endian), and what is found.
+    // Each case changes one field of a valid page. It gives the offset, the new value (little endian) and the expected
+    // error.
     let check = |at: usize, value: u16, expected: &str| {
         let mut image = *sealed_page().bytes();
         image[at..at + 2].copy_from_slice(&value.to_le_bytes());
         let mut page = Page::from_slice(&image).expect("a page's length");
         let error = page.validate().expect_err(expected);
         assert_eq!(error.to_string(), expected);
-        // The operations refuse it too, or leave it no worse; they do not panic.
+        // Operations must reject the page or leave it no worse, and must not panic.
         let before = page.clone();
         for op in [
             Op::InsertItem { slot: 0, bytes: &[1; 2000], shift: true },

@@ -1,4 +1,4 @@
-//! A seeded generator (SplitMix64, Steele and others, OOPSLA 2014): the same seed, the same test.
+//! A seeded random number generator (SplitMix64, Steele and others, OOPSLA 2014), so that tests are reproducible.
 
 pub struct Seeded(u64);
 
@@ -15,7 +15,7 @@ impl Seeded {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`; zero when `bound` is.
+    /// A random number below `bound`, or zero if `bound` is zero.
     pub fn below(&mut self, bound: usize) -> usize {
         if bound == 0 { 0 } else { (self.next() % bound as u64) as usize }
     }

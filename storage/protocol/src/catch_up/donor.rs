@@ -1,4 +1,5 @@
-//! The donor's side of page transfers: one message at a time for each receiver, and a pin while the receiver keeps asking.
+//! The donor's side of page transfers. It sends one message at a time to each receiver, and pins the page version while
+//! the receiver keeps requesting.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,10 +10,11 @@ use crate::backoff::Backoff;
 use crate::ids::{Origin, SegmentId};
 use crate::message::{Address, Images};
 
-/// A donation ends when its receiver has not asked for this long. It outlasts one lost request.
+/// An outgoing transfer ends when its receiver has sent no request for this long. That is long enough to survive one
+/// lost request.
 const TIMEOUT_MS: u64 = 3 * RETRY_MS;
 
-/// Names the transfer from one segment to another.
+/// Identifies a page transfer from one segment to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DonationId {
     pg: PgId,
@@ -21,13 +23,13 @@ pub struct DonationId {
 }
 
 impl DonationId {
-    /// The donation that a message belongs to.
+    /// The transfer that a message belongs to.
     pub fn of(message: &Images) -> Self {
         Self { pg: message.to.pg, donor: message.from, receiver: message.to.segment }
     }
 }
 
-/// The donations of a shard.
+/// The outgoing page transfers of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Donor {
     donations: BTreeMap<DonationId, Donation>,
@@ -35,26 +37,26 @@ pub(super) struct Donor {
 
 #[derive(Debug)]
 enum DonorState {
-    /// Waits for the next request.
+    /// Waiting for the next request.
     Waiting,
-    /// Reads the pages of a request, as of `at`. Further requests are dropped: this answer serves them too.
+    /// Reading the requested pages as of `at`. Further requests are dropped, because this response serves them too.
     Reading { at: Lsn, to: Origin, first_page: PageId },
-    /// Has sent a message, and reads the next one as of `at`. The newest request is served afterwards.
+    /// A message was sent, and the next one is being read as of `at`. The newest request is served afterwards.
     ReadingAhead { at: Lsn, queued: Option<(Origin, Images)> },
 }
 
 #[derive(Debug)]
 struct Donation {
     state: DonorState,
-    /// The point of the newest request.
+    /// The LSN as of which the newest request needs the pages.
     at: Lsn,
     above: Lsn,
     expires_at_ms: u64,
-    /// The first page that was requested as of that point.
+    /// The first page that was requested as of `at`.
     first_page: PageId,
-    /// Where the last message went, and its first page.
+    /// The destination and the first page of the last message sent.
     sent: Option<(Origin, PageId)>,
-    /// Counts repeated requests for that message, which may still be on its way (rule 30).
+    /// Counts repeated requests for the last message, which may still be in flight (rule 30).
     resend: Backoff,
 }
 
@@ -97,7 +99,7 @@ impl Donor {
         }
     }
 
-    /// Restarts the timeout of a donation to a neighbour. Nothing happens if the donor is in another shard.
+    /// Restarts the timeout of a transfer to a neighbour. Has no effect if the donor is in another shard.
     pub(super) fn renew(&mut self, now_ms: u64, donor: SegmentId, receiver: Address) {
         let id = DonationId { pg: receiver.pg, donor, receiver: receiver.segment };
         if let Some(donation) = self.donations.get_mut(&id) {
@@ -125,7 +127,7 @@ impl Donor {
         }
     }
 
-    /// Ends the donations whose deadline has passed by this time.
+    /// Ends the transfers whose deadline has passed at `now_ms`.
     pub(super) fn expire(&mut self, now_ms: u64, actions: &mut Vec<CatchUpAction>) {
         self.donations.retain(|id, donation| {
             let has_expired = donation.deadline().is_some_and(|at_ms| at_ms <= now_ms);
@@ -150,7 +152,7 @@ impl Donation {
         }
     }
 
-    /// Pages that are being read may be of an earlier point than the newest request.
+    /// The LSN that this transfer pins. Pages being read may be as of an earlier LSN than the newest request.
     fn pin(&self) -> Lsn {
         match self.state {
             DonorState::Waiting => self.at,
@@ -158,13 +160,13 @@ impl Donation {
         }
     }
 
-    /// A donation does not end while its pages are being read.
+    /// When the transfer expires. It does not expire while its pages are being read.
     fn deadline(&self) -> Option<u64> {
         matches!(self.state, DonorState::Waiting).then_some(self.expires_at_ms)
     }
 
-    /// A repeated request is answered less and less often. The first message is the exception: the receiver may have had no
-    /// use for it when it came.
+    /// Whether to serve a request. Repeated requests are served less and less often, except for the first message,
+    /// which the receiver may have ignored when it arrived.
     fn should_answer(&mut self, to: Origin, first_page: PageId) -> bool {
         if self.sent.take_if(|sent| *sent != (to, first_page)).is_some() {
             self.resend.on_answer();

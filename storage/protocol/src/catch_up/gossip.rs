@@ -1,7 +1,7 @@
-//! Asking peers in other shards for missing records (SIGMOD 2017, figure 4, step 4).
+//! Gossip: requesting missing records from peers in other shards (SIGMOD 2017, figure 4, step 4).
 //!
-//! A segment that knows of a gap asks in every round. One whose SCL stands still probes now and then, because a node that was
-//! away has not heard what it missed. Idle groups probe a few at a time.
+//! A segment with a known gap sends a request in every round. A segment whose SCL does not advance probes occasionally,
+//! because a node that was down has no record of what it missed. Idle groups probe a few at a time.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -13,13 +13,13 @@ use crate::ids::{Origin, SegmentId};
 use crate::message::{Address, Message};
 use crate::segment::SegmentCore;
 
-/// The interval of probes.
+/// The interval between probes.
 const PROBE_MS: u64 = 1_600;
-/// A group is idle when nothing has happened to it for this long.
+/// A group is idle when it has had no activity for this long.
 const IDLE_AFTER_MS: u64 = 3 * PROBE_MS;
-/// The longest interval between two requests to which no records are expected.
+/// The maximum interval between requests that are not expected to return records.
 const MAX_PROBE_BACKOFF_MS: u64 = 1_000;
-/// Idle groups that probe together.
+/// The number of idle groups that probe at a time.
 const PROBED_GROUPS: usize = 16;
 
 #[derive(Debug)]
@@ -27,11 +27,11 @@ pub(super) struct Gossip {
     next_round_ms: u64,
     next_probe_ms: u64,
     rounds: u64,
-    /// The groups that are not idle, and when each becomes so.
+    /// The active groups, each with the time at which it becomes idle.
     active_until_ms: BTreeMap<PgId, u64>,
-    /// The first of the idle groups that probe next.
+    /// The group at which the next probe of idle groups starts.
     next_probed: PgId,
-    /// Each segment's SCL when it last had the turn to probe.
+    /// Each segment's SCL at its last opportunity to probe.
     probed_scls: BTreeMap<SegmentId, Lsn>,
     requests: BTreeMap<SegmentId, RecordRequest>,
 }
@@ -40,11 +40,11 @@ pub(super) struct Gossip {
 #[derive(Debug, Default)]
 struct RecordRequest {
     scl: Lsn,
-    /// It counts in units of `CATCH_UP_TICK_MS`.
+    /// The retry timer, which counts in units of `CATCH_UP_TICK_MS`.
     backoff: Backoff,
-    /// When the segment last wanted to ask.
+    /// When the segment last had a reason to send a request.
     wanted_at_ms: u64,
-    /// Selects the peer. It rises with each repetition.
+    /// The round-robin index that selects the peer. It increases with each retry.
     turn: u64,
 }
 
@@ -96,17 +96,18 @@ impl Gossip {
                 }
             }
         });
-        // Only after the visit: a jump of the clock must not make a lagging group idle.
+        // Expire groups only after the visit, so that a clock jump does not make a lagging group idle.
         self.active_until_ms.retain(|_, until_ms| *until_ms > now_ms);
     }
 
-    /// Records have come, so the segments that still lag ask again without waiting for the next round.
+    /// Called when records have arrived. Segments that still lag send their next request without waiting for the next
+    /// round.
     pub(super) fn continue_after_answer(
         &mut self,
         local: &dyn LocalSegments,
         actions: &mut Vec<CatchUpAction>,
     ) {
-        // These requests count as the next round's, which might otherwise repeat them a moment later.
+        // Count these requests as part of the next round, which might otherwise repeat them right away.
         let round_ms = self.next_round_ms;
         self.visit_active(round_ms, local, |gossip, core| {
             invite_donors(core, local, actions);
@@ -137,7 +138,8 @@ impl Gossip {
         self.active_until_ms = active;
     }
 
-    /// Whether a segment has received nothing since its last turn to probe. One that a writer feeds need not probe.
+    /// Whether a segment's SCL is unchanged since its last opportunity to probe. A segment that receives appends need
+    /// not probe.
     fn stands_still(&mut self, core: &SegmentCore) -> bool {
         let before = self.probed_scls.insert(core.control().address.segment, core.scl());
         before.is_none_or(|before| before == core.scl())
@@ -165,7 +167,8 @@ impl Gossip {
 }
 
 impl RecordRequest {
-    /// The turn of the peer to ask for what follows `scl`, if it is time to ask. A peer that answers is asked again at once.
+    /// If it is time to request the records after `scl`, returns the round-robin index of the peer to use. After a
+    /// response, the same peer is used again at once.
     fn take_turn(&mut self, now_ms: u64, scl: Lsn) -> Option<u64> {
         let elapsed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.wanted_at_ms, now_ms));
         let is_answered = core::mem::replace(&mut self.scl, scl) != scl;
@@ -183,7 +186,7 @@ impl RecordRequest {
     }
 }
 
-/// The connected peer in another shard whose turn it is.
+/// Selects a connected peer in another shard by round-robin index.
 pub fn peer_in_turn(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> Option<(Origin, Address)> {
     let own = core.control().address;
     let mut connected = Vec::new();
@@ -196,7 +199,7 @@ pub fn peer_in_turn(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) ->
     connected.get(index as usize).copied()
 }
 
-/// Lets a tail ask how far the full segments are, and for their pages if it must stand in.
+/// Sends a tail segment's requests: for the full segments' positions, and for all pages if it must substitute for one.
 fn ask_full_segments(
     now_ms: u64,
     core: &mut SegmentCore,
@@ -214,12 +217,12 @@ fn ask_full_segments(
     }
 }
 
-/// Records that are being flushed may close the gap, so a segment waits for them before it asks.
+/// Whether a segment may request records. It first waits for records being flushed, which may close the gap.
 fn may_ask(core: &SegmentCore) -> bool {
     core.unflushed_count() == 0 && !core.is_retired()
 }
 
-/// Whether a segment knows that records exist which it does not hold.
+/// Whether a segment is known to be missing records.
 fn is_behind(core: &SegmentCore) -> bool {
     core.has_gap() || core.scl() < core.persisted_positions().pg_tail
 }

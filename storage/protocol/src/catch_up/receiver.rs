@@ -1,7 +1,7 @@
 //! The receiver's side of a page transfer.
 //!
-//! Each segment holds its own [`Receiver`], because its appends and histories must see the transfer's state at once. The segment
-//! admits the messages; the timer is `CatchUp`'s.
+//! Each segment has its own [`TransferReceiver`], because its handling of appends and histories must see the transfer's
+//! state immediately. The segment validates the messages, and `CatchUp` owns the timer.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -12,24 +12,24 @@ use crate::ids::{ControlToken, Origin, SegmentId};
 use crate::message::{Address, AskImages, Epochs, FillSource, Images};
 use crate::planted::{Bugs, Planted};
 
-/// No more pages are requested while so many messages wait to be staged.
+/// No more pages are requested while this many messages are waiting to be staged.
 const MAX_STAGING: u32 = 4;
 
-/// How far a segment is with a page transfer.
+/// The progress of a page transfer to a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageProgress {
-    /// The first of the donors.
+    /// The first donor.
     pub source: SegmentId,
-    /// The VDL as of which the pages are.
+    /// The VDL as of which the pages are sent.
     pub at: Lsn,
-    /// Everything below this page has come; none once all have, and are being made current.
+    /// The lowest page that has not arrived, or `None` once all have arrived and are being committed.
     pub next_page: Option<PageId>,
 }
 
-/// What a receiver needs to know of its segment.
+/// The state of the receiving segment that the transfer logic needs.
 pub(crate) struct OwnSegment {
     pub(crate) address: Address,
-    /// The epochs that its requests carry.
+    /// The epochs to send with requests.
     pub(crate) epochs: Epochs,
     pub(crate) pages: Range<u64>,
     pub(crate) scl: Lsn,
@@ -39,34 +39,35 @@ pub(crate) struct OwnSegment {
     pub(crate) bugs: Bugs,
 }
 
-/// What a segment does with a message of pages.
+/// The action that a segment takes on a message with pages.
 pub(crate) enum Disposition {
     Ignore,
-    /// It holds what the pages stand for, and the sender may not know that.
+    /// Send an acknowledgement: the segment already has the records that the pages cover, but the sender may not know
+    /// that.
     Acknowledge,
-    /// It is a tail whose missing records are gone.
+    /// Record that this tail segment is stuck, because the records that it lacks no longer exist.
     NoteLeftBehind,
-    /// It accepts the offer, and asks for the first message again from `coalesced`.
+    /// Accept the offer, and request the first message again starting from `coalesced`.
     Request(AskImages),
-    /// The offer may have changed the donors. It sends the requests that are due.
+    /// Send the requests that are due, because the offer may have changed the set of donors.
     RequestNext,
-    /// It stages the pages in this range, and commits if they were the last.
+    /// Stage the pages in this range, and commit if they are the last.
     Stage {
         pages: Range<u64>,
         is_last: bool,
     },
 }
 
-/// The position that a transfer brings a segment to.
+/// The position that a segment reaches when a transfer completes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Target {
-    /// The VDL as of which the pages are.
+    /// The VDL as of which the pages are sent.
     pub(crate) at: Lsn,
-    /// The group's last record at or below it.
+    /// The group's last record at or below `at`.
     pub(crate) pg_tail: Lsn,
 }
 
-/// A segment's transfer, if it has one.
+/// A segment's incoming page transfer, if there is one.
 #[derive(Debug, Default)]
 pub(crate) struct Receiver {
     transfer: Option<Transfer>,
@@ -75,13 +76,13 @@ pub(crate) struct Receiver {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReceiverState {
-    /// An offer has been accepted, and no page has come.
+    /// An offer has been accepted, but no pages have arrived yet.
     Requesting,
-    /// Pages come and are staged.
+    /// Pages are arriving and being staged.
     Receiving,
-    /// All have come, and are being made current.
+    /// All pages have arrived and are being committed.
     Committing(ControlToken),
-    /// They are durable. The segment's positions move once no history is on its way to the disk.
+    /// The pages are durable. The segment's positions advance once no history is being flushed.
     Committed,
 }
 
@@ -89,16 +90,16 @@ enum ReceiverState {
 struct Transfer {
     state: ReceiverState,
     target: Target,
-    /// Pages without a record above this LSN are left out.
+    /// Pages without a record above this LSN are omitted.
     above: Lsn,
     behalf: FillSource,
     sources: Sources,
     has_invited: bool,
-    /// Who sent the newest pages, and is told the result.
+    /// The sender of the most recent pages, to which the result is acknowledged.
     sender: Origin,
-    /// Messages that have come and are not staged yet.
+    /// The number of messages that have arrived but are not staged yet.
     staging: u32,
-    /// How many page numbers the accepted messages span. It is counted apart from `sources`, to check them.
+    /// How many page numbers the accepted messages cover. It is counted independently of `sources`, as a cross-check.
     covered_pages: u64,
 }
 
@@ -107,7 +108,7 @@ impl Receiver {
         self.transfer.as_ref().map(|transfer| transfer.target)
     }
 
-    /// The target of a transfer that can no longer be given up.
+    /// The target of a transfer that can no longer be abandoned.
     pub(crate) fn committing_target(&self) -> Option<Target> {
         self.transfer.as_ref().filter(|transfer| !transfer.is_open()).map(|transfer| transfer.target)
     }
@@ -118,17 +119,17 @@ impl Receiver {
         Some(ImageProgress { source: sources.all().first()?.segment, at: target.at, next_page })
     }
 
-    /// The donors of an open transfer that have left no request unanswered.
+    /// The donors of an unfinished transfer that have no timed-out request.
     pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
         let Some(transfer) = self.transfer.as_ref().filter(|t| t.is_open()) else { return Vec::new() };
         let sources = transfer.sources.all().iter();
         sources.filter(|source| source.unanswered == 0).map(|source| source.segment).collect()
     }
 
-    /// Takes a message that the segment has admitted.
+    /// Handles a message with pages that the segment has validated.
     pub(crate) fn on_pages(&mut self, own: &OwnSegment, from: Origin, message: &Images) -> Disposition {
         let is_first = message.first_page.get() == own.pages.start;
-        // A first message at SCL is an offer, and answers no request for pages.
+        // A first message that starts at SCL is an unsolicited offer, not a response to a page request.
         if !is_first || !own.is_tail && message.above <= own.coalesced && message.above < own.scl {
             self.retry_limit.on_answer(message.from);
         }
@@ -144,8 +145,8 @@ impl Receiver {
                 };
             }
             let transfer = self.transfer.insert(Transfer::new(message, from, own.pages.clone()));
-            // An offer leaves out the pages without a record above SCL. But the commit lets the log go, and with it the only
-            // copy here of what is not coalesced, so the transfer has to bring those pages too.
+            // An offer omits the pages without a record above SCL. But the commit releases the log, which has the only
+            // local copy of the records that are not coalesced, so the transfer must include those pages too.
             if message.above > own.coalesced && !own.bugs.has(Planted::PagesAboveSclSuffice) {
                 transfer.above = own.coalesced;
                 let request = transfer.request(own, message.from, own.pages.start);
@@ -156,8 +157,9 @@ impl Receiver {
         open.map_or(Disposition::Ignore, |transfer| transfer.accept(own, from, message))
     }
 
-    /// Takes a first message during a transfer with invited donors. From a new peer it shows that the peer holds all records up
-    /// to the target. From a donor it says that the donor cannot serve the target any more. Returns whether the transfer goes on.
+    /// Handles a first message during a transfer with invited donors. From a new peer, it shows that the peer has all
+    /// records up to the target. From a donor, it means that the donor can no longer serve the target. Returns whether
+    /// the transfer continues.
     fn take_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
         let retry_limit = self.retry_limit;
         let is_shared = |t: &&mut Transfer| {
@@ -175,14 +177,14 @@ impl Receiver {
         true
     }
 
-    /// Whether an offer would bring the segment forward, and would not replace a better transfer.
+    /// Whether an offer would advance the segment without replacing a better transfer.
     fn wants(&self, own: &OwnSegment, offer: &Images) -> bool {
         let is_better = self.transfer.as_ref().is_none_or(|transfer| {
             let is_later = offer.at > transfer.target.at && offer.above <= own.coalesced;
             transfer.is_open() && (is_later || transfer.sources.are_silent(self.retry_limit))
         });
         if own.is_tail {
-            // A tail cannot build on images that it may shed at any time.
+            // A tail segment needs all pages. It cannot build on its own images, which it may trim at any time.
             return own.must_stand_in
                 && offer.above == Lsn::ZERO
                 && offer.pg_tail > own.coalesced
@@ -191,11 +193,11 @@ impl Receiver {
         offer.above <= own.scl && offer.pg_tail > own.scl && is_better
     }
 
-    /// The requests that are due, each with the origin of its donor's last message.
+    /// Returns the requests that are due, each with the sender handle of its donor's last message.
     pub(crate) fn take_requests(&mut self, own: &OwnSegment) -> Vec<(Origin, AskImages)> {
         let Some(transfer) = self.transfer.as_mut().filter(|t| t.has_room()) else { return Vec::new() };
         let due = transfer.sources.take_due();
-        // A donor answers every request for the first message, which would fill a slow link (rule 30).
+        // Limit retries of the first message: a donor serves every one, which would fill a slow link (rule 30).
         let may_ask = |source: &&Source| source.pages.start > own.pages.start || source.unanswered <= 1;
         let request = |source: &Source| {
             Some((source.origin, transfer.request(own, source.segment, source.pages.start)?))
@@ -203,13 +205,13 @@ impl Receiver {
         due.iter().filter(may_ask).filter_map(request).collect()
     }
 
-    /// Requests that ask other segments to share in a transfer from a peer. Each transfer has them once.
+    /// Returns requests that invite other segments to join a transfer from a peer. They are returned once per transfer.
     pub(crate) fn take_invitations(
         &mut self,
         own: &OwnSegment,
         full_segments: impl Iterator<Item = SegmentId>,
     ) -> Vec<AskImages> {
-        // The first message begins the staging, so no other may overtake it.
+        // The first message starts the staging, so no other message may overtake it.
         let is_due = |t: &&mut Transfer| {
             t.state == ReceiverState::Receiving && !t.has_invited && t.behalf == FillSource::Peer
         };
@@ -222,7 +224,8 @@ impl Receiver {
             .collect()
     }
 
-    /// The retry timer has expired: every open request is due again, and a donor that stays silent is given up.
+    /// Handles expiry of the retry timer: all outstanding requests become due again, and an unresponsive donor is
+    /// abandoned.
     pub(crate) fn on_timeout(&mut self) {
         if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.has_room()) {
             transfer.sources.on_timeout(&mut self.retry_limit);
@@ -230,7 +233,7 @@ impl Receiver {
         self.transfer.take_if(|transfer| transfer.sources.all().is_empty());
     }
 
-    /// There is no connection to a donor. The others take its part, or the transfer ends.
+    /// Handles the loss of the connection to a donor. The other donors take over its range, or the transfer ends.
     pub(crate) fn on_source_gone(&mut self, source: SegmentId) {
         if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.is_open()) {
             transfer.sources.remove(source);
@@ -238,20 +241,21 @@ impl Receiver {
         self.transfer.take_if(|transfer| transfer.sources.all().is_empty());
     }
 
-    /// The oldest message has been staged. Returns whether the transfer was waiting for that.
+    /// Records that the oldest message has been staged. Returns whether the transfer was waiting for that.
     pub(crate) fn on_staged(&mut self) -> bool {
         let Some(transfer) = self.transfer.as_mut().filter(|t| t.staging > 0) else { return false };
         transfer.staging -= 1;
         true
     }
 
-    /// The last pages have come.
+    /// Starts the commit after the last pages have arrived.
     ///
     /// # Panics
-    /// If the commit would leave a page older than the position that the segment then claims.
+    /// Panics if the commit would leave a page older than the position that the segment then reports.
     pub(crate) fn begin_commit(&mut self, own: &OwnSegment, token: ControlToken) -> Option<Target> {
         let transfer = self.transfer.as_mut()?;
-        // The simulator has to find these by the pages that it reads.
+        // Skip the assertion for these injected bugs, so that the simulator must detect them from the pages that it
+        // reads.
         let planted = [Planted::PagesAboveSclSuffice, Planted::ImagesCountInPart, Planted::RangeTakenForAll];
         if !planted.into_iter().any(|bug| own.bugs.has(bug)) {
             transfer.assert_complete(own);
@@ -267,7 +271,7 @@ impl Receiver {
         }
     }
 
-    /// Ends a transfer whose commit is durable. Returns its target, and who is to be told.
+    /// Ends a transfer whose commit is durable. Returns its target and the sender to acknowledge.
     pub(crate) fn take_committed(&mut self) -> Option<(Target, Origin)> {
         let done = self.transfer.take_if(|transfer| transfer.state == ReceiverState::Committed)?;
         self.retry_limit = RetryLimit::default();
@@ -278,12 +282,13 @@ impl Receiver {
         self.transfer = None;
     }
 
-    /// A tail has shed its records up to here, and has no use for pages that are no newer.
+    /// Called when a tail segment has trimmed its records up to `upto`. Ends a transfer of pages that are no newer.
     pub(crate) fn on_shed(&mut self, upto: Lsn) {
         self.transfer.take_if(|transfer| transfer.is_open() && transfer.target.pg_tail <= upto);
     }
 
-    /// The segment's images count only up to here. A transfer that leaves out more could not be complete.
+    /// Called when the segment's images are now valid only up to `coalesced`. Ends a transfer that omits more, because
+    /// it could not be complete.
     pub(crate) fn on_coalesced_lowered(&mut self, coalesced: Lsn) {
         self.transfer.take_if(|transfer| transfer.is_open() && transfer.above > coalesced);
     }
@@ -304,7 +309,7 @@ impl Transfer {
         }
     }
 
-    /// Whether pages are still to come.
+    /// Whether more pages are expected.
     fn is_open(&self) -> bool {
         matches!(self.state, ReceiverState::Requesting | ReceiverState::Receiving)
     }
@@ -321,7 +326,7 @@ impl Transfer {
 
     fn accept(&mut self, own: &OwnSegment, from: Origin, message: &Images) -> Disposition {
         let sent = message.first_page.get()..message.next_page.map_or(own.pages.end, PageId::get);
-        // Otherwise the message is a duplicate.
+        // A message that was not expected is a duplicate.
         let Some(pages) = self.sources.on_pages(message.from, from, sent) else { return Disposition::Ignore };
         self.staging += 1;
         self.sender = from;
@@ -348,8 +353,8 @@ impl Transfer {
         })
     }
 
-    /// Every page number was covered by a message as of the target, and a page that was left out has no record that the
-    /// segment's images lack.
+    /// Asserts that every page number was covered by a message as of the target, and that no omitted page has a record
+    /// that the segment's images lack.
     fn assert_complete(&self, own: &OwnSegment) {
         let (address, count) = (own.address, own.pages.end - own.pages.start);
         assert_eq!(self.covered_pages, count, "the transfer to {address:?} does not cover each page once");
@@ -400,7 +405,7 @@ mod tests {
 
     #[test]
     fn only_a_complete_transfer_is_committed() {
-        // What is left out, where the only message ends, and whether that is everything.
+        // Each case has the `above` LSN, where the only message ends, and whether the transfer is complete.
         for (above, next_page, is_complete) in
             [(0, None, true), (5, None, true), (6, None, false), (5, Some(99), false)]
         {

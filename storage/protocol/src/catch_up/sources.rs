@@ -1,24 +1,26 @@
-//! Which donor sends a receiver which pages. Each has a range of its own, and one that has finished takes half of the largest.
+//! Assigns page ranges to the donors of a transfer. Each donor has its own range, and one that finishes takes half of
+//! the largest remaining range.
 
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::ids::{Origin, SegmentId};
 
-/// How many requests in a row the only source may leave unanswered before another is looked for.
+/// How many consecutive requests to a sole donor may time out before another donor is sought.
 const MAX_UNANSWERED: u32 = 4;
-/// The same for one of several. The others keep the point's versions only while they are asked.
+/// The same limit for one of several donors. It is low because the others retain the page versions only while they get
+/// requests.
 const MAX_UNANSWERED_SHARED: u32 = 1;
 const MAX_DOUBLINGS: u32 = 16;
-/// No range is split into parts smaller than this, or than a sixteenth of a small segment.
+/// The minimum size of a range after a split. For a small segment it is a sixteenth of the segment instead.
 const LEAST_PAGES: u64 = 256;
 
-/// How many unanswered requests a segment allows its sources. It outlasts a transfer, and doubles whenever a source answers
-/// after it has run out (rule 30).
+/// How many requests to a donor may time out. The limit persists across transfers, and doubles whenever a donor
+/// responds after exceeding it (rule 30).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RetryLimit {
     doublings: u32,
-    /// The source with which it last ran out.
+    /// The donor that last exceeded the limit.
     overdue: Option<SegmentId>,
 }
 
@@ -38,7 +40,7 @@ impl RetryLimit {
 pub(super) struct Source {
     pub(super) segment: SegmentId,
     pub(super) origin: Origin,
-    /// What it has still to give.
+    /// The pages that this donor has yet to send.
     pub(super) pages: Range<u64>,
     is_asked: bool,
     pub(super) unanswered: u32,
@@ -47,7 +49,7 @@ pub(super) struct Source {
 #[derive(Clone, Debug)]
 pub(super) struct Sources {
     sources: Vec<Source>,
-    /// Missing pages that nobody is asked for.
+    /// Ranges of missing pages that are not assigned to any donor.
     unassigned: Vec<Range<u64>>,
     least_pages: u64,
 }
@@ -76,7 +78,7 @@ impl Sources {
         self.unassigned.extend(removed.map(|source| source.pages).filter(|pages| !pages.is_empty()));
     }
 
-    /// A source has sent these pages. Returns the part of them that was expected from it.
+    /// Records that a donor has sent these pages. Returns the part of them that was expected from it.
     pub(super) fn on_pages(
         &mut self,
         segment: SegmentId,
@@ -91,13 +93,13 @@ impl Sources {
         Some(sent.start..source.pages.start)
     }
 
-    /// The lowest page that has not come.
+    /// The lowest page that has not arrived.
     pub(super) fn first_missing(&self) -> Option<u64> {
         let ranges = self.sources.iter().map(|source| &source.pages).chain(&self.unassigned);
         ranges.filter(|pages| !pages.is_empty()).map(|pages| pages.start).min()
     }
 
-    /// The sources to be asked now.
+    /// Assigns ranges to idle donors, and returns the donors to send a request to now.
     pub(super) fn take_due(&mut self) -> Vec<Source> {
         let mut due = Vec::new();
         for at in 0..self.sources.len() {
@@ -112,7 +114,7 @@ impl Sources {
         due
     }
 
-    /// Makes every request due again, and gives up a source that stays silent.
+    /// Makes every request due again, and abandons a donor that remains unresponsive.
     pub(super) fn on_timeout(&mut self, retry_limit: &mut RetryLimit) {
         for source in &mut self.sources {
             source.unanswered += u32::from(core::mem::take(&mut source.is_asked));
@@ -126,7 +128,7 @@ impl Sources {
         }
     }
 
-    /// Whether another peer may begin anew.
+    /// Whether all donors are unresponsive, so that another peer may restart the transfer.
     pub(super) fn are_silent(&self, retry_limit: RetryLimit) -> bool {
         self.sources.iter().all(|source| source.unanswered >= retry_limit.requests())
     }

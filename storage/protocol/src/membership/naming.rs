@@ -1,47 +1,48 @@
-//! The metadata store's part in a change. Any request may fail and still take effect, even much later.
+//! The metadata store requests of a membership change. Any request may fail and still take effect, even much later.
 //!
-//! A membership is named in four steps (rule 22): read the group's revision, check the volume epoch, compare-and-set, check the
-//! epoch again. The first check keeps a deposed writer from overwriting its successor's membership. The second shows that every
-//! later opener will read this one, as an opener takes its epoch first.
+//! A membership is published in four steps (rule 22): read the group's revision, check the volume epoch,
+//! compare-and-set, and check the epoch again. The first check prevents a deposed writer from overwriting its
+//! successor's membership. The second proves that every later recovery will read this membership, because a recovery
+//! acquires its epoch first.
 
 use super::*;
 use crate::ids::Zone;
 
-/// How many groups are compared with the store within the machine's patience.
+/// How many groups are compared with the store per `timeout_ms`.
 const AUDITS_PER_PATIENCE: u64 = 10;
 
 /// A request to the metadata store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LayoutRequest {
-    /// Take identities for segments. Answered by `Identities`.
+    /// Allocate segment IDs. The response is `SegmentIds`.
     TakeIdentities {
-        /// How many.
+        /// The number of IDs to allocate.
         count: u64,
-        /// The lowest that will do: a store that went back would give out some again.
+        /// The lowest acceptable ID. A store that was rolled back would otherwise hand out some IDs again.
         at_least: u64,
     },
-    /// Answered by `Group`.
+    /// Read a group's membership. The response is `Group`.
     ReadGroup(PgId),
-    /// Answered by `Epoch`.
+    /// Read the newest volume epoch. The response is `Epoch`.
     ReadEpoch,
-    /// Replace the group's membership if it is at this revision. Answered by `Written`.
+    /// Replace the group's membership if it is at this revision. The response is `Written`.
     WriteGroup(PgId, u64, Arc<Membership>),
-    /// Make a spare an active node. Answered by `Written`.
+    /// Make a spare node active. The response is `Written`.
     Activate(NodeId, Zone),
-    /// Make an active node a spare. Answered by `Written`.
+    /// Make an active node a spare. The response is `Written`.
     Deactivate(NodeId),
 }
 
-/// The outcome of a request.
+/// The result of a [`LayoutRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LayoutAnswer {
-    /// Nobody else gets these.
+    /// Segment IDs that were allocated exclusively to this requester.
     Identities(Range<u64>),
-    /// The revision and the membership.
+    /// A group's revision and membership.
     Group(u64, Arc<Membership>),
-    /// The newest volume epoch that was taken.
+    /// The newest volume epoch that any writer has acquired.
     Epoch(VolumeEpoch),
-    /// The change is made.
+    /// The write succeeded.
     Written,
     /// A conflict, an error or a timeout.
     Failed,
@@ -62,7 +63,7 @@ pub(super) enum Stage {
 }
 
 impl MembershipCore {
-    /// The next request to the metadata store. There is none until the last one has had its `on_answer`.
+    /// The next request to the metadata store. Returns `None` until the previous result was passed to `on_response`.
     pub fn poll_request(&mut self) -> Option<LayoutRequest> {
         let job = self.jobs.front().filter(|_| !self.is_asking && !self.is_deposed)?;
         self.is_asking = true;
@@ -76,12 +77,12 @@ impl MembershipCore {
         })
     }
 
-    /// Takes the outcome of the last request.
+    /// Handles the result of the last request.
     pub fn on_answer(&mut self, answer: LayoutAnswer) {
         self.is_asking = false;
         match (self.jobs.pop_front(), answer) {
             (Some(Job::Name(pg, next, stage)), answer) => self.go_on_naming(pg, next, stage, answer),
-            // Growth may have been given the same ones meanwhile, by a store that went back.
+            // A store that was rolled back may meanwhile have given the same IDs to `GrowthCore`.
             (_, LayoutAnswer::Identities(identities)) if identities.start >= self.lowest_unreserved() => {
                 self.reserve_segments_below(identities.end);
                 self.identities = identities;
@@ -94,7 +95,8 @@ impl MembershipCore {
                 self.pool.iter_mut().for_each(|pool| _ = pool.active.remove(&node));
                 self.activated.remove(&node);
             }
-            // A segment on a node that is not active would be moved off again. Ticks repeat the other requests.
+            // Retry the activation, or the segment would be moved off the inactive node again. Ticks retry the other
+            // requests.
             (Some(job @ Job::Single(LayoutRequest::Activate(..))), _) => self.jobs.push_front(job),
             _ => {}
         }
@@ -120,7 +122,7 @@ impl MembershipCore {
     }
 
     fn on_named(&mut self, pg: PgId) {
-        // What a change waits for is the group's last job. An audit may have been ahead of it.
+        // A change waits for the group's last job. An earlier job may have been an audit.
         let is_last = !self.jobs.iter().any(|job| matches!(job, Job::Name(other, ..) if *other == pg));
         let waiting = self.changes.get_mut(&pg).filter(|change| is_last && change.step == ChangeStep::Naming);
         match waiting.map(|change| &mut change.kind) {
@@ -134,7 +136,8 @@ impl MembershipCore {
         self.jobs.push_back(Job::Name(pg, membership, Stage::Read));
     }
 
-    /// Has a change's next membership named, unless that is under way. A spare becomes active once it has made its segment.
+    /// Publishes a change's next membership, unless that is in progress. A spare node is activated once it has created
+    /// its segment.
     pub(super) fn name_once(&mut self, pg: PgId, change: &Change, next: Arc<Membership>) {
         for (_, Member { node, zone, .. }) in
             change.swaps.iter().filter(|_| change.step == ChangeStep::Creating)
@@ -158,7 +161,7 @@ impl MembershipCore {
         }
     }
 
-    /// The identities that the next tick may give to new segments.
+    /// The IDs that the next tick may assign to new segments.
     pub fn identities(&self) -> Range<u64> {
         self.identities.clone()
     }
@@ -167,7 +170,7 @@ impl MembershipCore {
         if self.bugs.has(Planted::RepairReusesNumbers) { 0 } else { self.next_segment }
     }
 
-    /// The first of so many identities, or nothing until the store has given them.
+    /// Takes `count` segment IDs and returns the first, or `None` until the store has allocated them.
     pub(super) fn take_identities(&mut self, count: u64) -> Option<u64> {
         let first = self.identities.start;
         if first + count > self.identities.end {
@@ -178,7 +181,8 @@ impl MembershipCore {
         Some(first)
     }
 
-    /// Ends a tick. Identities are not kept, because a node takes the higher of two for the later segment.
+    /// Requests the segment IDs that this tick lacked. Unused IDs are discarded, because a node treats the higher of
+    /// two IDs as the later segment.
     pub(super) fn order_identities(&mut self, groups: &[Arc<Membership>]) {
         self.identities = 0..0;
         let count = core::mem::take(&mut self.identities_wanted);
@@ -195,8 +199,8 @@ impl MembershipCore {
         }
     }
 
-    /// Names the groups again, in turn. That only reads, unless a deposed writer's request has landed late or the store has
-    /// gone back. Readers go by the store.
+    /// Republishes the groups' memberships round-robin, because readers rely on the store. This only reads, unless a
+    /// deposed writer's request took effect late or the store was rolled back.
     pub(super) fn audit(&mut self, writer: &WriterCore) {
         let (last, at_ms) = self.audited;
         let is_due = self.now_ms >= at_ms + self.patience_ms / AUDITS_PER_PATIENCE;

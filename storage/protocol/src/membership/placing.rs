@@ -1,20 +1,20 @@
-//! Which segments leave their nodes, and where they go. A segment never changes its zone.
+//! Decides which segments leave their nodes, and where they go. A segment never changes its zone.
 
 use super::*;
 use crate::ids::Zone;
 
-/// The nodes that may hold segments. Any other that holds some is being drained.
+/// The nodes that may store segments. Any other node that has segments is being drained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodePool {
-    /// Those that share their zone's segments.
+    /// The active nodes, which share their zone's segments.
     pub active: BTreeMap<NodeId, Zone>,
-    /// Those that become active in the place of one that stays away.
+    /// The spare nodes, which become active to replace a node that stays unreachable.
     pub spares: BTreeMap<NodeId, Zone>,
-    /// How long a node may be away before its segments are replaced. None is for ever.
+    /// How long a node may be unreachable before its segments are replaced. `None` means forever.
     pub replace_after_ms: Option<u64>,
 }
 
-/// The tail and the full segments of each node, as they will be when the changes under way are complete.
+/// The number of tail and full segments on each node, as they will be once the changes in progress are complete.
 #[derive(Debug, Default)]
 pub(super) struct Loads(BTreeMap<NodeId, [i64; 2]>);
 
@@ -75,7 +75,8 @@ impl MembershipCore {
             .or(self.is_drained(member.node).then_some(ChangeReason::Drained))
     }
 
-    /// The node for a member's successor: its own if that has lost it, else the emptiest active one, else a spare.
+    /// Chooses the node for a member's replacement: the same node if it has lost the segment, or else the least loaded
+    /// active node, or else a spare.
     pub(super) fn destination(
         &self,
         pg: PgId,
@@ -92,14 +93,15 @@ impl MembershipCore {
         let spares = pool.spares.iter().filter(|_| self.stays_away(leaving.node));
         let in_zone = pool.active.iter().chain(spares).filter(|(_, zone)| **zone == leaving.zone);
         in_zone.map(|(node, _)| *node).filter(is_free).min_by_key(|node| {
-            // One spare is enough for one node. An older one may have been drained for a fault.
+            // Always prefer the newest spare: one is enough to replace one node, and an older one may have been drained
+            // because of a fault.
             let spare = self.is_drained(*node).then_some(core::cmp::Reverse(*node));
             (self.has_failed_lately(*node), *node != leaving.node, spare, loads.total(*node))
         })
     }
 
-    /// Moves a segment if two active nodes of a zone differ by more than one, of the kind in which they differ most. Only
-    /// whole groups take part: a change makes the write quorum harder to meet.
+    /// Moves a segment if two active nodes of a zone differ by more than one segment, choosing the kind in which they
+    /// differ most. Only fully healthy groups take part, because a change makes the write quorum harder to meet.
     pub(super) fn rebalance(
         &mut self,
         writer: &mut WriterCore,
@@ -141,8 +143,8 @@ impl MembershipCore {
         }
     }
 
-    /// A node that stays away and holds nothing any more must get no new groups. It is a spare when it returns. So is a
-    /// spare that was not needed after all.
+    /// Deactivates a node that is still unreachable and has no segments left, so that it gets no new groups and returns
+    /// as a spare. Also deactivates a spare that turned out not to be needed.
     pub(super) fn release_absent_nodes(&mut self, loads: &Loads, per_zone: usize) {
         let Some(NodePool { active, .. }) = &self.pool else { return };
         let is_dispensable = |(node, zone): &(&NodeId, &Zone)| {

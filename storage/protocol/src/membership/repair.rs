@@ -1,8 +1,9 @@
-//! Regaining a write quorum from a read quorum (SIGMOD 2017, section 2.1; rules 20 and 21).
+//! Restores a write quorum from a read quorum (SIGMOD 2017, section 2.1; rules 20 and 21).
 //!
-//! New segments take the places of those given up, in one step. They vote only once they hold what was durable, so a read quorum
-//! of the new membership either includes such a segment or is a read quorum of the old one. They are made without a history, and
-//! so take nothing until the survivors hold the new membership. From then on the old one has no write quorum, whoever returns.
+//! New segments replace the abandoned ones in one step. They vote only once they have everything that was durable, so a
+//! read quorum of the new membership either includes such a segment or is a read quorum of the old one. They are
+//! created without a history, and so accept no records until the survivors store the new membership. From then on the
+//! old membership has no write quorum, even if its segments return.
 
 use super::*;
 use crate::geometry::QuorumPair;
@@ -10,7 +11,7 @@ use crate::history::History;
 use crate::opening::OpeningCore;
 use crate::recovery::{GroupReports, voters};
 
-/// An opener gives slow segments this part of the machine's patience before it repairs without them.
+/// A recovery waits `timeout_ms` divided by this for slow segments before it repairs without them.
 const GRACE_DIVISOR: u64 = 5;
 
 #[derive(Debug)]
@@ -20,13 +21,13 @@ pub(super) struct Repair {
     pub(super) is_named: bool,
 }
 
-/// What is left of a group.
+/// The remaining segments of a group that needs repair.
 struct Survey {
-    /// The segments that take records.
+    /// The segments that accept records.
     present: Vec<SegmentId>,
-    /// Those of them that count in a read quorum.
+    /// The present segments that count in a read quorum.
     voters: Vec<SegmentId>,
-    /// The absent segments that nobody waits for.
+    /// The absent segments that are no longer waited for.
     given_up: Vec<SegmentId>,
     join_point: Lsn,
 }
@@ -38,7 +39,8 @@ enum Progress {
 }
 
 impl MembershipCore {
-    /// Helps an opener that cannot seal a write quorum: adopts the newer memberships that segments report, and repairs.
+    /// Helps a recovery that cannot seal a write quorum: adopts any newer memberships that segments report, and repairs
+    /// groups.
     pub fn tick_opening(&mut self, opening: &mut OpeningCore) {
         if self.is_deposed || opening.is_sealed() || opening.has_failed() {
             return;
@@ -74,8 +76,9 @@ impl MembershipCore {
         opening.hold(!self.changes.is_empty());
     }
 
-    /// Nothing if the opener need not repair the group, or may not. Silence is not enough for it (rule 21): the segments that
-    /// it hears may be those that an earlier repair gave up, and the store may have forgotten that.
+    /// Assesses a group from its seal reports. Returns `None` if the recovery need not or may not repair it.
+    /// Unresponsive segments are not enough reason (rule 21): the responding ones may be those that an earlier repair
+    /// abandoned, and the store may have lost that repair.
     fn survey_reports(&self, pg: PgId, group: &GroupReports) -> Option<Survey> {
         let present: Vec<_> = group.reports.iter().filter(|r| r.is_sound()).map(|r| r.from.segment).collect();
         let is_given_up = |m: &Member| {
@@ -87,13 +90,14 @@ impl MembershipCore {
             && self.now_ms >= self.patience_ms / GRACE_DIVISOR
             && !write.is_met(|segment| present.contains(&segment))
             && write.is_met(|segment| present.contains(&segment) || given_up.contains(&segment));
-        // The opening copies what lies above to a write quorum before any new segment can join (rule 8).
+        // The recovery copies the records above this to a write quorum before any new segment can join (rule 8).
         let join_point = voters(group, self.bugs).map(|report| report.chain_base).max()?;
         let voters = voters(group, self.bugs).map(|report| report.from.segment).collect();
         is_due.then_some(Survey { present, voters, given_up, join_point })
     }
 
-    /// A repair takes over from a replacement that lacks its quorum, but not while the store may be naming that.
+    /// Starts a repair in an open volume. It supersedes a replacement that lacks its quorum, but not while that may be
+    /// being published.
     pub(super) fn begin_writer_repair(
         &mut self,
         writer: &mut WriterCore,
@@ -148,7 +152,8 @@ impl MembershipCore {
         Some(target)
     }
 
-    /// The members of one alternative to replace, and on which nodes, if it has a read quorum and gets a write quorum that way.
+    /// Chooses the members of one alternative to replace, and their new nodes. Returns `None` unless the alternative
+    /// has a read quorum and would regain a write quorum.
     fn plan(
         &self,
         pg: PgId,
@@ -163,7 +168,7 @@ impl MembershipCore {
             .filter(|s| pair.write.names(**s))
             .filter_map(|s| base.member(*s))
             .collect();
-        // An emptied node gets its own segment back.
+        // Handle lost segments first, so that a wiped node gets its own segment back.
         given_up.sort_by_key(|member| !self.is_lost(pg, member));
         let (mut moves, mut taken) = (Vec::new(), Vec::new());
         for member in given_up {
@@ -178,7 +183,7 @@ impl MembershipCore {
         (is_readable && pair.write.is_met(will_serve)).then_some(moves)
     }
 
-    /// Makes the new segments, then has them named (rule 13).
+    /// Advances a repair: creates the new segments, then publishes the membership (rule 13).
     fn step_repair(&mut self, pg: PgId, change: &mut Change) -> Progress {
         let Kind::Repair(repair) = &change.kind else { return Progress::Abandoned };
         let target = Arc::clone(&repair.target);
@@ -210,7 +215,7 @@ impl MembershipCore {
         Progress::Waiting
     }
 
-    /// Returns whether the repair goes on.
+    /// Advances a repair in an open volume. Returns whether it is still in progress.
     pub(super) fn step_writer_repair(
         &mut self,
         writer: &mut WriterCore,

@@ -1,5 +1,5 @@
-//! What an opener does not take from the metadata store on trust: that its epoch is its own (rule 25), and that it has every
-//! group (rule 27).
+//! Verifies two things that a recovery does not trust the metadata store for: that its epoch is unique (rule 25), and
+//! that it has every group (rule 27).
 
 use super::*;
 use crate::held::{AskHeld, Held};
@@ -7,27 +7,28 @@ use crate::ids::{NodeId, Zone};
 use crate::planted::Planted;
 use crate::survey::{StoredLayout, SurveyCore};
 
-/// How many ticks a tentative survey waits for the remaining nodes.
+/// How many ticks a survey with a tentative result waits for the remaining nodes.
 const STRAGGLER_TICKS: usize = 2;
 
 #[derive(Debug)]
 pub(super) struct Check {
-    /// The number of all this opener's seals.
+    /// The request ID used for all of this recovery's seals.
     pub(super) claim: RequestId,
     nodes: Vec<(NodeId, Zone)>,
     stored: StoredLayout,
-    /// With the tick at which it began.
+    /// The layout survey in progress, and the tick at which it began.
     survey: Option<(SurveyCore, usize)>,
     surveys: u64,
     has_passed: bool,
 }
 
 impl OpeningCore {
-    /// As [`OpeningCore::start`], for a volume that grows and a store that may have gone back. `stored` has the opener's epoch,
-    /// `claim` is a random number other than zero, and `nodes` are all that have joined the cluster.
+    /// Like [`RecoveryCore::start`], for a volume that can grow and a store that may have been rolled back. `stored`
+    /// has the recovery's epoch, `seal_request` is a random non-zero number, and `nodes` lists all nodes that have
+    /// joined the cluster.
     ///
     /// # Panics
-    /// When there is no group.
+    /// Panics if there is no group.
     pub fn start_checked(
         claim: RequestId,
         allocation_limit: u64,
@@ -42,7 +43,7 @@ impl OpeningCore {
         core
     }
 
-    /// What is to be sent to nodes, beside [`OpeningCore::poll_output`].
+    /// The segment lookups to send to nodes, in addition to the messages from [`RecoveryCore::poll_output`].
     pub fn questions(&mut self) -> Vec<AskHeld> {
         self.survey().map(SurveyCore::questions).unwrap_or_default()
     }
@@ -53,7 +54,7 @@ impl OpeningCore {
             || self.bugs.has(Planted::NoSurveyAfterSealing)
     }
 
-    /// Whether a voter may have promised this epoch to another opener.
+    /// Whether a voter may have promised this epoch to another recovery.
     pub(super) fn is_contested_by(&self, report: &SealReport) -> bool {
         let is_foreign = self.check.as_ref().is_some_and(|check| check.claim != report.request);
         is_foreign && report.joined && !self.is_sealed && !self.bugs.has(Planted::EpochShared)
@@ -63,7 +64,8 @@ impl OpeningCore {
         self.check.as_mut()?.survey.as_mut().map(|(survey, _)| survey)
     }
 
-    /// The segments that were sealed may not have been those that an earlier writer asks.
+    /// Discards the survey after a membership change, because the sealed segments may not be those that an earlier
+    /// writer uses.
     pub(super) fn forget_survey(&mut self) {
         if let Some(check) = &mut self.check {
             (check.survey, check.has_passed) = (None, false);
@@ -77,7 +79,8 @@ impl OpeningCore {
         }
     }
 
-    /// Surveys the end of the volume once a read quorum of group 0 is sealed. No earlier writer completes a growth after that.
+    /// Surveys the end of the volume for further groups, once a read quorum of group 0 is sealed. After that, no
+    /// earlier writer can finish adding a group.
     pub(super) fn check_groups(&mut self) {
         let is_running = matches!(self.state, OpeningState::Sealing | OpeningState::Copying);
         if self.has_all_groups() || !is_running || !self.groups[0].has_read_quorum(self.bugs, |_| true) {

@@ -1,28 +1,28 @@
-//! The pace of a recovery's copies to one segment (rule 30).
+//! Paces the records that a recovery copies to one segment (rule 30).
 
 use crate::backoff::Backoff;
 use crate::ids::RequestId;
 
-/// Bytes of records asked for at once. They double after a quick copy and halve after a slow one, so that a slow link
-/// shows progress too.
+/// The initial number of bytes of records requested at once. It doubles after a fast copy and halves after a slow one,
+/// so that even a slow link shows progress.
 const FIRST_BYTES: u32 = 128 << 10;
 const LEAST_BYTES: u32 = 32 << 10;
 const MOST_BYTES: u32 = 1 << 20;
-/// A copy that takes longer is slow.
+/// A copy that takes more ticks than this counts as slow.
 const QUICK_TICKS: u32 = 8;
-/// How many ticks the next message of images is waited for at least.
+/// The minimum number of ticks to wait for the next message with page images.
 const IMAGE_TICKS: u32 = 4;
 
 #[derive(Debug)]
 pub(super) struct Transfer {
-    /// Whether an answer is being waited for.
+    /// Whether a response is outstanding.
     pub(super) is_busy: bool,
-    /// The open request for records. Its repetitions have the same number, so the first answer to any of them counts.
+    /// The outstanding request for records. Retries use the same ID, so the first response to any of them is accepted.
     pub(super) request: Option<RequestId>,
     pub(super) max_bytes: u32,
-    /// Each repetition goes to another source.
+    /// The number of retries. Each goes to a different source.
     pub(super) repetitions: usize,
-    /// For how many more ticks images are expected.
+    /// For how many more ticks page images are expected.
     image_ticks: u32,
     backoff: Backoff,
 }
@@ -48,7 +48,7 @@ impl Transfer {
         }
     }
 
-    /// The segment has more records, or another history.
+    /// Called when the segment has received more records or a different history.
     pub(super) fn on_progress(&mut self) {
         let is_quick = self.backoff.on_answer() <= QUICK_TICKS;
         let bytes = if is_quick { self.max_bytes * 2 } else { self.max_bytes / 2 };

@@ -1,14 +1,16 @@
-//! Reads while an opening lacks a write quorum (rule 28).
+//! Serving reads while a recovery lacks a write quorum (rule 28).
 //!
-//! A read quorum is enough to decide. The opener copies what it found to all of that quorum, so that any write quorum which a later
-//! opener hears has it too, and gives it the base history. It voids nothing, and its writer sends nothing.
+//! A read quorum is enough for the recovery decision. The recovery copies the records that it found to that entire
+//! quorum, so that any write quorum seen by a later recovery has them too, and installs the base history. It truncates
+//! nothing, and its writer sends nothing.
 
 use super::*;
 use crate::planted::Planted;
 use crate::writer::WriterCore;
 
 impl OpeningCore {
-    /// Asks for reads before the volume is open. From the decision on, the opener ends rather than decide otherwise.
+    /// Requests reads before the volume is fully open. Once its decision is made, the recovery then fails rather than
+    /// change it.
     pub fn want_early_reads(&mut self) {
         self.wants_early_reads = true;
     }
@@ -30,12 +32,13 @@ impl OpeningCore {
         }
     }
 
-    /// Keeps the new history back. A writer that the silent segments still vouched for must have fallen silent before the first commit.
+    /// Defers writing the new history. A previous writer that has a read lease from the unreachable segments must stop
+    /// serving before the first commit.
     pub fn hold_history(&mut self, is_held: bool) {
         self.is_history_held = is_held;
     }
 
-    /// Gives a writer that began early, and has sent nothing, the memberships that the volume has opened with.
+    /// Passes the final memberships to a writer that started early and has sent nothing yet.
     pub fn hand_over(&self, writer: &mut WriterCore) {
         for (pg, group) in (0_u32..).map(PgId::new).zip(&self.groups) {
             writer.reset_membership(pg, Arc::clone(&group.reports.membership));

@@ -1,4 +1,4 @@
-//! Whether an opening can go on is a question about all groups, so it is asked once for a batch of answers.
+//! Handles responses in batches, because checking whether a recovery can proceed involves all groups.
 
 use super::*;
 
@@ -8,7 +8,7 @@ impl OpeningCore {
         self.on_messages(core::slice::from_ref(message));
     }
 
-    /// Handles messages that have come together.
+    /// Handles messages that arrived together.
     pub fn on_messages(&mut self, messages: &[Message]) {
         messages.iter().for_each(|message| self.take_message(message));
         let has_news = core::mem::take(&mut self.has_news);

@@ -1,23 +1,24 @@
-//! The end of sealing. Until then an opener voids nothing, and can take another membership unless it serves reads.
+//! Completion of the sealing phase. Until then a recovery truncates nothing, and can adopt another membership unless it
+//! is serving reads.
 
 use super::*;
 use crate::planted::Planted;
 use crate::recovery::voters;
 
 impl OpeningCore {
-    /// Whether the memberships are final for this opening, and it has begun to act on its decision.
+    /// Whether this recovery's memberships are final, and it has begun to act on its decision.
     pub fn is_sealed(&self) -> bool {
         self.is_sealed
     }
 
-    /// The groups of which no write quorum, or no read quorum of voters, has reported.
+    /// The groups for which no write quorum, or no read quorum of voters, has reported.
     pub fn short_groups(&self) -> impl Iterator<Item = (PgId, &GroupReports)> {
         let short =
             (0_u32..).map(PgId::new).zip(&self.groups).filter(|(_, group)| !group.is_sealed(self.bugs));
         short.map(|(pg, group)| (pg, &group.reports))
     }
 
-    /// A membership that a segment holds, and that is newer than this opener's.
+    /// A membership that some segment has reported and that is newer than this recovery's.
     pub(crate) fn newer_membership(&self) -> Option<(PgId, Arc<Membership>)> {
         (0_u32..).map(PgId::new).zip(&self.groups).find_map(|(pg, Group { reports: group, .. })| {
             let newest = group.reports.iter().map(|report| &report.membership).max_by_key(|m| m.epoch())?;
@@ -27,7 +28,7 @@ impl OpeningCore {
         })
     }
 
-    /// Goes on under a membership that segments have reported. Returns whether it can.
+    /// Continues under a membership that segments have reported. Returns whether that is possible.
     pub(crate) fn adopt_membership(&mut self, pg: PgId, membership: Arc<Membership>) -> bool {
         if self.reads_early {
             self.state = OpeningState::Stuck(Undecided::OtherGroups);
@@ -38,12 +39,12 @@ impl OpeningCore {
         true
     }
 
-    /// Whether this opener will never open the volume.
+    /// Whether this recovery has failed permanently.
     pub(crate) fn has_failed(&self) -> bool {
         matches!(self.state, OpeningState::Fenced(_) | OpeningState::Stuck(Undecided::OtherGroups))
     }
 
-    /// Goes on under another membership, and decides again. The reports of those who stay remain true.
+    /// Continues under another membership, and repeats the decision. The reports of the remaining segments stay valid.
     pub(crate) fn change_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         assert!(!self.is_sealed, "an opener keeps the memberships that it has acted on");
         let group = &mut self.groups[pg.get() as usize];
@@ -60,25 +61,26 @@ impl OpeningCore {
         }
     }
 
-    /// Keeps the opener from acting while a repair may be named.
+    /// Pauses or resumes the recovery. It must not act while a repair may be being published.
     pub(crate) fn hold(&mut self, is_held: bool) {
         self.is_held = is_held;
     }
 
-    /// Ends the sealing if every group allows it (rule 23). Returns whether it is over.
+    /// Completes the sealing phase if every group allows it (rule 23). Returns whether it is complete.
     pub(super) fn try_end_sealing(&mut self) -> bool {
         if !self.is_sealed {
             match self.newer_membership() {
                 Some((pg, _)) => self.state = OpeningState::Stuck(Undecided::NewerMembership(pg)),
                 None if self.is_held || !self.has_all_groups() || self.short_groups().next().is_some() => {}
-                // On the word of write quorums, which include what an earlier opener has let be read (rule 28).
+                // Decide again from write quorums, which include any record that an earlier recovery has served to
+                // reads (rule 28).
                 None => self.is_sealed = self.reads_early || self.decide(Promises::WriteQuorum),
             }
         }
         self.is_sealed
     }
 
-    /// Gives the membership to the segments that have reported an older one.
+    /// Sends the membership to the segments that have reported an older one.
     pub(super) fn send_memberships(&mut self) {
         let lacks = |g: &Group, c: &Candidate| {
             g.has_reported(c.segment) && c.membership_epoch < g.reports.membership.epoch()
@@ -100,11 +102,11 @@ impl OpeningCore {
 }
 
 impl Group {
-    /// Whether a write quorum has promised, and a read quorum of voters holds the membership.
+    /// Whether a write quorum has promised the epoch, and a read quorum of voters has the membership.
     fn is_sealed(&self, bugs: Bugs) -> bool {
         let GroupReports { membership, reports } = &self.reports;
         let is_sound = |segment| self.candidates.iter().any(|c| c.segment == segment && c.clean);
-        // A store that went back may have named two memberships of one epoch.
+        // A store that was rolled back may have published two memberships with the same epoch.
         let is_rival =
             |r: &&SealReport| r.membership.epoch() == membership.epoch() && r.membership != *membership;
         let holds = |c: &Candidate| {
@@ -114,7 +116,7 @@ impl Group {
         membership.write().is_met(is_sound) && self.has_read_quorum(bugs, holds)
     }
 
-    /// Whether the voters that count make a read quorum.
+    /// Whether the voters for which `counts` is true form a read quorum.
     pub(super) fn has_read_quorum(&self, bugs: Bugs, counts: impl Fn(&Candidate) -> bool) -> bool {
         self.reports.membership.read().is_met(|segment| {
             self.candidates.iter().any(|c| c.segment == segment && counts(c))

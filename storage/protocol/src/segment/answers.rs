@@ -1,14 +1,14 @@
-//! Answers, positions to look at, and the order that all positions keep.
+//! A segment's responses, accessors for its positions, and the invariants between those positions.
 
 use super::*;
 
 impl SegmentCore {
-    /// The next thing to do.
+    /// The next action for the driver.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.poll_compact_output().map(Output::from)
     }
 
-    /// The same, as it is queued.
+    /// Like `poll_output`, but in the compact form in which outputs are queued.
     #[inline]
     pub fn poll_compact_output(&mut self) -> Option<CompactOutput> {
         self.outputs.pop_front()
@@ -40,7 +40,7 @@ impl SegmentCore {
         self.outputs.push_back(CompactOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
     }
 
-    /// Only for a planted bug: an acknowledgement under the epoch of a fenced writer.
+    /// Sends an acknowledgement with a fenced writer's epoch. Only used by an injected bug.
     pub(super) fn send_ack_under(&mut self, volume_epoch: VolumeEpoch, to: Origin) {
         let (from, scl) = (self.durable.address, self.links.scl());
         self.outputs.push_back(CompactOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
@@ -68,7 +68,7 @@ impl SegmentCore {
         self.send(to, Message::Status(status));
     }
 
-    /// The segment's positions, as it tells them to anyone who asks.
+    /// The segment's epochs and positions, as reported in response to a status request.
     pub fn status(&self, request: RequestId) -> Status {
         Status {
             from: self.durable.address,
@@ -86,17 +86,17 @@ impl SegmentCore {
         }
     }
 
-    /// The durable identity and promises.
+    /// The durable control state: the segment's identity and promised epochs.
     pub fn control(&self) -> &ControlState {
         &self.durable
     }
 
-    /// The last record durably held and linked without a gap.
+    /// The last record up to which the segment has all records durably, without a gap.
     pub fn scl(&self) -> Lsn {
         self.links.scl()
     }
 
-    /// Durable page images may include records up to here: no recovery can void them.
+    /// The highest LSN that durable page images may include. No recovery can truncate records up to it.
     pub fn coalesce_limit(&self) -> Lsn {
         self.links.scl().min(self.persisted.vdl)
     }
@@ -106,8 +106,8 @@ impl SegmentCore {
         self.persisted
     }
 
-    /// Where a scan of the log has to start after a restart: records above `linked` must still be in the
-    /// log, and are fed to `restore_batch`.
+    /// Where a log scan must start after a restart. Records above `linked` must still be in the log, and are passed to
+    /// `restore_batch`.
     pub fn restore_point(&self) -> RestorePoint {
         RestorePoint {
             linked: self.links.base(),
@@ -119,23 +119,23 @@ impl SegmentCore {
         }
     }
 
-    /// Whether a failed flush has ended this segment's life.
+    /// Whether a failed flush has made this segment permanently unusable.
     pub fn is_log_dead(&self) -> bool {
         self.health == Health::LogDead
     }
 
-    /// How many intents have been given out and not reported durable.
+    /// The number of persist requests that have not been reported durable yet.
     pub fn unflushed_count(&self) -> usize {
         self.unflushed.len()
     }
 
-    /// Records held above SCL: first, last, and the epoch under which they came.
+    /// The extents of records above SCL, each as its first LSN, last LSN and the epoch under which it was received.
     pub fn waiting(&self) -> impl Iterator<Item = (Lsn, Lsn, VolumeEpoch)> {
         self.links.waiting_epochs()
     }
 
-    /// The order of all positions: `collected <= coalesced <= min(SCL, persisted VDL)`, `SCL <= highest
-    /// received`, `read floor <= VDL`, and a durable promise is never ahead of the one made.
+    /// Asserts the order of the positions: `collected <= coalesced <= min(SCL, persisted VDL)`, `SCL <= highest
+    /// received`, and `read floor <= VDL`. Also asserts that the durable epochs are never ahead of the promised ones.
     pub(super) fn check_order(&self) {
         self.links.check_order();
         let limit = self.coalesce_limit();

@@ -1,29 +1,31 @@
-//! When a segment begins to count in its group, and when it has left it.
+//! A segment's membership in its group: when it starts to count in quorums, and when it is retired.
 
 use super::*;
 
 impl WriteMembership {
-    /// Whether this is a peer's answer to gossip, the only membership that a peer may send. It is not answered.
+    /// Whether this is a peer's notice, in response to gossip, that the segment was removed. It is the only membership
+    /// that a peer may send, and gets no response.
     pub fn is_notice_of_retirement(&self) -> bool {
         self.request == RequestId::new(0) && self.membership.member(self.to.segment).is_none()
     }
 }
 
 impl SegmentCore {
-    /// Whether the group has gone on without this segment. It then serves nothing, for good, and its node need not keep its
-    /// records. It still reports the membership that it left (rule 24).
+    /// Whether the segment has been removed from its group. It then never serves anything again, and its node need not
+    /// keep its records. It still reports the membership that removed it (rule 24).
     pub fn is_retired(&self) -> bool {
         self.durable.join_point().is_none()
     }
 
-    /// What a segment that waits for a recovery asks a peer in the place of `gap_question`: the group may have gone on without it.
+    /// The request that a segment sends to a peer instead of `gap_request` while it waits for a recovery, to learn
+    /// whether it has been removed from the group.
     pub fn membership_question(&self, peer: Address) -> Option<AskGaps> {
         let (from, epochs) = (self.durable.address.segment, self.durable.epochs());
         let is_waiting = self.durable.history.epoch() < epochs.volume && !self.is_retired();
         is_waiting.then_some(AskGaps { to: peer, from, epochs, scl: self.scl(), upto: self.scl() })
     }
 
-    /// The answer to a peer that does not know that it has been replaced.
+    /// The response to a peer that is not aware that it has been replaced.
     pub(super) fn notice_of_retirement(&self, ask: &AskGaps) -> Option<Message> {
         let membership = &self.durable.membership;
         (ask.epochs.membership < membership.epoch() && membership.member(ask.from).is_none()).then(|| {
@@ -36,8 +38,9 @@ impl SegmentCore {
         })
     }
 
-    /// A segment that replaces another counts once it holds all that was durable when it joined (rule 8). Not during a recovery:
-    /// more may have become durable without it, which is on a write quorum of its membership only when the history comes.
+    /// Marks a replacement segment as joined once it has everything that was durable at its join point (rule 8). Not
+    /// during a recovery: more records may have become durable without it, and those are only on a write quorum of its
+    /// membership once the history arrives.
     #[inline]
     pub(super) fn join_if_reached(&mut self) {
         if !self.promised.joined {

@@ -1,4 +1,4 @@
-//! A segment's part in page transfers: which requests and pages it admits, and how a commit moves its positions.
+//! A segment's part in page transfers: which requests and pages it accepts, and how a commit advances its positions.
 //!
 //! The states and timers of a transfer are in `catch_up/`. `storage/protocol/CATCH_UP.md` describes the protocol.
 
@@ -12,15 +12,15 @@ use crate::stored_page::{PageImages, StoredPage};
 use redoubt_page::PageId;
 
 impl SegmentCore {
-    /// Answers a peer whose question for records the log cannot answer any more: offers pages instead, all of
-    /// those with records above `above`. The epochs are those under which its question was admitted (rule 7).
+    /// Offers a peer all pages with records above `above`, when the log no longer has the records that it requested.
+    /// `epochs` are those under which its request was accepted (rule 7).
     pub fn offer_images(&mut self, to: Origin, peer: Address, epochs: Epochs, above: Lsn) {
         self.offer(to, peer.segment, epochs, FillSource::Peer, above);
     }
 
     fn offer(&mut self, to: Origin, from: SegmentId, epochs: Epochs, source: FillSource, above: Lsn) {
         let (at, pg_tail) = (self.persisted.vdl, self.persisted.pg_tail);
-        // A point that the peer has passed already would be of no use to it.
+        // Pages as of an LSN that the peer has already passed would be of no use to it.
         if !self.clean
             || self.is_bare()
             || self.links.scl() < pg_tail
@@ -51,15 +51,16 @@ impl SegmentCore {
         self.queue(Output::ServeImages { to, offer });
     }
 
-    /// Goes on from where a peer stands, or begins anew when versions as old as its point may be gone.
+    /// Continues a transfer from the peer's position, or restarts it if page versions as old as the requested LSN may
+    /// be gone.
     pub(super) fn on_ask_images(&mut self, from: Origin, ask: &AskImages) {
         if let Err(reason) = self.admit_fill(ask.epochs, ask.source) {
             return self.refuse(from, RequestId::new(0), reason);
         }
-        // In an idle group the point may be a later VDL than this segment has heard of.
+        // In an idle group, the requested LSN may be a later VDL than this segment has received.
         let needed = if ask.source == FillSource::Peer { ask.pg_tail } else { ask.at };
         let is_known = needed <= self.persisted.vdl && ask.pg_tail <= ask.at.min(self.links.scl());
-        // The read floor is no matter: what a page was as of this point is known for as long as no image passes it.
+        // The read floor does not matter: a page can be rebuilt as of this LSN as long as no image has passed it.
         let is_served = ask.at >= self.coalesced.max(self.collected);
         let is_here = ask.at > Lsn::ZERO && self.durable.pages().contains(&ask.first_page.get());
         if !self.clean || self.is_bare() || !is_known || !is_served || !is_here {
@@ -68,7 +69,7 @@ impl SegmentCore {
         self.serve_images(from, ask);
     }
 
-    /// Takes images in the place of records.
+    /// Handles page images that replace missing records.
     pub(super) fn on_images(&mut self, from: Origin, message: Images) {
         if let Err(reason) = self.admit_fill(message.epochs, message.source) {
             return self.refuse(from, RequestId::new(0), reason);
@@ -112,7 +113,8 @@ impl SegmentCore {
         }
     }
 
-    /// Requests that ask the other full segments to share in a transfer from a peer. Each transfer has them once.
+    /// Returns requests that invite the other full segments to join a transfer from a peer. They are returned once per
+    /// transfer.
     pub(crate) fn image_invitations(&mut self) -> Vec<AskImages> {
         if !self.is_receiving() {
             return Vec::new();
@@ -122,7 +124,7 @@ impl SegmentCore {
         self.receiver.take_invitations(&own, members.filter(|peer| membership.is_full(*peer)))
     }
 
-    /// The pages of the oldest `StageImages` are staged.
+    /// Reports that the pages of the oldest `StageImages` are staged.
     pub(crate) fn on_images_staged(&mut self) {
         if self.receiver.on_staged() {
             self.ask_for_next_images();
@@ -136,50 +138,52 @@ impl SegmentCore {
         }
     }
 
-    /// Whether a page transfer to this segment is under way.
+    /// Whether a page transfer to this segment is in progress.
     pub fn is_receiving(&self) -> bool {
         self.receiver.target().is_some()
     }
 
-    /// The donors of that transfer that have left no request unanswered.
+    /// The donors of the incoming transfer that have no timed-out request.
     pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
         self.receiver.responsive_donors()
     }
 
-    /// How far that transfer is.
+    /// The progress of the incoming page transfer, if any.
     pub fn image_progress(&self) -> Option<ImageProgress> {
         self.receiver.progress()
     }
 
-    /// Whether a message is what an honest peer could send.
+    /// Whether the message and its images are valid, as a correct peer would send them.
     fn are_sound(&self, message: &Images, images: &[StoredPage]) -> bool {
         let pages = self.durable.pages();
         let end = message.next_page.map_or(pages.end, PageId::get);
         let in_range = pages.contains(&message.first_page.get()) && end <= pages.end;
         let are_inside = images.iter().all(|image| image.page.get() < end);
-        // A history on its way counts already: what it voids must not become the base of everything.
+        // Also check a history that is still being flushed, so that LSNs which it truncates do not become the segment's
+        // base.
         let histories = [&self.durable.history, &self.promised.history];
         let is_dead = |lsn| histories.iter().any(|h| h.is_voided(lsn));
         let voided = is_dead(message.at) || is_dead(message.pg_tail) || message.at == Lsn::MAX;
         in_range && are_inside && !voided && message.pg_tail <= message.at
     }
 
-    /// Whether images that are being committed stand for records that this history voids. No honest peer sends
-    /// such images: they are as of a VDL.
+    /// Whether the images being committed include records that this history truncates. A correct peer never sends such
+    /// images, because they are as of a VDL.
     pub(super) fn commits_what_is_voided(&self, history: &History) -> bool {
         let target = self.receiver.committing_target();
         target.is_some_and(|target| history.is_voided(target.pg_tail) || history.is_voided(target.at))
     }
 
-    /// Whether a batch leaves a gap that is being closed by images, and so would only wait for them. Peers have it
-    /// when they are in.
+    /// Whether a batch lies above a gap that a page transfer is closing, so that it would only wait. It can be fetched
+    /// from peers afterwards.
     #[inline]
     pub(super) fn is_beyond_images(&self, batch: &RecordBatch) -> bool {
         let held = || if self.is_tail() { self.links.highest() } else { self.links.scl() };
         self.waits_for_images() && batch.summary().prev_pg_lsn() > held()
     }
 
-    /// Whether images are on their way to close a gap. A tail that stands in may have none.
+    /// Whether a page transfer is in progress to close a gap. A tail segment that substitutes for a full one may have
+    /// no gap.
     #[inline]
     pub(super) fn waits_for_images(&self) -> bool {
         self.receiver.target().is_some_and(|target| !self.is_tail() || target.pg_tail > self.links.scl())
@@ -200,8 +204,8 @@ impl SegmentCore {
         self.queue(Output::CommitImages { token, point });
     }
 
-    /// The retry timer has expired. Returns the requests to repeat. Each goes to its donor, or to the origin given with it if a
-    /// recovery passes the pages on.
+    /// Handles expiry of the retry timer, and returns the requests to resend. Each goes to its donor, or to the
+    /// accompanying sender handle if a recovery relays the pages.
     pub(crate) fn image_questions(&mut self) -> Vec<(Option<Origin>, AskImages)> {
         self.receiver.on_timeout();
         let routed = |(origin, ask): (Origin, AskImages)| {
@@ -211,23 +215,24 @@ impl SegmentCore {
         self.receiver.take_requests(&own).into_iter().map(routed).collect()
     }
 
-    /// There is no connection to a donor.
+    /// Reports that there is no connection to a donor.
     pub(crate) fn on_source_gone(&mut self, source: SegmentId) {
         self.receiver.on_source_gone(source);
     }
 
-    /// Pages that came cannot be used or staged. A new transfer has to begin.
+    /// Abandons the transfer because received pages cannot be used or staged. A new transfer must start.
     pub(crate) fn abandon_images(&mut self) {
         self.receiver.abandon();
     }
 
-    /// The pages and the positions that came with `CommitImages` are durable, in one step.
+    /// Reports that the pages and positions of a `CommitImages` have atomically become durable.
     pub(crate) fn on_images_committed(&mut self, token: ControlToken) {
         self.receiver.on_committed(token);
         self.take_committed_images();
     }
 
-    /// Positions move once no history is on its way: it was admitted by what they were.
+    /// Advances the positions after a commit, once no history is being flushed. A pending history was validated against
+    /// the old positions.
     pub(super) fn take_committed_images(&mut self) {
         let is_settled = self.promised.history == self.durable.history && self.health == Health::Running;
         if !is_settled {

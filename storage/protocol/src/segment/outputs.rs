@@ -1,4 +1,4 @@
-//! What a segment's machine wants done.
+//! The actions that a segment's state machine requests from its driver.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -18,157 +18,156 @@ use crate::stored_page::StoredPage;
 pub struct Positions {
     /// The volume epoch under which the batch was received.
     pub volume_epoch: VolumeEpoch,
-    /// The highest VDL heard of.
+    /// The highest VDL received.
     pub vdl: Lsn,
     /// The last record of the protection group at or below `vdl`.
     pub pg_tail: Lsn,
-    /// The lowest read point still to be served.
+    /// The lowest read point that must still be served.
     pub read_floor: Lsn,
 }
 
-/// The positions of a segment that was just created, or that was found on disk before its log is scanned.
+/// The positions from which a segment starts: those of a new segment, or those found on disk before its log is scanned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestorePoint {
-    /// Every record up to here is held, linked and durable, and at or below `persisted_vdl`.
+    /// Every record up to this LSN is present, linked and durable. It is at or below `persisted_vdl`.
     pub linked: Lsn,
     /// The highest VDL persisted.
     pub persisted_vdl: Lsn,
     /// The last record of the protection group at or below `persisted_vdl`.
     pub pg_tail: Lsn,
-    /// The read floor persisted.
+    /// The persisted read floor.
     pub read_floor: Lsn,
-    /// Durable page images include records up to here.
+    /// The LSN up to which the durable page images include all records.
     pub coalesced: Lsn,
-    /// Versions below this may have been collected.
+    /// Page versions below this LSN may have been garbage-collected.
     pub collected: Lsn,
 }
 
-/// What a request for records is answered with.
+/// The requester of records, which determines the form of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordsFor {
-    /// A recovery: one `Records` message with this request number.
+    /// A recovery, which gets one `Records` message with this request ID.
     Recovery(RequestId),
-    /// A peer, this one: `Fill` messages from the start of the range on.
+    /// This peer, which gets `Fill` messages from the start of the range on.
     Peer(Address),
 }
 
-/// What the driver must do.
+/// An action that the driver must perform for a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Write the records and positions to the log and flush; then `on_persisted`. Intents are logged in
-    /// the order of their tokens; those of positions alone may go before others, and end in
-    /// `on_positions_persisted`.
+    /// Write the records and positions to the log, flush, and call `on_persisted`. Requests must be logged in token
+    /// order, except that positions-only requests may overtake others and complete with `on_positions_persisted`.
     PersistRecords {
-        /// Names the intent.
+        /// Identifies this persist request.
         token: PersistToken,
-        /// The records; none when only the positions are new.
+        /// The records, or `None` if only the positions are new.
         batch: Option<RecordBatch>,
-        /// Logged beside the records.
+        /// The positions to log with the records.
         positions: Positions,
     },
-    /// Replace the stored control state, durably; then `on_control_persisted`.
+    /// Durably replace the stored control state, then call `on_control_persisted`.
     PersistControl {
-        /// Names the intent.
+        /// Identifies this persist request.
         token: ControlToken,
         /// The state to store.
         control: ControlState,
     },
-    /// The records of this intent do not count, although they may reach the log: the epoch changed before
-    /// they were durable. They must not be applied or handed to a peer. Comes before the flush completes.
+    /// The records of this persist request do not count, even if they reach the log, because the epoch changed before
+    /// they were durable. They must not be applied or sent to a peer. This is output before the flush completes.
     Discard {
-        /// The intent.
+        /// The persist request whose records are discarded.
         token: PersistToken,
     },
-    /// A new history is in force. Voided records leave every index; page images above the start of a voided
-    /// range go, and so does whatever was materialised from such records.
+    /// A new history is in effect. Remove truncated records from every index, and drop page images above the start of a
+    /// truncated range and anything else materialised from such records.
     HistoryInForce {
-        /// The history.
+        /// The new history.
         history: Arc<History>,
-        /// The SCL under it. It may have fallen.
+        /// The SCL under the new history. It may have decreased.
         scl: Lsn,
     },
-    /// The read is admitted: make the page as of the read point (records up to it, no higher) and send a
+    /// The read is accepted: build the page from the records up to the read point and no higher, and send a
     /// `PageReply`.
     ServePage {
-        /// Who asked.
+        /// The requester.
         to: Origin,
-        /// What was asked.
+        /// The read request.
         read: ReadPage,
     },
-    /// Read linked records of a range from the log and send them. The message carries the epochs given
-    /// here, not those in force when the reading is done: records of a history replaced in between must
-    /// not pass for the new one's (rule 7).
+    /// Read the linked records of a range from the log and send them. The message must carry the epochs given here, not
+    /// those in effect when the read finishes, so that records of a since-replaced history are not mistaken for the new
+    /// one's (rule 7).
     ServeRecords {
-        /// Who asked.
+        /// The requester.
         to: Origin,
-        /// How to answer.
+        /// The kind of requester, which determines the form of the response.
         answer: RecordsFor,
-        /// The epochs in force now.
+        /// The epochs in effect now.
         epochs: Epochs,
-        /// Records above this one,
+        /// The start of the LSN range, exclusive.
         after: Lsn,
-        /// up to this one,
+        /// The end of the LSN range, inclusive.
         upto: Lsn,
-        /// no more bytes than this, but at least one record.
+        /// The maximum size of the response. At least one record is sent regardless.
         max_bytes: u32,
     },
-    /// Make every page of the segment as of `at` that changed above `above`, from `first_page` on, and send them
-    /// as `Images`, a message at a time: the next one is asked for. The driver passes this on to `CatchUp` at once, as
-    /// `PagesRequested`, which pins `at`.
+    /// Build the segment's pages as of `at` that changed above `above`, starting at `first_page`, and send them as
+    /// `Images`, one message per request. The driver must immediately pass this to `CatchUp` as `PagesRequested`, which
+    /// pins `at`.
     ServeImages {
-        /// Who asked.
+        /// The requester.
         to: Origin,
-        /// What the message says, but for its pages and the page to go on from.
+        /// The message to send, without its pages and `next_page`.
         offer: Images,
     },
-    /// Put these pages aside, durably or not: they become part of the segment with `CommitImages`, all at once.
+    /// Stage these pages, durably or not. They become part of the segment all at once with `CommitImages`.
     StageImages {
-        /// Whether these are the first: what was put aside before is dropped.
+        /// Whether these are the first pages of a transfer. Any previously staged pages are then dropped.
         is_first: bool,
-        /// The numbers of the pages that are wanted (higher ones come from another source),
+        /// The range of page numbers to stage. Higher pages come from another donor.
         pages: Range<u64>,
-        /// and the highest LSN that one of them may be as of.
+        /// The highest LSN that any of the pages may have.
         upto: Lsn,
-        /// The pages, not looked into yet. `CatchUp` is then told `PagesStaged` or `StagingFailed`.
+        /// The pages, not validated yet. Report the result to `CatchUp` as `PagesStaged` or `StagingFailed`.
         images: Vec<StoredPage>,
     },
-    /// Make the pages put aside the segment's own, together with this restore point, in one step that is durable or
-    /// did not happen. `CatchUp` is then told `PagesCommitted` or `StagingFailed`.
+    /// Atomically and durably make the staged pages current, together with this restore point. Report the result to
+    /// `CatchUp` as `PagesCommitted` or `StagingFailed`.
     CommitImages {
-        /// Names the intent.
+        /// Identifies this commit request.
         token: ControlToken,
-        /// The positions that the images stand for.
+        /// The positions that the images correspond to.
         point: RestorePoint,
     },
     /// Send a message.
     Send {
-        /// Where to.
+        /// The destination.
         to: Origin,
-        /// The message.
+        /// The message to send.
         message: Message,
     },
 }
 
-/// An [`Output`] in less than half its size. The two that every copy of every batch makes are not boxed.
+/// An [`Output`] in less than half the size. The two outputs that occur for every copy of every batch are not boxed.
 #[derive(Debug)]
 pub enum CompactOutput {
-    /// [`Output::PersistRecords`].
+    /// The same as [`Output::PersistRecords`].
     PersistRecords {
-        /// Names the intent.
+        /// Identifies this persist request.
         token: PersistToken,
-        /// The records; none when only the positions are new.
+        /// The records, or `None` if only the positions are new.
         batch: Option<RecordBatch>,
-        /// Logged beside the records.
+        /// The positions to log with the records.
         positions: Positions,
     },
-    /// [`Output::Send`] of an acknowledgement.
+    /// An [`Output::Send`] of an acknowledgement.
     Ack {
-        /// Where to.
+        /// The destination.
         to: Origin,
-        /// The message.
+        /// The acknowledgement to send.
         ack: AppendAck,
     },
-    /// Any output.
+    /// Any other output, boxed.
     Other(Box<Output>),
 }
 

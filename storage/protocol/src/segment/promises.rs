@@ -1,9 +1,9 @@
-//! Epochs, histories and memberships: what a segment promises, durably, before it acts on it.
+//! How a segment handles epochs, histories and memberships, which it must persist before it acts on them.
 
 use super::*;
 
 impl SegmentCore {
-    /// Promises an epoch; answers with a report taken after the promise's own flush (rules 3 and 4).
+    /// Promises an epoch, and responds with a report taken after the promise is flushed (rules 3 and 4).
     pub(super) fn on_seal(&mut self, from: Origin, mut seal: Seal) {
         if let Err(reason) = self.check_promise(seal.volume_epoch) {
             return self.refuse(from, seal.request, reason);
@@ -14,8 +14,8 @@ impl SegmentCore {
         let first = self.first_seal.filter(|first| first.volume_epoch == seal.volume_epoch);
         seal.request = first.map_or(RequestId::new(0), |first| first.request);
         if seal.volume_epoch == self.durable.volume_epoch {
-            // Promised already, durably: whatever flush completes from here on under an older epoch is
-            // discarded, so the report is as good as one taken then.
+            // The promise is already durable. Any later flush under an older epoch is discarded, so a report taken now
+            // is as good as one taken then.
             let report = self.report(seal.request);
             return self.send(from, Message::SealReport(report.into()));
         }
@@ -27,11 +27,11 @@ impl SegmentCore {
         self.check_order();
     }
 
-    /// Replaces the history by a whole other one, which takes effect when it is durable.
+    /// Replaces the whole history with another, which takes effect once it is durable.
     ///
-    /// Nearly always the other one is newer. But a recovery that finds a history of which some group's read
-    /// quorum knows nothing has proof that its writer never opened: it writes the list it starts from back
-    /// over it, or its copies of records which that list lets live would be refused as voided.
+    /// The new history is nearly always newer. But if a recovery finds a history that is unknown to some group's read
+    /// quorum, that history's writer never opened the volume. The recovery then overwrites it with its base history, or
+    /// its copies of records that are live under the base history would be rejected as truncated.
     pub(super) fn on_write_history(&mut self, from: Origin, write: &WriteHistory) {
         if let Err(reason) = self.admit_history(write) {
             return self.refuse(from, write.request, reason);
@@ -68,14 +68,14 @@ impl SegmentCore {
         if epoch < current { Err(Refusal::Fenced { current }) } else { Ok(()) }
     }
 
-    /// Installs a membership when it is newer.
+    /// Installs a membership if it is newer.
     pub(super) fn on_write_membership(&mut self, from: Origin, write: &WriteMembership) {
         if let Err(reason) = self.admit_recovery(write.volume_epoch) {
             return self.refuse(from, write.request, reason);
         }
         if write.membership.epoch() > self.promised.membership_epoch() {
             if self.promised.join_point().is_none() && write.membership.member(write.to.segment).is_some() {
-                // Its records may be gone (rule 24).
+                // A retired segment cannot rejoin, because its records may be gone (rule 24).
                 return self.refuse(from, write.request, Refusal::UnknownSegment);
             }
             self.promised.membership = Arc::clone(&write.membership);
@@ -88,7 +88,8 @@ impl SegmentCore {
         }
     }
 
-    /// The segment exists: creating it again changes nothing, and is answered once its state is durable.
+    /// Handles a creation request for a segment that exists. It changes nothing, and gets a response once the segment's
+    /// state is durable.
     pub(super) fn on_create_again(&mut self, from: Origin, create: &CreateSegment) {
         let same = create.volume == self.durable.volume
             && create.membership.member(create.to.segment)
@@ -113,7 +114,7 @@ impl SegmentCore {
         self.unflushed_control.push_back(UnflushedControl { token, control, then, early_report });
     }
 
-    /// Only for the planted bug of that name.
+    /// Implements the injected bug `ReportBeforeSeal`.
     fn report_before_seal(&mut self, from: Origin, seal: &Seal) {
         let before = self.promised.clone();
         let mut report = self.report(seal.request);
@@ -126,7 +127,8 @@ impl SegmentCore {
         }
     }
 
-    /// Every control state up to and including `upto` is durable: it takes effect and is answered.
+    /// Reports that every control state up to and including `upto` is durable. Each takes effect, and its response is
+    /// sent.
     pub fn on_control_persisted(&mut self, upto: ControlToken) {
         if self.health == Health::LogDead {
             return;
@@ -158,8 +160,8 @@ impl SegmentCore {
     fn put_history_in_force(&mut self) {
         let history = Arc::clone(&self.durable.history);
         if self.links.can_void(&history).is_err() {
-            // It could be applied when it came. Records at or below the VDL persisted here have been linked since,
-            // which no honest history voids. The segment is of no use any more, and must say nothing.
+            // The history was valid when it arrived. Since then, records that it truncates were linked at or below the
+            // persisted VDL, which a correct history never does. The segment is now unusable and must not respond.
             return self.on_flush_failed();
         }
         self.links.apply_history(&history);
@@ -168,7 +170,7 @@ impl SegmentCore {
             positions.pg_tail = history.clipped(positions.pg_tail);
             positions.read_floor = positions.read_floor.min(positions.vdl);
         }
-        // Between the last record that links and the old persisted VDL there was none: nothing is undone.
+        // There was no record between the last linked one and the old persisted VDL, so nothing is undone.
         let limit = self.coalesce_limit();
         self.coalesced = self.coalesced.min(limit);
         self.receiver.on_coalesced_lowered(self.coalesced);
@@ -185,7 +187,7 @@ impl SegmentCore {
         early_report: Option<SealReport>,
     ) {
         match then {
-            // A newer promise overtook this one: the report would be of no use to its asker.
+            // A newer promise has superseded this one, so the report would be of no use to the requester.
             Then::Seal if self.promised.volume_epoch != self.durable.volume_epoch => {
                 let current = self.promised.volume_epoch;
                 self.refuse(from, request, Refusal::Fenced { current });
@@ -200,12 +202,13 @@ impl SegmentCore {
         }
     }
 
-    /// The SCL that a later history would leave. Nothing if that voids records which cannot be undone here.
+    /// The SCL that the segment would have under a later history, or `None` if that history truncates records that
+    /// cannot be undone here.
     pub fn scl_under(&self, history: &crate::history::History) -> Option<Lsn> {
         crate::recovery::live_scl(&self.report(RequestId::new(0)), history)
     }
 
-    /// What recovery needs to know, as of now.
+    /// The segment's current state, as reported to a recovery.
     fn report(&self, request: RequestId) -> SealReport {
         let (chain, cpls) = self.links.chain();
         SealReport {

@@ -1,12 +1,12 @@
-//! Reads: of pages by instances, of records by recoveries and peers.
+//! A segment's handling of reads: of pages by instances, and of records by recoveries and peers.
 
 use super::*;
 
-/// The most bytes of records sent to a peer at one asking.
+/// The maximum number of bytes of records sent to a peer per request.
 const GAP_FILL_BYTES: u32 = 1024 * 1024;
 
 impl SegmentCore {
-    /// Admits a page read, or says why not.
+    /// Accepts a page read, or rejects it with a reason.
     pub fn on_read(&mut self, from: Origin, read: ReadPage) {
         match self.admit_read(&read) {
             Ok(()) => self.queue(Output::ServePage { to: from, read }),
@@ -14,13 +14,12 @@ impl SegmentCore {
         }
     }
 
-    /// Whether a read may be served: epochs and history match, the read point is not below the floor, and
-    /// the segment is complete **as far as the read point needs**. Asking for the VDL itself instead would
-    /// be wrong both ways: an idle protection group's segment would never qualify, and one that did not yet
-    /// get its own records could.
+    /// Checks that a read can be served: the epochs and history match, the read point is not below the floor, and the
+    /// segment is complete **as far as the read point needs**. Comparing with the VDL instead would be wrong both ways:
+    /// a segment of an idle group would never qualify, and one that still lacks its own records could.
     ///
     /// # Errors
-    /// The reason why another segment must be asked, or why the asker must first renew what it knows.
+    /// Returns why the requester must try another segment, or must first refresh its epochs.
     pub fn admit_read(&self, read: &ReadPage) -> Result<(), Refusal> {
         match self.admit(read.epochs) {
             Err(Refusal::NeedHistory { .. }) if self.serves_early(read) => {}
@@ -35,7 +34,7 @@ impl SegmentCore {
         if !self.durable.pages().contains(&read.page.get()) {
             return Err(Refusal::WrongPage);
         }
-        // Images that came in the place of records know no older version of their pages.
+        // Images that replaced records contain no older versions of their pages.
         let floor = self.heard.read_floor.max(self.collected);
         if read.read_point < floor {
             return Err(Refusal::BelowReadFloor { floor });
@@ -47,8 +46,8 @@ impl SegmentCore {
         Ok(())
     }
 
-    /// Whether a recovery's base history is enough for a read (rule 28). The history that follows may void any record above
-    /// the group's tail.
+    /// Whether a recovery's base history is enough to serve this read (rule 28). The history that follows may truncate
+    /// any record above the group's tail.
     fn serves_early(&self, read: &ReadPage) -> bool {
         let ControlState { history, history_writer, joined, .. } = &self.durable;
         let has_base = *history_writer == read.epochs.volume && history.epoch() > VolumeEpoch::ZERO;
@@ -60,10 +59,10 @@ impl SegmentCore {
         has_base && *joined && !self.is_retired() && !is_in_doubt
     }
 
-    /// Whether every page of a range may be served.
+    /// Checks that every page of a range can be served.
     ///
     /// # Errors
-    /// As [`SegmentCore::admit_read`].
+    /// Same as [`SegmentCore::admit_read`].
     pub fn admit_range(&self, range: &ReadRange) -> Result<(), Refusal> {
         let page = ReadRange::pages(range.first.page, range.wanted).last().ok_or(Refusal::WrongPage)?;
         self.admit_read(&range.first).and(self.admit_read(&ReadPage { page, ..range.first }))
@@ -97,7 +96,7 @@ impl SegmentCore {
         }
         let upto = ask.upto.min(self.links.scl());
         if upto <= ask.scl {
-            // Nothing to give. The asker learns of it by the silence.
+            // There is nothing to send, and the requester gets no response.
             return;
         }
         self.queue(Output::ServeRecords {
@@ -110,9 +109,9 @@ impl SegmentCore {
         });
     }
 
-    /// The question to put to a peer now, when this segment may ask at all: for the gap above SCL if there
-    /// is a known one, else for whatever the peer has above it. `CatchUp` decides when and whom to ask.
-    /// Nothing while pages are on their way.
+    /// The gossip request to send to a peer, if this segment may send one: for the gap above SCL if one is known, or
+    /// else for any records above SCL. `CatchUp` decides when and where to send it. Returns `None` during a page
+    /// transfer.
     pub fn gap_question(&self, peer: Address) -> Option<AskGaps> {
         let epochs = self.durable.epochs();
         self.admit(epochs).ok()?;
@@ -128,7 +127,7 @@ impl SegmentCore {
         })
     }
 
-    /// Whether records above SCL are held that wait for a gap to close.
+    /// Whether the segment has records above SCL that wait for a gap to close.
     pub fn has_gap(&self) -> bool {
         self.links.gap_end().is_some()
     }

@@ -1,8 +1,8 @@
 //! Tail segments (SIGMOD 2018, section 4.2; rules 18 and 19).
 //!
-//! A tail *sheds* the records that every full segment holds, without making images of them, and is *bare* from then on. When
-//! it cannot go on because a full segment is away, it *stands in*: it takes all pages from a peer, and keeps images until it
-//! can shed again.
+//! A tail segment *trims* the records that every full segment has, without making page images of them, and is
+//! *log-only* from then on. If it is stuck because a full segment is down, it *substitutes* for that segment: it
+//! fetches all pages from a peer, and keeps images until it can trim again.
 
 use alloc::collections::BTreeMap;
 use redoubt_page::PageId;
@@ -10,47 +10,48 @@ use redoubt_page::PageId;
 use super::*;
 use crate::ids::SegmentId;
 
-/// How long a tail that cannot go on waits for the full segments before it stands in.
+/// How long a stuck tail segment waits for the full segments before it substitutes for one.
 const STAND_IN_AFTER_MS: u64 = 1_800;
-/// From then on it asks another peer for pages at this interval.
+/// The interval at which a substituting tail segment requests pages from the next peer.
 const NEXT_PEER_MS: u64 = 400;
 
 #[derive(Debug, Default)]
 pub(super) struct Tail {
     is_bare: bool,
-    /// How far each full segment said that it holds what no recovery can void.
+    /// For each full segment, the LSN up to which it has reported having records that no recovery can truncate.
     held: BTreeMap<SegmentId, Lsn>,
-    /// A durable record that the full segments are expected to reach. The newest one would always be ahead of their answers.
+    /// A durable record that the full segments are expected to reach. Waiting for the newest record would not work,
+    /// because it is always ahead of their responses.
     awaited: Lsn,
-    /// A record up to which they all hold everything.
+    /// A record up to which every full segment has all records.
     sheddable: Lsn,
     stuck: Option<Stuck>,
-    /// The newest recovery. While it runs, peers give pages only by way of it.
+    /// The sender handle of the newest recovery. While it runs, peers send pages only through it.
     recovery: Option<Origin>,
 }
 
-/// Where a tail stood when it could not go on.
+/// A tail segment's positions at the time that it became stuck.
 #[derive(Clone, Copy, Debug)]
 struct Stuck {
     coalesced: Lsn,
-    /// Nothing when it lacks room, not records.
+    /// The SCL if the segment is missing records, or `None` if it lacks log space.
     scl: Option<Lsn>,
     stand_in: StandIn,
 }
 
-/// How near a stuck tail is to standing in.
+/// The progress of a stuck tail segment towards substituting for a full one.
 #[derive(Clone, Copy, Debug)]
 enum StandIn {
-    /// The timer starts with the next round of gossip.
+    /// The timer has not started. It starts with the next gossip round.
     Untimed,
-    /// It waits for the full segments.
+    /// Waiting for the full segments.
     Waiting { until_ms: u64 },
-    /// It asks its peers for all pages, in turn.
+    /// Requesting all pages from its peers, round-robin.
     Requesting { next_ms: u64, turn: usize },
 }
 
 impl StandIn {
-    /// Advances to this time. Returns the turn of the peer to ask now, if any.
+    /// Advances the timer to `now_ms`. Returns the round-robin index of the peer to send a request to now, if any.
     fn advance(&mut self, now_ms: u64) -> Option<usize> {
         let turn = match *self {
             StandIn::Untimed => {
@@ -67,40 +68,42 @@ impl StandIn {
 }
 
 impl SegmentCore {
-    /// Whether this segment need not keep page images.
+    /// Whether this is a tail segment, which need not store page images.
     pub fn is_tail(&self) -> bool {
         !self.durable.membership.is_full(self.durable.address.segment) && !self.is_retired()
     }
 
-    /// Whether it has shed records or is retired, so that it can make no page.
+    /// Whether the segment cannot build pages, because it has trimmed records or is retired.
     pub fn is_bare(&self) -> bool {
         self.tail.is_bare || self.is_retired()
     }
 
-    /// To be set before records are shed, and after a restart; to be cleared once a peer's pages are current.
+    /// Sets whether the segment is log-only. Set this before trimming records and after a restart, and clear it once a
+    /// peer's pages are committed.
     pub fn set_bare(&mut self, is_bare: bool) {
         self.tail.is_bare = is_bare && !self.bugs.has(Planted::ImagesUsedAfterShedding);
     }
 
-    /// The record up to which it may shed, held here or not, if that is news. Once that is durable: `on_coalesced`.
+    /// The record up to which the segment may trim, whether or not it has that record, if it is above the coalesced
+    /// LSN. Call `on_coalesced` once the trim is durable.
     pub fn sheddable(&self) -> Option<Lsn> {
         Some(self.tail.sheddable).filter(|upto| *upto > self.coalesced)
     }
 
-    /// Whether it needs to shed, or else pages, to go on.
+    /// Whether the segment cannot continue until it trims records or receives pages.
     pub fn is_stuck(&self) -> bool {
         let stands = |s: Stuck| s.coalesced == self.coalesced && s.scl.is_none_or(|scl| scl == self.scl());
         self.tail.stuck.is_some_and(stands)
     }
 
-    /// The log has to give up records that may not be shed.
+    /// Reports that the log needs space, but its records may not be trimmed yet.
     pub fn note_no_room(&mut self) {
         let stand_in =
             self.tail.stuck.filter(|_| self.is_stuck()).map_or(StandIn::Untimed, |stuck| stuck.stand_in);
         self.tail.stuck = Some(Stuck { coalesced: self.coalesced, scl: None, stand_in });
     }
 
-    /// Takes a full segment's answer to `tail_questions`.
+    /// Handles a full segment's response to `tail_requests`.
     pub fn on_peer_status(&mut self, status: &Status) {
         if !self.is_tail() || !self.full_segments().any(|full| full == status.from.segment) {
             return;
@@ -109,7 +112,7 @@ impl SegmentCore {
         self.tail.held.insert(status.from.segment, held);
         let all = self.full_segments().map(|full| self.tail.held.get(&full).copied().unwrap_or_default());
         let held = if self.bugs.has(Planted::ShedForOne) { all.max() } else { all.min() }.unwrap_or_default();
-        // A record of a later writer must not be acknowledged to an earlier one.
+        // A later writer's record must not be acknowledged to an earlier writer.
         let imaged = (status.history_epoch <= self.durable.history.epoch()).then_some(status.coalesced);
         let records = [self.tail.awaited, self.heard.pg_tail].into_iter().chain(imaged);
         self.tail.sheddable = records.filter(|lsn| *lsn <= held).fold(self.tail.sheddable, Lsn::max);
@@ -118,12 +121,13 @@ impl SegmentCore {
         }
     }
 
-    /// Whether this is a tail with questions to ask.
+    /// Whether this is a tail segment that needs to query the full segments.
     pub fn awaits_full_segments(&self) -> bool {
         self.is_tail() && (self.is_stuck() || self.tail.sheddable.max(self.coalesced) < self.heard.pg_tail)
     }
 
-    /// What a tail asks at the interval of gossip. Each question goes to the origin given with it, or else to its segment.
+    /// The requests that a tail segment sends in each gossip round. Each goes to the accompanying sender handle, or
+    /// else to the segment that it addresses.
     pub(crate) fn tail_questions(&mut self, now_ms: u64) -> Vec<(Option<Origin>, Message)> {
         self.tail.stuck = self.tail.stuck.filter(|_| self.is_stuck());
         let turn = self.tail.stuck.as_mut().and_then(|stuck| stuck.stand_in.advance(now_ms));
@@ -140,13 +144,13 @@ impl SegmentCore {
             .collect()
     }
 
-    /// It was offered pages because the records that it lacks are gone.
+    /// Marks the segment as stuck after it was offered pages, because the records that it lacks no longer exist.
     pub(super) fn note_left_behind(&mut self, from: Origin) {
         if !self.is_stuck() {
             self.tail.stuck =
                 Some(Stuck { coalesced: self.coalesced, scl: Some(self.scl()), stand_in: StandIn::Untimed });
         }
-        // A recovery may not know how far it has shed.
+        // A recovery may not know how far this segment has trimmed.
         self.send_ack(from);
     }
 

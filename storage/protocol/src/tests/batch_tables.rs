@@ -1,4 +1,4 @@
-//! Batches: what bytes make one, and its parts.
+//! Tests of parsing and slicing batches.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -37,7 +37,7 @@ fn other_bytes_are_refused() {
         (joined(&[run_of(0, 1, 3), run_of(4, 5, 6)]), BatchError::BrokenLink(lsn(5))),
         (joined(&[run_of(0, 1, 3), run_of(0, 1, 3)]), BatchError::BrokenLink(lsn(1))),
         (joined(&[run_of(0, 1, 3), batch_of(1, 3, &[(4, 3, true)])]), BatchError::MixedGroups(lsn(4))),
-        // The volume chain may not skip a record of the batch itself.
+        // The volume chain must not skip a record of the batch itself.
         (joined(&[run_of(0, 1, 3), batch_of(0, 3, &[(5, 2, true)])]), BatchError::BrokenLink(lsn(5))),
         (SharedBytes::from(vec![1; MAX_BATCH_BYTES + 1]), BatchError::TooLong(MAX_BATCH_BYTES + 1)),
     ];

@@ -1,4 +1,4 @@
-//! `CatchUp` under tables of events: the time, what happens, and what must follow.
+//! Table-driven tests of `CatchUp`. Each row has a time, an event and the expected actions.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -19,7 +19,8 @@ use crate::stored_page::PageImages;
 const PG: PgId = PgId::new(0);
 const LOCAL: Origin = Origin::new(9);
 
-/// Some segments of a group of six, each on the node of its own number. The first is segment 1.
+/// A mock shard with some segments of a group of six. Each is on the node with its own number, and the first is
+/// segment 1.
 struct Shard {
     segments: RefCell<Vec<SegmentCore>>,
     is_connected: bool,
@@ -61,9 +62,9 @@ fn embedded() -> (CatchUp, Shard) {
 
 enum Step {
     Event(CatchUpEvent),
-    /// Segment 1 gets this message, which is reported as a node does.
+    /// Segment 1 receives this message, and the events are reported as a node would.
     Pages(Images),
-    /// Segment 1 gets and flushes the records that follow this one, up to that one.
+    /// Segment 1 receives and flushes the records above the first LSN, up to the second.
     Records(u64, u64),
 }
 
@@ -102,7 +103,7 @@ fn describe(action: CatchUpAction, shard: &Shard) -> String {
     }
 }
 
-/// Each row has the time, the step, and the actions that follow together with the pin afterwards.
+/// Runs a table. Each row has the time, the step, and the expected actions followed by the resulting pin.
 fn play((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &str)>) {
     for (row, (now_ms, step, expected)) in table.into_iter().enumerate() {
         let events = match step {
@@ -139,7 +140,7 @@ fn a_gap_is_asked_of_peers_in_turn_and_less_and_less_often() {
         (600, TICK, "records@5 above 0"),
         (800, Step::Records(0, 10), ""),
         (800, TICK, "wake, records@5 above 10"),
-        // An answer between two rounds is followed by the next request at once, and the next round does not repeat that.
+        // A response between two rounds triggers the next request at once, and the next round does not repeat it.
         (800, Step::Records(10, 15), ""),
         (800, TICK, "wake, records@5 above 15"),
         (1_000, TICK, ""),
@@ -242,7 +243,7 @@ fn a_donor_serves_one_message_at_a_time_and_repeats_less_and_less_often() {
         (0, requested(40, 0), "pin 40"),
         (0, sent(), "pin 40"),
         (0, ended(), "pin 40"),
-        // The first message is always repeated.
+        // The first message is always resent.
         (0, requested(40, 0), "serve 0 at 40, pin 40"),
         (0, sent(), "pin 40"),
         (0, requested(40, 10), "pin 40"),
@@ -265,7 +266,7 @@ fn a_pin_lasts_while_pages_are_requested_or_read() {
     let table = vec![
         (0, requested(40, 0), "serve 0 at 40, pin 40"),
         (0, sent(), "pin 40"),
-        // The transfer begins anew while pages of the old point are read.
+        // The transfer restarts while pages as of the old LSN are being read.
         (0, requested(50, 0), "pin 40"),
         (0, ended(), "serve 0 at 50, wake, pin 50"),
         (9_000, TICK, "pin 50"),
@@ -294,7 +295,7 @@ fn a_neighbour_keeps_its_pin_while_the_receiver_waits_for_staging() {
         (6_000, TICK, "pin 40"),
         (60_000, TICK, "pin 40"),
         (60_000, Step::Event(CatchUpEvent::PagesStaged(address())), "ask@2 0..40 at 40, pin 40"),
-        // Requests that never reach the donor do not keep it.
+        // Requests that never reach the donor do not keep its pin alive.
         (62_000, TICK, "pages@9 from 40, pin 40"),
         (64_000, TICK, "pages@9 from 40, pin 40"),
         (68_000, TICK, "pages@9 from 40, drop, wake"),

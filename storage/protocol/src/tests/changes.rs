@@ -1,4 +1,4 @@
-//! Faults and changes of the world's shape: partitions, dead logs, segments replaced.
+//! Faults and topology changes in the simulated world: partitions, failed logs and segment replacements.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,8 +12,8 @@ use crate::message::{Address, CreateSegment, Images, Message};
 use crate::replacement::{NewSegment, ReplacementCore, ReplacementState};
 
 impl World {
-    /// An opener often cannot reach some segments, while a writer that it fences can. The worst choice is to
-    /// cut it off from those that are up to date.
+    /// Partitions a recovery from some segments, which the writer that it fences can still reach. The worst case is to
+    /// cut it off from the segments that are up to date.
     pub(crate) fn cut_off_opener(&mut self, opener: usize) {
         let mode = self.rng.below(10);
         if mode < 3 {
@@ -40,8 +40,8 @@ impl World {
         }
     }
 
-    /// The writer that is being fenced does not hear of it: nothing passes between it and the segments that
-    /// the opener reaches, or only what those still have to say.
+    /// Keeps the old writer from learning that it is fenced. Its links to the segments that the recovery reaches are
+    /// cut, either both ways or only towards the segments.
     fn hide_opener(&mut self, reached: &[SegmentId]) {
         let mode = self.rng.below(4);
         let Some(writer) = self.writers.len().checked_sub(1).filter(|_| mode > 0) else { return };
@@ -62,7 +62,7 @@ impl World {
             .flat_map(move |at| [(party, Party::Segment(at)), (Party::Segment(at), party)].into_iter())
     }
 
-    /// Cuts one direction between a writer and a node, or mends it, or mends everything.
+    /// Cuts one direction between a writer and a node, or restores one, or restores all links.
     pub(crate) fn block(&mut self, writer: usize, node: usize) {
         if self.rng.percent(15) {
             return self.blocked.clear();
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// A flush fails, if the group can still do without that segment.
+    /// Fails a flush, if the group can survive without that segment.
     pub(crate) fn fail_log(&mut self, node: usize) {
         let pg = self.nodes[node].address.pg;
         let members = self.memberships[pg.get() as usize].members();
@@ -95,25 +95,25 @@ impl World {
         self.nodes[node].image_commits.clear();
     }
 
-    /// The writer that the metadata store would let change a membership, if it is alive.
+    /// The live writer with the newest epoch, which the metadata store would allow to change a membership.
     fn current_writer(&mut self) -> Option<usize> {
         let epoch = self.epoch;
         self.writers.iter().position(|w| w.alive && w.core.volume_epoch() == epoch)
     }
 
-    /// Takes a replacement in a group one step on, or begins one.
+    /// Advances a group's replacement by one step, or starts one.
     pub(crate) fn change_membership(&mut self) {
         let group = self.rng.below(GROUPS);
         let pg = PgId::new(group as u32);
         let Some(writer) = self.current_writer() else { return };
         let known = Arc::clone(&self.memberships[group]);
-        // A writer that is not the one that began goes on from what the metadata store names.
+        // A writer that did not start the change resumes from the membership in the metadata store.
         let epoch = self.epoch;
         let begun = self.changing[group].take().filter(|(by, _)| *by == epoch).map(|(_, machine)| machine);
         let mut machine = match begun.or_else(|| ReplacementCore::resume(pg, &known)) {
             Some(machine) => machine,
             None => {
-                // A membership may be complete in the store and not in force yet.
+                // A membership may be final in the store but not in effect yet.
                 let in_force = self.writers[writer].core.membership(pg).map(|m| m.epoch());
                 if in_force != Some(known.epoch()) {
                     return self.install(writer, pg, known);
@@ -133,7 +133,7 @@ impl World {
         self.changing[group] = (!is_over).then_some((epoch, machine));
     }
 
-    /// Carries out one step of a replacement. Returns whether it was the last.
+    /// Executes one step of a replacement. Returns whether it was the last.
     pub(crate) fn carry_out(
         &mut self,
         writer: usize,
@@ -170,7 +170,7 @@ impl World {
         self.connect_all(writer);
     }
 
-    /// A machine that replaces `failed`.
+    /// Starts a replacement of `failed`.
     pub(crate) fn begin_replacement(
         &mut self,
         writer: usize,
@@ -198,7 +198,7 @@ impl World {
         self.restart(self.nodes.len() - 1);
     }
 
-    /// Records that recovery cannot ask for any more leave a node's log for its images.
+    /// Coalesces the records that recovery can no longer need from a node's log into its images.
     pub(crate) fn trim(&mut self, at: usize) {
         let Some(core) = &self.nodes[at].core else { return };
         let limit = core.coalesce_limit().min(self.nodes[at].pin.unwrap_or(Lsn::MAX));
@@ -216,7 +216,7 @@ impl World {
         disk.log.retain(|(batch, _)| batch.as_ref().is_none_or(|b| b.summary().last() > limit));
     }
 
-    /// A peer is sent pages in the place of records, in two messages.
+    /// Sends a peer pages instead of records, in two messages.
     pub(crate) fn send_images(&mut self, at: usize, to: Party, offer: Images) {
         self.truth.offered_images(&self.nodes[at], &offer);
         self.nodes[at].pin = Some(self.nodes[at].pin.map_or(offer.at, |pin| pin.min(offer.at)));
@@ -225,7 +225,7 @@ impl World {
         self.send(Party::Segment(at), to, Message::Images(Images { next_page, ..offer }));
     }
 
-    /// Images put aside become the segment's.
+    /// Commits a segment's staged images.
     pub(crate) fn commit_images(&mut self, at: usize) {
         let Some((token, point)) = self.nodes[at].image_commits.pop_front() else { return };
         self.nodes[at].disk.checkpoint = point;

@@ -1,4 +1,4 @@
-//! What must be true, whatever happens. Kept apart from the machines: nothing here asks them.
+//! The invariants that must always be true. They are checked independently, without consulting the state machines.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -19,20 +19,20 @@ struct Written {
     prev_pg: Lsn,
 }
 
-/// The truth about a run.
+/// The ground truth of a test run, against which invariants are checked.
 #[derive(Debug)]
 pub(crate) struct Truth {
-    /// The VDL that each recovery found on the fewest reports.
+    /// The VDL of each recovery's first decision, which used the fewest reports.
     first_decisions: BTreeMap<VolumeEpoch, Lsn>,
     per_node_checks: bool,
-    /// Every LSN ever allocated, and by whom.
+    /// Every LSN ever allocated, and the writer that allocated it.
     written: BTreeMap<Lsn, Written>,
-    /// The last records of the groups, as each writer sees them.
+    /// The last record of each group, as seen by each writer.
     tails: BTreeMap<(VolumeEpoch, PgId), Lsn>,
     cpls: BTreeSet<Lsn>,
     /// The highest LSN acknowledged by each writer.
     acknowledged: BTreeMap<VolumeEpoch, Lsn>,
-    /// The volumes that were opened: VDL and history.
+    /// The VDL and history of each epoch that opened the volume.
     opened: BTreeMap<VolumeEpoch, (Lsn, Arc<History>)>,
     pub(crate) decisions: usize,
     pub(crate) served: usize,
@@ -60,7 +60,7 @@ impl Truth {
         self.acknowledged.iter().map(upto).sum()
     }
 
-    /// A writer numbered records. No LSN is ever given out twice, whoever is or was writing.
+    /// Records that a writer allocated LSNs, and checks that no LSN is ever allocated twice, by any writer.
     pub(crate) fn appended(
         &mut self,
         epoch: VolumeEpoch,
@@ -76,8 +76,8 @@ impl Truth {
         self.cpls.insert(cpl);
     }
 
-    /// A writer told its clients that everything up to here is durable. Nothing of it may be void in any
-    /// volume opened since.
+    /// Records that a writer acknowledged everything up to `vdl` to its clients, and checks that no later recovery has
+    /// truncated any of it.
     pub(crate) fn acknowledged(&mut self, epoch: VolumeEpoch, vdl: Lsn) {
         assert!(self.cpls.contains(&vdl), "VDL {vdl} is inside a mini-transaction");
         for (later, (recovered, history)) in self.opened.range(epoch.next()..) {
@@ -97,7 +97,7 @@ impl Truth {
         *known = vdl;
     }
 
-    /// A recovery decided, whether or not it will ever open: everything acknowledged must be in.
+    /// Checks that a recovery's decision includes everything acknowledged, whether or not that recovery completes.
     pub(crate) fn decided(&mut self, epoch: VolumeEpoch, decision: &Decision) {
         self.decisions += 1;
         self.first_decisions.insert(epoch, decision.vdl);
@@ -121,7 +121,7 @@ impl Truth {
         }
     }
 
-    /// What an opened volume had voided stays void.
+    /// Checks that LSNs truncated by a completed recovery stay truncated.
     fn check_nothing_revived(&self, epoch: VolumeEpoch, decision: &Decision) {
         let Some((opened, (_, before))) = self.opened.range(..epoch).next_back() else { return };
         for range in before.ranges() {
@@ -136,7 +136,7 @@ impl Truth {
         if let Some((_, (vdl, _))) = self.opened.range(..epoch).next_back() {
             assert!(*vdl <= start.vdl, "VDL fell from {vdl} to {} across a recovery", start.vdl);
         }
-        // A fenced writer may be told of acknowledgements after the decision, not of new ones.
+        // A fenced writer may receive earlier acknowledgements after the decision, but no new ones.
         for (writer, acknowledged) in self.acknowledged.range(..epoch) {
             assert!(
                 *acknowledged <= start.vdl,
@@ -152,13 +152,13 @@ impl Truth {
         self.opened.insert(epoch, (start.vdl, Arc::clone(&start.history)));
     }
 
-    /// The last record of a group, at or below an LSN, that survives in a history.
+    /// A group's last record at or below `upto` that the history does not truncate.
     fn tail_at(&self, history: &History, pg: PgId, upto: Lsn) -> Lsn {
         let mut mine = self.written.range(..=upto).rev().filter(|(_, w)| w.pg == pg);
         mine.find(|(lsn, _)| !history.is_voided(**lsn)).map_or(Lsn::ZERO, |(lsn, _)| *lsn)
     }
 
-    /// A segment claims to hold everything up to an SCL: its disk must, link by link.
+    /// Checks that a segment's disk has the complete record chain up to the SCL that it acknowledges.
     pub(crate) fn acked_by_segment(&self, node: &Node, ack: &AppendAck) {
         if self.per_node_checks {
             let held = held_on_disk(&node.disk);
@@ -166,9 +166,9 @@ impl Truth {
         }
     }
 
-    /// A segment gives a peer pages as of a point: it must have what they stand for.
+    /// Checks that a segment that offers pages as of an LSN has all records up to it.
     pub(crate) fn offered_images(&self, node: &Node, offer: &Images) {
-        // A recovery has not opened yet, and may never: what is copied survives the volume opened last.
+        // A recovery may never complete, so check the copies against the history of the last one that did.
         let history = self.opened.range(..=offer.epochs.volume).next_back();
         let (_, (_, history)) = history.expect("the first volume was opened");
         let tail = self.tail_at(history, offer.to.pg, offer.at);
@@ -184,7 +184,7 @@ impl Truth {
         }
     }
 
-    /// A segment admitted a page read. It must hold every record of its group up to the read point.
+    /// Checks that a segment that accepts a page read has every record of its group up to the read point.
     pub(crate) fn served(&mut self, node: &Node, read: &ReadPage) {
         self.served += 1;
         let Some((_, history)) = self.opened.get(&read.epochs.volume) else {
@@ -203,7 +203,7 @@ impl Truth {
         }
     }
 
-    /// After healing: every segment holds exactly what survived, and says so.
+    /// Checks that, after healing, every segment has and reports exactly the surviving records.
     pub(crate) fn check_converged(&self, nodes: &[Node], memberships: &[Arc<Membership>]) {
         let Some((epoch, (_, history))) = self.opened.last_key_value() else { return };
         for node in nodes {
@@ -216,7 +216,7 @@ impl Truth {
         }
     }
 
-    /// Everything that the newest writer appended has been acknowledged.
+    /// Checks that everything that the newest writer appended has been acknowledged.
     pub(crate) fn check_all_acknowledged(&self, epoch: VolumeEpoch) {
         let mine: Vec<Lsn> =
             self.written.iter().filter(|(_, w)| w.epoch == epoch).map(|(lsn, _)| *lsn).collect();
@@ -226,7 +226,7 @@ impl Truth {
     }
 }
 
-/// The records in a log.
+/// The LSNs of the records in a disk's log.
 fn held_on_disk(disk: &Disk) -> BTreeSet<Lsn> {
     let batches = disk.log.iter().filter_map(|(batch, _)| batch.as_ref());
     let runs = batches.flat_map(|b| b.summary().runs().to_vec());

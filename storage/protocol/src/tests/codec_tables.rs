@@ -1,4 +1,4 @@
-//! Every message through its encoded form, and everything else refused.
+//! Tests that every message round-trips through its encoding, and that invalid bytes are rejected.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -266,7 +266,7 @@ fn messages_survive_their_bytes() {
     assert_eq!(kinds, (1..=27).collect::<Vec<u8>>(), "every kind is in the table");
 }
 
-/// The encoded form is a promise to other builds: these bytes may change only with the version.
+/// Other builds depend on the encoding, so these bytes may only change with the protocol version.
 #[test]
 fn bytes_are_what_they_were() {
     let ack = AppendAck { from: address(), volume_epoch: epoch(12), scl: lsn(0x0a0b) };
@@ -286,12 +286,12 @@ fn bytes_are_what_they_were() {
     assert_eq!(Message::Refused(refused).to_bytes(), expected);
 }
 
-/// A short digest of bytes (FNV-1a), enough to notice that they changed.
+/// A short digest (FNV-1a), enough to detect a change in the bytes.
 fn digest(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |h, b| (h ^ u32::from(*b)).wrapping_mul(0x0100_0193))
 }
 
-/// The same for every kind of message: kind, length, digest.
+/// Checks the kind, length and digest of every message's encoding against golden values.
 #[test]
 fn no_kind_has_changed_its_bytes() {
     let found: Vec<(u8, usize, u32)> =
@@ -335,13 +335,13 @@ fn frames_are_checked() {
     }
 }
 
-/// Cut anywhere, with the length mended, a message is refused: nothing is guessed.
+/// A message cut off at any point is rejected, even if its length field is adjusted to match.
 #[test]
 fn cut_messages_are_refused() {
     for message in messages() {
         let whole = message.to_bytes();
         let mut bytes = whole.clone();
-        // What ends in records or an image may be cut where it is still a shorter one.
+        // A message that ends in records or an image may still be valid when cut, as a shorter message.
         let is_open_ended = message.encode(&mut Vec::new()).is_some();
         while bytes.len() > FRAME_HEADER_BYTES {
             bytes.pop();
@@ -354,7 +354,7 @@ fn cut_messages_are_refused() {
     }
 }
 
-/// Whatever arrives, decoding returns, and what it accepts encodes to the same bytes again.
+/// Decoding any bytes must not panic, and accepted input must re-encode to the same bytes.
 #[test]
 fn damaged_messages_never_panic() {
     let mut rng = Rng::new(5);
@@ -409,7 +409,7 @@ fn control_states_survive_their_bytes() {
     assert!(ControlState::created(&early).is_err(), "a history from the future");
 }
 
-/// What `no_kind_has_changed_its_bytes` expects, in the order of `messages`.
+/// The expected values for `every_message_kind_matches_its_golden_digest`, in the order of `messages`.
 const GOLDEN: [(u8, usize, u32); 50] = [
     (1, 170, 0x82135cbc),
     (1, 60, 0xde3321fe),

@@ -1,4 +1,4 @@
-//! Which reads a segment serves before it has a recovery's own history.
+//! Tests which reads a segment serves before it has a recovery's new history.
 
 use redoubt_page::PageId;
 

@@ -1,4 +1,4 @@
-//! Voided ranges.
+//! Tests of the truncation history.
 
 use alloc::vec::Vec;
 use redoubt_page::VolumeEpoch;
@@ -37,7 +37,7 @@ fn what_is_void() {
     let history =
         History::from_ranges(epoch(5), alloc::vec![range(10, 20, 2), range(30, 40, 5)]).expect("a history");
     assert_eq!(history.end(), lsn(40));
-    // LSN, voided, the highest live one at or below.
+    // Each case has an LSN, whether it is truncated, and the highest live LSN at or below it.
     let table = [
         (0, false, 0),
         (10, false, 10),
@@ -61,9 +61,9 @@ fn histories_are_extended() {
         History::from_ranges(epoch(3), alloc::vec![range(10, 20, 2), range(30, 40, 3)]).expect("a history");
     let table = [
         (4, 45, 60, Ok(alloc::vec![range(10, 20, 2), range(30, 40, 3), range(45, 60, 4)])),
-        // Nothing was written since the last recovery: one range takes the place of the other.
+        // Nothing was written since the last recovery, so the new range replaces the previous one.
         (4, 30, 60, Ok(alloc::vec![range(10, 20, 2), range(30, 60, 4)])),
-        // Back to an older point: all that came later goes.
+        // Truncating to an older LSN replaces all later ranges.
         (9, 5, 60, Ok(alloc::vec![range(5, 60, 9)])),
         (4, 25, 60, Ok(alloc::vec![range(10, 20, 2), range(25, 60, 4)])),
         (3, 45, 60, Err(HistoryError::NotAnExtension)),
@@ -78,7 +78,7 @@ fn histories_are_extended() {
     }
 }
 
-/// Random extensions against a set of dead numbers.
+/// Compares random extensions with a model that is a set of truncated LSNs.
 #[test]
 fn extensions_agree_with_a_model() {
     let mut rng = Rng::new(3);

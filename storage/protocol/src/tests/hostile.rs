@@ -1,5 +1,5 @@
-//! Well-formed messages that no honest peer would send, in any order: a machine may refuse, ignore or give
-//! up, but nothing panics and no position goes out of order.
+//! Feeds the state machines well-formed messages that no correct peer would send, in any order. They may reject, ignore
+//! or abort, but must not panic or break the order of their positions.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -20,7 +20,7 @@ use crate::refusal::Refusal;
 use crate::segment::{Output, RestorePoint, SegmentCore};
 use crate::writer::{NewRecord, WriterCore};
 
-/// Small numbers meet; the largest are where arithmetic ends.
+/// A random number: usually small, so that values collide, and sometimes near the maximum, to provoke overflow.
 fn number(rng: &mut Rng) -> u64 {
     match rng.below(40) {
         0 => u64::MAX,
@@ -82,7 +82,7 @@ fn any_report(rng: &mut Rng, from: Address, volume_epoch: VolumeEpoch) -> SealRe
         chain.push(LsnRun { prev_volume: any_lsn(rng), first: any_lsn(rng), last: any_lsn(rng) });
     }
     if rng.percent(70) {
-        // Mostly in order, or it would all be refused at once.
+        // Usually make the chain ordered, or it would be rejected at once.
         let mut at = rng.below(10) as u64;
         for run in &mut chain {
             let first = at + 1 + rng.below(3) as u64;
@@ -126,7 +126,7 @@ fn any_address(rng: &mut Rng) -> Address {
     Address { pg: PgId::new(rng.below(3) as u32), segment: SegmentId::new(rng.below(14) as u64) }
 }
 
-/// A message to a segment, often one that it has to take.
+/// A random message to a segment, often one that it must accept.
 fn any_request(rng: &mut Rng, core: &SegmentCore) -> Message {
     let to = Address { pg: PgId::new(0), segment: SegmentId::new(1) };
     let (request, volume_epoch) = (RequestId::new(9), any_epoch(rng));
@@ -212,7 +212,7 @@ fn any_images(rng: &mut Rng, to: Address, epochs: Epochs) -> Message {
     })
 }
 
-/// A message from a segment.
+/// A random message from a segment.
 fn any_answer(rng: &mut Rng, epoch: VolumeEpoch) -> Message {
     let (from, request) = (any_address(rng), RequestId::new(rng.below(30) as u64));
     let volume_epoch = if rng.percent(70) { epoch } else { VolumeEpoch::new(1 + rng.below(9) as u64) };

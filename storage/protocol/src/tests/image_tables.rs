@@ -1,4 +1,4 @@
-//! Pages in the place of records, as one segment gives and takes them.
+//! Tests how one segment sends and receives page images that replace missing records.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -14,7 +14,7 @@ use crate::message::*;
 use crate::planted::Planted;
 use crate::segment::{RestorePoint, SegmentCore};
 
-/// Images of the pages in a range, as of VDL 40, whose last record of the group is 30.
+/// A message with the images of a page range as of VDL 40, at which the group's last record is 30.
 fn images_of(first_page: u64, next_page: Option<u64>) -> Message {
     Message::Images(Images {
         to: address(),
@@ -46,7 +46,7 @@ fn images_come_four_messages_at_a_time_and_count_all_at_once() {
     (0..3).for_each(|_| core.on_images_staged());
     core.on_message(OTHER, images_of(0, Some(1)));
     check(&mut core, "");
-    // What would only wait for the images is not taken, what links is.
+    // Records that would only wait for the images are rejected, and records that link are accepted.
     append(&mut core, 30, 31, 33);
     check(&mut core, "no@1 TooManyGaps");
     append(&mut core, 0, 1, 5);
@@ -54,7 +54,7 @@ fn images_come_four_messages_at_a_time_and_count_all_at_once() {
     core.on_message(OTHER, images_of(4, None));
     core.on_images_staged();
     check(&mut core, "stage 8192, commit 1: 30 at 40");
-    // The last message may come twice as well.
+    // The last message may also arrive twice.
     core.on_message(OTHER, images_of(4, None));
     check(&mut core, "");
     assert_eq!(
@@ -250,7 +250,7 @@ fn tail() -> SegmentCore {
 
 #[test]
 fn a_tail_ends_a_transfer_once_it_has_shed_as_far() {
-    // Whether the last message has come, how far the tail sheds, and whether the transfer goes on.
+    // Each case has whether the last message has arrived, how far the tail trims, and whether the transfer continues.
     for (is_complete, shed, goes_on) in [(false, 29, true), (false, 30, false), (true, 30, true)] {
         let mut core = tail();
         core.note_no_room();

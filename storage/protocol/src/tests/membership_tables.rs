@@ -1,4 +1,4 @@
-//! When a writer moves a segment, and where to.
+//! Tests when a writer moves a segment, and to which node.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ use crate::writer::WriterCore;
 const PG: PgId = PgId::new(0);
 const REPLACE_AFTER_MS: u64 = 60_000;
 
-/// One group on nodes 1 to 6. Nodes 7 and 10 are in the zone of node 1. New segments never fill.
+/// A test cluster with one group on nodes 1 to 6. Nodes 7 and 10 are in node 1's zone. New segments never catch up.
 struct Cluster {
     writer: WriterCore,
     core: MembershipCore,

@@ -1,4 +1,4 @@
-//! Quorum expressions over every subset of their segments, and memberships through changes.
+//! Tests quorum expressions over every subset of their segments, and membership changes.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -18,7 +18,7 @@ fn at_least(k: u8, numbers: &[u64]) -> QuorumSet {
     QuorumSet::at_least(k, &ids(numbers))
 }
 
-/// Whether the segments whose bits are set meet an expression; segment n is bit n - 1.
+/// Whether the segments whose bits are set meet an expression. Segment n is bit n - 1.
 fn met(quorum: &QuorumSet, subset: u32) -> bool {
     quorum.is_met(|s| subset & 1 << (s.get() - 1) != 0)
 }
@@ -61,7 +61,7 @@ fn a_subset_meets_what_it_should() {
     }
 }
 
-/// What `overlaps` claims, looked at directly: every pair of sets that meet the two shares a segment.
+/// A brute-force version of `overlaps`: checks that every two sets that meet the two expressions share a segment.
 fn overlaps_by_pairs(first: &QuorumSet, second: &QuorumSet, segments: u32) -> bool {
     let meeting = |q: &QuorumSet| (0_u32..1 << segments).filter(|s| met(q, *s)).collect::<Vec<_>>();
     let (firsts, seconds) = (meeting(first), meeting(second));
@@ -141,8 +141,8 @@ fn full_and_tail_segments() {
     assert!(membership.has_tails() && !six(1).has_tails());
 }
 
-/// A record written by ABCF before F is replaced by G must be seen by every read quorum afterwards: the
-/// empty G does not count for one, or DEG would miss it.
+/// A record written to ABCF before G replaces F must be seen by every later read quorum. The empty G must not count in
+/// one, or DEG would miss the record.
 #[test]
 fn a_joiner_would_make_reads_miss_writes() {
     let old = six(1);
@@ -151,7 +151,7 @@ fn a_joiner_would_make_reads_miss_writes() {
     let joiner = [SegmentId::new(7)];
     assert_eq!(overlaps(next.read(), old.write(), &[]), Ok(false), "with G, DEG misses ABCF");
     assert_eq!(overlaps(next.read(), old.write(), &joiner), Ok(true));
-    // Writes must reach both outcomes, in every one of the 128 subsets.
+    // Writes must reach a quorum of both outcomes, for each of the 128 subsets.
     for subset in 0_u32..128 {
         let (common, f, g) = ((subset & 0b11111).count_ones(), subset >> 5 & 1, subset >> 6 & 1);
         assert_eq!(met(next.write(), subset), common + f >= 4 && common + g >= 4, "{subset:b}");
@@ -183,7 +183,7 @@ fn replacements_nest_and_end_either_way() {
     }
 }
 
-/// The expected expression, its segments in the order found.
+/// Builds the expected expression, with its segments in the same order as in `found`.
 fn at_least_sorted(k: u8, found: &QuorumSet, expected: &[u64]) -> QuorumSet {
     let QuorumSet::AtLeast { of, .. } = found else { panic!("one term, not {found:?}") };
     let mut sorted = of.clone();
@@ -203,7 +203,8 @@ fn impossible_changes_are_refused() {
     assert_eq!(old.without(SegmentId::new(1)), Err(QuorumError::NothingLeft));
 }
 
-/// `reached` against its definition: the highest LSN such that those who reached it meet the expression.
+/// Checks `quorum_lsn` against its definition: the highest LSN such that the segments that reached it meet the
+/// expression.
 #[test]
 fn reached_is_the_highest_met() {
     let all = [1, 2, 3, 4, 5, 6];

@@ -1,5 +1,5 @@
-//! Decisions over given reports. The random schedules look for what nobody thought of; these tables say
-//! what was thought of.
+//! Tests of recovery decisions for given reports. These tables cover the known cases, and the random schedules search
+//! for unknown ones.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -27,10 +27,10 @@ fn history(epoch: u64, ranges: &[(u64, u64, u64)]) -> Arc<History> {
     Arc::new(History::from_ranges(VolumeEpoch::new(epoch), ranges).expect("a history"))
 }
 
-/// Runs of records: previous in the volume, first, last.
+/// Runs of records, each as (previous LSN in the volume, first, last).
 type Runs<'a> = &'a [(u64, u64, u64)];
 
-/// A report of a segment that holds these runs (previous in the volume, first, last) above a persisted VDL.
+/// Builds the report of a segment that has these runs (previous LSN in the volume, first, last) above a persisted VDL.
 fn report(segment: u64, persisted_vdl: u64, base: u64, runs: &[(u64, u64, u64)], cpls: &[u64]) -> SealReport {
     let chain: Vec<LsnRun> = runs
         .iter()
@@ -61,7 +61,7 @@ fn decided(groups: &[GroupReports]) -> Decision {
     decide(EPOCH, LIMIT, groups).expect("enough is known")
 }
 
-/// One group; each report is (persisted VDL, base, last record); every third record ends an MTR.
+/// Decides for one group. Each report is (persisted VDL, chain base, last record), and every third record ends an MTR.
 fn decide_one(reports: &[(u64, u64, u64)]) -> Decision {
     let reports = (1..).zip(reports).map(|(segment, &(persisted, base, last))| {
         let cpls: Vec<u64> = (persisted + 1..=last).filter(|l| l % 3 == 0).collect();
@@ -74,14 +74,14 @@ fn decide_one(reports: &[(u64, u64, u64)]) -> Decision {
 
 #[test]
 fn the_highest_scl_of_a_group_counts() {
-    // Reports; VCL, VDL.
+    // Each case has the reports, then the expected VCL and VDL.
     let table: [(Runs<'_>, u64, u64); 5] = [
         (&[(0, 0, 0), (0, 0, 0), (0, 0, 0), (0, 0, 0)], 0, 0),
         (&[(0, 0, 10), (0, 0, 7), (0, 0, 0), (0, 0, 2)], 10, 9),
         (&[(3, 3, 10), (6, 6, 9), (0, 0, 4), (0, 0, 4)], 10, 9),
-        // Nothing above what was known to be durable.
+        // There are no records above the persisted VDL.
         (&[(6, 6, 6), (0, 0, 4), (0, 0, 4), (0, 0, 4)], 6, 6),
-        // A segment that heard of a VDL beyond what it holds itself.
+        // One segment has persisted a VDL beyond its own records.
         (&[(9, 4, 4), (0, 0, 9), (0, 0, 4), (0, 0, 4)], 9, 9),
     ];
     for (reports, vcl, vdl) in table {
@@ -93,7 +93,7 @@ fn the_highest_scl_of_a_group_counts() {
     }
 }
 
-/// Three of the same report.
+/// Four copies of a report, from consecutive segments.
 fn thrice(first: SealReport) -> Vec<SealReport> {
     let at = first.from.segment.get();
     let copy = |n: u64| SealReport {
@@ -106,7 +106,7 @@ fn thrice(first: SealReport) -> Vec<SealReport> {
 #[test]
 fn the_volume_chain_is_walked_across_groups() {
     let one = report(1, 0, 0, &[(0, 1, 2), (4, 5, 6), (8, 9, 9)], &[2, 6]);
-    // What the other group holds; VCL, VDL, tails.
+    // Each case has the other group's records, then the expected VCL, VDL and tails.
     type Row<'a> = (Runs<'a>, &'a [u64], u64, u64, [u64; 2]);
     let table: [Row<'_>; 4] = [
         (&[(2, 3, 4), (6, 7, 8)], &[8], 9, 8, [6, 8]),
@@ -122,10 +122,11 @@ fn the_volume_chain_is_walked_across_groups() {
     }
 }
 
-/// What a writer was told is durable stays so, and segments may go on from it before the recovery is through.
+/// A VDL that was acknowledged to a writer stays durable, so segments may rely on it before the recovery completes.
 #[test]
 fn what_was_persisted_is_certain_before_the_copies_are() {
-    // One group knows nothing, the other one a VDL between its records; that VDL, and the tails at it.
+    // One group has no persisted VDL, and the other has one between its records. Each case has that VDL and the
+    // expected tails at it.
     let one = report(1, 0, 0, &[(0, 1, 2), (4, 5, 6), (8, 9, 9)], &[2, 6]);
     for (persisted, base, runs, tails) in [
         (0, 0, &[(2, 3, 4), (6, 7, 8)][..], [0, 0]),
@@ -140,7 +141,7 @@ fn what_was_persisted_is_certain_before_the_copies_are() {
     }
 }
 
-/// A chain that goes on above a voided range.
+/// The volume chain continues above a truncated range.
 #[test]
 fn the_chain_crosses_voided_ranges() {
     let lived = history(2, &[(5, 50, 2)]);
@@ -156,14 +157,14 @@ fn the_chain_crosses_voided_ranges() {
         VoidedRange { after: lsn(53), upto: lsn(153), epoch: EPOCH },
     ];
     assert_eq!(decision.history.ranges(), expected);
-    // Nothing written since: the limit counts from the end of the voided range, not from VDL.
+    // Nothing was written since the last recovery, so the limit counts from the end of the truncated range, not from
+    // VDL.
     let quiet = with(report(1, 5, 5, &[], &[]));
     let decision = decided(&[group(0, thrice(quiet))]);
     assert_eq!(decision.history.ranges(), [VoidedRange { after: lsn(5), upto: lsn(150), epoch: EPOCH }]);
 }
 
-/// A segment that was absent for a recovery holds records that recovery voided, and consistency points
-/// among them.
+/// A segment that missed a recovery still has records that the recovery truncated, including consistency points.
 #[test]
 fn dead_records_of_the_absent_do_not_count() {
     let lived = history(2, &[(5, 50, 2)]);
@@ -175,21 +176,21 @@ fn dead_records_of_the_absent_do_not_count() {
     reports.push(absent.clone());
     let decision = decided(&[group(0, reports)]);
     assert_eq!((decision.vcl, decision.vdl), (lsn(51), lsn(5)));
-    // The same when the absent one holds the most that is alive.
+    // The same applies if the absent segment has the most live records.
     present.chain.truncate(0);
     (present.scl, present.cpls) = (lsn(0), vec![]);
     let mut reports = thrice(present);
     reports.push(absent);
     let decision = decided(&[group(0, reports.clone())]);
     assert_eq!((decision.vcl, decision.vdl, decision.tails), (lsn(5), lsn(5), vec![lsn(5)]));
-    // And when the volume goes on in another group, past the dead consistency points.
+    // It also applies if the volume continues in another group, past the truncated consistency points.
     let mut other = report(7, 0, 0, &[(5, 51, 51)], &[]);
     other.history = Arc::clone(&lived);
     let decision = decided(&[group(0, reports), group(1, thrice(other))]);
     assert_eq!((decision.vcl, decision.vdl, decision.tails), (lsn(51), lsn(5), vec![lsn(5), lsn(0)]));
 }
 
-/// The history to start from is the lowest, over groups, of the highest in a group.
+/// The base history has the minimum, over all groups, of each group's highest history epoch.
 #[test]
 fn a_history_that_never_opened_is_not_believed() {
     let (opened, unopened) = (history(2, &[(0, 10, 2)]), history(3, &[(0, 10, 2), (12, 110, 3)]));
@@ -201,14 +202,14 @@ fn a_history_that_never_opened_is_not_believed() {
         first[1].chain[0].last = lsn(12);
         let mut second = thrice(report(7, 0, 0, &[], &[]));
         second.iter_mut().for_each(|r| r.history = Arc::clone(in_second));
-        // An empty last group has no say: writers may have opened without it.
+        // An empty last group is ignored, because writers may have opened the volume without it.
         let third = thrice(report(13, 0, 0, &[], &[]));
         [group(0, first), group(1, second), group(2, third)]
     };
     let decision = decided(&groups(&opened));
     assert_eq!((decision.base_history.epoch(), decision.vdl), (VolumeEpoch::new(2), lsn(15)));
     assert!(!decision.history.is_voided(lsn(13)));
-    // Once every group knows of it, it may have opened, and is believed.
+    // Once every group has the history, its recovery may have completed, so it is used.
     let decision = decided(&groups(&unopened));
     assert_eq!((decision.base_history.epoch(), decision.vdl), (VolumeEpoch::new(3), lsn(12)));
     assert!(decision.history.is_voided(lsn(13)));
@@ -225,7 +226,7 @@ fn too_little_is_not_decided() {
     let pg = PgId::new(0);
     let few = Err(Undecided::TooFewReports(pg));
     let contradiction = Err(Undecided::Contradiction(pg));
-    // Four promises make group 0 safe; one of them may be of a segment that cannot vote.
+    // Four promises are enough for group 0, even if one is from a segment that cannot vote.
     type Row = (fn(&mut SealReport), usize, Result<u64, Undecided>);
     let table: [Row; 9] = [
         (|_| {}, 0, Ok(3)),
@@ -253,7 +254,7 @@ fn too_little_is_not_decided() {
     assert_eq!(two, Err(Undecided::TooFewReports(PgId::new(1))));
 }
 
-/// Wrong reports bring the numbers to their end; a writer started there could not number one record.
+/// Incorrect reports can exhaust the LSN space, so that a new writer could not allocate a single LSN.
 #[test]
 fn the_end_of_the_numbers_is_refused() {
     for (persisted_vdl, decided) in [(u64::MAX - 101, true), (u64::MAX - 100, false), (u64::MAX, false)] {
@@ -270,7 +271,8 @@ fn a_newer_membership_means_to_start_again() {
     reports[2].membership = Arc::clone(&next);
     let decision = decide(EPOCH, LIMIT, &[group(0, reports.clone())]);
     assert_eq!(decision, Err(Undecided::NewerMembership(PgId::new(0))));
-    // Known to the recovery, the change needs a read quorum of either outcome, the joiner not counting.
+    // Once the recovery has the new membership, it needs a read quorum of either outcome, not counting the joining
+    // segment.
     let known = GroupReports { membership: next, reports };
     assert!(decide(EPOCH, LIMIT, &[known]).is_ok());
 }

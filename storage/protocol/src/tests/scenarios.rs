@@ -1,5 +1,5 @@
-//! Scripted accidents, each the shortest way to lose data if one rule is broken. Every script is played with
-//! the machines as they are, which must come through, and with the rule broken, which must be noticed.
+//! Scripted failure scenarios, each the shortest way to lose data if one rule is broken. Each runs with the correct
+//! state machines, which must pass, and with an injected bug, which must be detected.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -20,7 +20,7 @@ const D: usize = 9;
 const E: usize = 10;
 const F: usize = 11;
 
-/// A world at rest, with one writer that is connected everywhere.
+/// Creates an idle world with one writer that is connected to every segment.
 fn world(planted: Planted) -> World {
     let mut world = World::new(1, planted, false);
     for node in 0..world.nodes.len() {
@@ -34,7 +34,7 @@ fn may_pass(party: Party, nodes: &[usize]) -> bool {
     !matches!(party, Party::Segment(at) if at >= A && !nodes.contains(&at))
 }
 
-/// Delivers whatever concerns group 0 or the given nodes of group 1, and flushes it, until nothing moves.
+/// Delivers and flushes all messages for group 0 and for the given nodes of group 1, until there are no more.
 fn calm(world: &mut World, nodes: &[usize]) {
     loop {
         let at =
@@ -49,7 +49,7 @@ fn calm(world: &mut World, nodes: &[usize]) {
     }
 }
 
-/// The writer appends one record to group 1 and sends it to these nodes, where it arrives and stays unflushed.
+/// Appends one record to group 1 and delivers it to these nodes, where it stays unflushed.
 fn append_and_deliver(world: &mut World, writer: usize, nodes: &[usize]) {
     world.append_to(writer, &[PageId::new(SEGMENT_PAGES)]);
     send_and_deliver(world, writer, nodes);
@@ -70,7 +70,7 @@ fn flush(world: &mut World, nodes: &[usize]) {
     nodes.iter().for_each(|n| world.flush(*n, 100));
 }
 
-/// Somebody takes over, reaching these nodes of group 1 only, and decides.
+/// Starts a recovery that reaches only these nodes of group 1, and lets it decide.
 fn take_over(world: &mut World, nodes: &[usize]) {
     world.start_opener();
     world.blocked.clear();
@@ -85,7 +85,7 @@ fn tick_openers(world: &mut World) {
     }
 }
 
-/// Everything is reachable again: the volume opens and all segments agree.
+/// Makes everything reachable again, so that the volume opens and all segments converge.
 fn finish(world: &mut World) {
     for _ in 0..40 {
         calm(world, &[A, B, C, D, E, F, 12]);
@@ -103,8 +103,8 @@ fn finish(world: &mut World) {
     world.truth.check_converged(&world.nodes, &world.memberships);
 }
 
-/// A record is on D, E and F and in A's queue when A is sealed by an opener that reaches A, B and C. If A's
-/// flush still counted, the old writer would have its write quorum and the opener would know nothing of it.
+/// A record is on D, E and F, and in A's queue, when a recovery that reaches A, B and C seals A. If A's flush still
+/// counted, the old writer would have its write quorum without the recovery seeing the record.
 fn flush_completes_after_seal(planted: Planted) {
     let mut world = world(planted);
     append_and_deliver(&mut world, 0, &[A, D, E, F]);
@@ -127,7 +127,7 @@ fn flush_completes_after_seal(planted: Planted) {
     finish(&mut world);
 }
 
-/// A, B and C have promised a newer epoch; A restarts; then the old writer reaches A, D, E and F.
+/// A, B and C have promised a newer epoch. A restarts, and then the old writer reaches A, D, E and F.
 fn promise_survives_restart(planted: Planted) {
     let mut world = world(planted);
     append_and_deliver(&mut world, 0, &[D, E, F]);
@@ -135,7 +135,7 @@ fn promise_survives_restart(planted: Planted) {
     take_over(&mut world, &[A, B, C]);
     world.kill(A);
     world.restart(A);
-    // The writer reconnects, is told the positions, and sends what A lacks.
+    // The writer reconnects, queries A's positions, and sends the records that A lacks.
     for _ in 0..3 {
         send_and_deliver(&mut world, 0, &[A]);
         flush(&mut world, &[A]);
@@ -148,8 +148,8 @@ fn promise_survives_restart(planted: Planted) {
     finish(&mut world);
 }
 
-/// As the first script, but A's log is flushed before its promise is: what A reports must be what it held
-/// when the promise was durable, and nothing may be acknowledged in between and left out.
+/// Like `flush_completes_after_seal`, but A's log is flushed before its promise. A must report its state as of the
+/// durable promise, and must not acknowledge a record that the report omits.
 fn report_is_taken_after_promise(planted: Planted) {
     let mut world = world(planted);
     append_and_deliver(&mut world, 0, &[A, D, E, F]);
@@ -167,8 +167,8 @@ fn report_is_taken_after_promise(planted: Planted) {
     finish(&mut world);
 }
 
-/// A record that only A held is voided by a recovery that B took part in. Then a copy of it arrives at B,
-/// sent by A in answer to B's gossip before all that.
+/// A recovery that includes B truncates a record that only A had. Then B receives a copy of it, which A had sent
+/// earlier in response to B's gossip.
 fn late_gossip_revives_nothing(planted: Planted) {
     let mut world = world(planted);
     append_and_deliver(&mut world, 0, &[A]);
@@ -193,8 +193,8 @@ fn late_gossip_revives_nothing(planted: Planted) {
     finish(&mut world);
 }
 
-/// A record is acknowledged by A, B, C and F. Then F is being replaced by the empty G, and the next opener
-/// reaches D, E and G only.
+/// A, B, C and F acknowledge a record. Then the empty G starts to replace F, and the next recovery reaches only D, E
+/// and G.
 fn joiner_counts_late(planted: Planted) {
     let mut world = world(planted);
     append_and_deliver(&mut world, 0, &[A, B, C, F]);
@@ -207,8 +207,9 @@ fn joiner_counts_late(planted: Planted) {
     finish(&mut world);
 }
 
-/// F is about to be replaced by G, which joins at what is durable. Before the change is installed A, B, C and F take
-/// another record. G gets all up to its join point from D and E, and so counts when the next opener reaches these three.
+/// G is about to replace F, with its join point at the current PGCL. Before the change is installed, A, B, C and F
+/// accept another record. G gets everything up to its join point from D and E, and so votes when the next recovery
+/// reaches these three.
 fn nothing_passes_the_join_point(planted: Planted) {
     let mut world = world(planted);
     append_and_deliver(&mut world, 0, &[A, B, C, D, E, F]);
@@ -224,7 +225,7 @@ fn nothing_passes_the_join_point(planted: Planted) {
         for node in [D, E, g] {
             world.pump(0, node);
         }
-        // They hear of the membership, but not of the record.
+        // They receive the membership, but not the record.
         world.network.retain(|(_, to, m)| {
             !matches!((to, m), (Party::Segment(at), Message::Append(_)) if [D, E, g].contains(at))
         });
@@ -240,7 +241,7 @@ fn nothing_passes_the_join_point(planted: Planted) {
     finish(&mut world);
 }
 
-/// Takes a replacement as far as it gets without anybody being sent anything.
+/// Advances a replacement as far as it can go without any messages being sent.
 fn go_on(world: &mut World, machine: &mut ReplacementCore) -> ReplacementState {
     loop {
         let step = machine.next_step(&mut world.writers[0].core).expect("quorums overlap");
@@ -251,14 +252,14 @@ fn go_on(world: &mut World, machine: &mut ReplacementCore) -> ReplacementState {
     }
 }
 
-/// Records are acknowledged by A, B, C and D while E and F lag. A's disk is wiped: it returns as the empty G. The
-/// logs of its peers do not reach back far enough, so G needs pages. An opener that reaches only E, F and G must
-/// wait as long as G is empty, and must find everything once G is complete.
+/// A, B, C and D acknowledge records while E and F lag. A's disk is wiped, and it returns as the empty G. Its peers'
+/// logs do not go back far enough, so G needs pages. A recovery that reaches only E, F and G must wait while G is
+/// empty, and must find everything once G is complete.
 fn wiped_while_two_lag(is_filled: bool) {
     let mut world = world(Planted::None);
     let up = [A, B, C, D];
     for node in [E, F] {
-        // The writer keeps nothing for them; what they lack they must get from their peers.
+        // The writer retains nothing for disconnected segments, so they must get the missing records from their peers.
         let address = world.nodes[node].address;
         world.writers[0].core.on_disconnected(address);
     }
@@ -267,7 +268,7 @@ fn wiped_while_two_lag(is_filled: bool) {
         flush(&mut world, &up);
         calm(&mut world, &up);
     }
-    // VDL reaches the segments with the next batch; then there is something to be made into images.
+    // The next batch carries the VDL to the segments, which then have records to coalesce into images.
     append_and_deliver(&mut world, 0, &up);
     flush(&mut world, &up);
     calm(&mut world, &up);
@@ -280,7 +281,7 @@ fn wiped_while_two_lag(is_filled: bool) {
     let g = world.nodes.len() - 1;
     if is_filled {
         for _ in 0..40 {
-            // E and F hear of the membership, but of no record.
+            // E and F receive the membership, but no records.
             for node in [B, C, D, E, F, g] {
                 world.pump(0, node);
             }
@@ -309,7 +310,7 @@ fn wiped_while_two_lag(is_filled: bool) {
     finish(&mut world);
 }
 
-/// A record is on D, E and F only, and the next opener reaches A, B and C only.
+/// A record is only on D, E and F, and the next recovery reaches only A, B and C.
 fn three_are_no_write_quorum(planted: Planted) {
     let mut world = world(planted);
     append_and_deliver(&mut world, 0, &[D, E, F]);

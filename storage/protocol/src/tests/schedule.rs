@@ -1,5 +1,5 @@
-//! Random schedules: a writer, two groups of six segments, kills, recoveries, zombie writers, and a network
-//! that loses, repeats and reorders. Safety first, then heal, then liveness.
+//! Random schedules with a writer, two groups of six segments, kills, recoveries, zombie writers, and a network that
+//! drops, duplicates and reorders messages. Each run checks safety, then heals all faults and checks liveness.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -8,7 +8,7 @@ use super::world::World;
 use crate::opening::OpeningState;
 use crate::planted::Planted;
 
-/// How likely each kind of step is. Drawn per seed: uniform weights hide bugs.
+/// The probability weight of each kind of step. They are drawn per seed, because uniform weights hide bugs.
 #[derive(Clone, Copy, Debug)]
 struct Weights {
     deliver: usize,
@@ -100,7 +100,7 @@ impl Weights {
 fn step(world: &mut World, weights: &Weights) {
     let action = weights.pick(&mut world.rng);
     let node = world.rng.below(world.nodes.len());
-    // Mostly the newest writer; now and then one that may be fenced and not know.
+    // Usually pick the newest writer, and occasionally one that may be fenced without knowing it.
     let newest = world.writers.len() - 1;
     let writer = if world.rng.percent(70) { newest } else { newest - world.rng.below(newest.min(3) + 1) };
     let alive = world.writers[writer].alive;
@@ -154,7 +154,7 @@ fn step(world: &mut World, weights: &Weights) {
     }
 }
 
-/// Older messages are likelier, so that most arrive nearly in order and some very late.
+/// Picks a message to deliver. Older ones are more likely, so that most arrive nearly in order and some very late.
 fn pick_message(world: &mut World) -> usize {
     let count = world.network.len();
     let window = if world.rng.percent(80) { count.min(12) } else { count };
@@ -184,7 +184,7 @@ fn tick(world: &mut World) {
     }
 }
 
-/// A message goes astray, or one that did turns up.
+/// Delays a message for a long time, or releases a delayed one.
 fn delay(world: &mut World) {
     if world.limbo.len() > 200 || (world.rng.percent(40) && !world.limbo.is_empty()) {
         let at = world.rng.below(world.limbo.len());
@@ -197,8 +197,8 @@ fn delay(world: &mut World) {
     }
 }
 
-/// Somebody takes over. Mostly when nobody else is at it: openers that always overtake each other never
-/// get to the end.
+/// Starts a recovery, usually only if no other is running. Recoveries that always supersede each other would never
+/// finish.
 fn open(world: &mut World) {
     let busy = world
         .openers
@@ -209,7 +209,7 @@ fn open(world: &mut World) {
     }
 }
 
-/// Ends a process: a writer, or the newest opener.
+/// Kills a writer or the newest recovery.
 fn end_someone(world: &mut World, writer: usize) {
     if world.rng.percent(50) {
         world.writers[writer].alive = false;
@@ -218,7 +218,8 @@ fn end_someone(world: &mut World, writer: usize) {
     }
 }
 
-/// Faults stop. A recovery must open, its writer must be acknowledged, and every segment must converge.
+/// Stops all faults. A recovery must then complete, its writer's records must be acknowledged, and every segment must
+/// converge.
 fn heal(world: &mut World) {
     world.blocked.clear();
     let late = core::mem::take(&mut world.limbo);
@@ -343,13 +344,13 @@ fn schedules_lose_nothing() {
         total.changes,
         total.imaged
     );
-    // A schedule that never gets anywhere proves nothing.
+    // A schedule that makes no progress proves nothing.
     assert!(total.acknowledged as u64 > 20 * seeds() && total.served as u64 > seeds());
     assert!(total.openings as u64 > 2 * seeds());
     assert!(total.changes as u64 > 2 * seeds() && total.imaged as u64 > seeds() / 10);
 }
 
-/// How many seeds until a planted bug is noticed.
+/// The first seed at which an injected bug is detected.
 fn caught_after(planted: Planted, per_node_checks: bool, limit: u64) -> Option<u64> {
     (1..=limit).find(|seed| {
         let attempt = AssertUnwindSafe(|| run(*seed, planted, per_node_checks, 6_000));

@@ -1,4 +1,4 @@
-//! One segment: what it counts, when it answers, what it refuses.
+//! Tests of a single segment: which records it counts, when it responds, and what it rejects.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -42,7 +42,7 @@ pub(super) fn create(volume_epoch: u64, membership: Arc<Membership>) -> CreateSe
     }
 }
 
-/// A segment just created under volume epoch 3.
+/// A new segment under volume epoch 3.
 pub(super) fn segment() -> SegmentCore {
     let control = ControlState::created(&create(3, six(1))).expect("a member");
     SegmentCore::restore(control, RestorePoint::default())
@@ -63,7 +63,7 @@ pub(super) fn append(core: &mut SegmentCore, prev: u64, first: u64, last: u64) {
     core.on_append(WRITER, append_at(3, 0, Some(run_of(prev, first, last))));
 }
 
-/// The outputs, one word each: `log 1: 5..9`, `control 1`, `ack@1 9`, `no@2 Behind...`.
+/// Drains the segment's outputs and describes each briefly: `log 1: 5..9`, `control 1`, `ack@1 9`, `no@2 Behind...`.
 pub(super) fn said(core: &mut SegmentCore) -> String {
     let mut words = String::new();
     while let Some(output) = core.poll_output() {
@@ -181,7 +181,7 @@ fn gaps_are_not_counted_over() {
     assert!(core.has_gap());
     let question = core.gap_question(address()).expect("it may ask");
     assert_eq!((question.scl, question.upto), (lsn(5), lsn(9)));
-    // A peer sends more than the gap; only what is missing goes to the log.
+    // A peer sends more than the gap. Only the missing records go to the log.
     let epochs = Epochs { volume: epoch(3), membership: MembershipEpoch::new(1) };
     core.on_message(OTHER, Message::Fill(Fill::of_peer(address(), epochs, run_of(3, 4, 15))));
     check(&mut core, "log 4: 6..9, log 5: 13..15");
@@ -211,7 +211,8 @@ fn contradictions_are_refused() {
     append(&mut core, 0, 1, 5);
     append(&mut core, 8, 9, 10);
     check(&mut core, "log 1: 1..5, log 2: 9..10");
-    // (previous, first, last): another successor of a record held, or one that ends inside what is held.
+    // Each case is (previous, first, last). A batch conflicts if it gives a stored record a second successor, or ends
+    // inside stored records.
     for (prev, first, last) in [(3, 6, 7), (7, 11, 12), (5, 6, 8)] {
         append(&mut core, prev, first, last);
         let expected = if (prev, first) == (5, 6) { "log 3: 6..8" } else { "no@1 BadRecords" };
@@ -260,7 +261,7 @@ fn a_seal_fences_what_is_not_yet_durable() {
     check(&mut core, "report@2 5 of 4");
     seal(&mut core, 3);
     check(&mut core, "no@2 Fenced { current: VolumeEpoch(4) }");
-    // Sealed is not open: nothing is taken before the epoch's history is here.
+    // A seal is not enough: appends are rejected until the epoch's history is installed.
     core.on_append(WRITER, append_at(4, 0, Some(run_of(5, 6, 9))));
     check(&mut core, "no@1 NeedHistory { installed: VolumeEpoch(3) }");
 }
@@ -324,14 +325,14 @@ fn a_history_voids_what_it_says() {
     check(&mut core, "history@2 7 of 4");
 }
 
-/// A recovery may take back a history whose recovery never opened; nothing else goes back.
+/// A recovery may roll back the history of a recovery that never completed. No other rollback is allowed.
 #[test]
 fn histories_are_ordered_by_their_writer_first() {
     let mut core = segment();
     let unopened = History::new(epoch(3)).extended(epoch(4), lsn(7), lsn(100)).expect("a history");
     let (base, last) = (History::new(epoch(3)), History::new(epoch(3)));
     let last = last.extended(epoch(5), lsn(9), lsn(120)).expect("a history");
-    // Who writes which; what is in force afterwards.
+    // Each case has the writer's epoch, the history that it writes, and the history epoch in effect afterwards.
     let table =
         [(4, &unopened, 4), (5, &base, 3), (5, &unopened, 4), (5, &base, 4), (5, &last, 5), (5, &base, 5)];
     for (at, (writer, history, expected)) in (1..).zip(table) {
@@ -344,7 +345,7 @@ fn histories_are_ordered_by_their_writer_first() {
     check(&mut core, "no@2 BadRecords");
 }
 
-/// What is heard beside records is persisted with them, or before them when there is no room for any.
+/// Positions received with records are persisted with them, or ahead of them if there is no space for records.
 #[test]
 fn positions_do_not_wait_for_the_records_they_came_with() {
     let mut core = segment();
@@ -361,7 +362,7 @@ fn positions_do_not_wait_for_the_records_they_came_with() {
     assert_eq!(core.coalesce_limit(), lsn(5));
     core.persist_heard();
     check(&mut core, "");
-    // A recovery says it beside its copies, under its promise.
+    // A recovery sends positions with its copies, under its promised epoch.
     seal(&mut core, 4);
     control_persisted(&mut core, 1);
     said(&mut core);
@@ -438,10 +439,10 @@ fn who_may_read() {
         volume: epoch(volume),
         membership: MembershipEpoch::new(membership),
     };
-    // Epochs, page, read point, tail of the group; what is wrong with it.
+    // Each case has the epochs, page, read point and group tail, then the expected rejection.
     let table = [
         (epochs(3, 1), 7, 5, 5, None),
-        // An idle group: the volume has gone on, this group has not.
+        // An idle group: the volume has advanced, but this group has not.
         (epochs(3, 1), 7, 900, 5, None),
         (epochs(3, 1), 7, 4, 900, None),
         (epochs(3, 1), 7, 900, 6, Some(Refusal::Behind { scl: lsn(5) })),
@@ -547,7 +548,7 @@ fn memberships_only_go_forward() {
     check(&mut core, "no@1 StaleMembership { current: MembershipEpoch(2) }");
 }
 
-/// Any log, in any order, with any restart point, gives back what was durable.
+/// Restoring from any log, in any order and from any restore point, recovers everything that was durable.
 #[test]
 fn restarts_find_what_was_durable() {
     let mut rng = Rng::new(8);

@@ -1,5 +1,5 @@
-//! A small world: segments with disks that lose what was not flushed, writers that do not know they are
-//! fenced, openers that race, and a network that drops, repeats and reorders.
+//! A small simulated cluster: segments whose disks lose unflushed writes, writers that are unaware of being fenced,
+//! racing recoveries, and a network that drops, duplicates and reorders messages.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -26,7 +26,7 @@ use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, WriterCore, Writer
 
 pub(crate) const GROUPS: usize = 2;
 pub(crate) const SEGMENT_PAGES: u64 = 16;
-/// Small, so that writers run into it.
+/// The LSN allocation limit. It is small, so that writers reach it.
 pub(crate) const ALLOCATION_LIMIT: u64 = 120;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,14 +55,14 @@ impl Party {
     }
 }
 
-/// What is durable at a segment.
+/// A segment's durable state.
 #[derive(Clone, Debug)]
 pub(crate) struct Disk {
     pub(crate) control: ControlState,
     pub(crate) log: Vec<(Option<RecordBatch>, Positions)>,
-    /// An index checkpoint: the restore point, and the log position from which frames must be read again.
+    /// The index checkpoint: the restore point from which the log must be read again.
     pub(crate) checkpoint: RestorePoint,
-    /// Records up to here are in page images; the log need not have them.
+    /// The LSN up to which records are in page images, so that the log need not have them.
     pub(crate) images_to: Lsn,
 }
 
@@ -71,17 +71,17 @@ pub(crate) struct Node {
     pub(crate) address: Address,
     pub(crate) disk: Disk,
     pub(crate) core: Option<SegmentCore>,
-    /// Written and not yet flushed, in order.
+    /// The log writes that are not flushed yet, in order.
     pub(crate) log_writes: VecDeque<(PersistToken, Option<RecordBatch>, Positions)>,
     pub(crate) control_writes: VecDeque<(crate::ids::ControlToken, ControlState)>,
-    /// Images put aside that are about to become the segment's.
+    /// The commits of staged images that are not durable yet.
     pub(crate) image_commits: VecDeque<(crate::ids::ControlToken, RestorePoint)>,
-    /// Admitted requests for records, not yet read from the log.
+    /// Accepted requests for records that have not been read from the log yet.
     pub(crate) serving: VecDeque<Output>,
-    /// The lowest point as of which it has sent pages. Its images do not pass it.
+    /// The lowest LSN as of which the node has sent pages. Its images do not advance beyond it.
     pub(crate) pin: Option<Lsn>,
     pub(crate) log_dead: bool,
-    /// Its flushes take long.
+    /// Whether the node's flushes are slow.
     pub(crate) slow: bool,
 }
 
@@ -129,20 +129,20 @@ pub(crate) struct World {
     pub(crate) writers: Vec<Writer>,
     pub(crate) openers: Vec<Opener>,
     pub(crate) memberships: Vec<Arc<Membership>>,
-    /// The newest volume epoch given out.
+    /// The newest volume epoch handed out.
     pub(crate) epoch: VolumeEpoch,
     pub(crate) network: Vec<(Party, Party, Message)>,
-    /// Messages that arrive very late.
+    /// Messages that will arrive very late.
     pub(crate) limbo: Vec<(Party, Party, Message)>,
     pub(crate) blocked: BTreeSet<(Party, Party)>,
     pub(crate) truth: Truth,
-    /// Steps of membership changes begun.
+    /// The number of membership change steps started.
     pub(crate) changes: usize,
-    /// Per group, a replacement under way, and the writer's epoch.
+    /// For each group, the replacement in progress and its writer's epoch.
     pub(crate) changing: [Option<(VolumeEpoch, ReplacementCore)>; GROUPS],
-    /// How often a segment was given images in the place of records.
+    /// How often a segment received page images instead of records.
     pub(crate) imaged: usize,
-    /// How often a mini-transaction stays within the last group.
+    /// The percentage of mini-transactions that change only the last group.
     last_group_percent: u64,
     next_request: u64,
 }
@@ -240,7 +240,7 @@ impl World {
         self.network.push((from, to, message));
     }
 
-    /// Delivers one message, perhaps through its encoded form.
+    /// Delivers one message, sometimes after encoding and decoding it.
     pub(crate) fn deliver(&mut self, at: usize, keep: bool) {
         let (from, to, message) = if keep { self.network[at].clone() } else { self.network.remove(at) };
         if self.blocked.contains(&(from, to)) {
@@ -278,7 +278,7 @@ impl World {
         }
     }
 
-    /// Runs an event on a segment and carries out what it asks for.
+    /// Runs an event on a segment and executes its outputs.
     pub(crate) fn with_node(&mut self, at: usize, event: impl FnOnce(&mut SegmentCore)) {
         let Some(core) = &mut self.nodes[at].core else { return };
         event(core);
@@ -322,7 +322,7 @@ impl World {
             opener.decided = true;
         }
         if matches!(opener.core.state(), OpeningState::Stuck(Undecided::NewerMembership(_))) {
-            // It would read the metadata store and start again.
+            // A real recovery would reread the metadata store and start again.
             opener.alive = false;
         } else if let OpeningState::Stuck(why) = opener.core.state() {
             panic!("recovery of {:?} is stuck: {why}: {:?}", opener.epoch, opener.core.reports());
@@ -337,7 +337,7 @@ impl World {
         }
     }
 
-    /// A writer appends a mini-transaction if it has the room.
+    /// Makes a writer append a random mini-transaction, if it has capacity.
     pub(crate) fn append(&mut self, at: usize) {
         let count = 1 + self.rng.below(4);
         let lowest = if self.rng.percent(self.last_group_percent) { GROUPS - 1 } else { 0 };
@@ -348,7 +348,7 @@ impl World {
         self.append_to(at, &pages);
     }
 
-    /// A writer appends a mini-transaction that changes these pages, if it has the room.
+    /// Makes a writer append a mini-transaction that changes these pages, if it has capacity.
     pub(crate) fn append_to(&mut self, at: usize, pages: &[PageId]) {
         let count = pages.len();
         let ops = some_ops();
@@ -366,7 +366,7 @@ impl World {
         self.truth.appended(epoch, mtr.cpl, records);
     }
 
-    /// A writer's connection to a node has room.
+    /// Makes a writer send to a node, as when their connection has capacity.
     pub(crate) fn pump(&mut self, at: usize, node: usize) {
         let to = self.nodes[node].address;
         if !self.writers[at].alive {
@@ -389,7 +389,7 @@ impl World {
         }
     }
 
-    /// A writer reads a page at its VDL from any segment of the page's group.
+    /// Makes a writer read a page as of its VDL from any segment of the page's group.
     pub(crate) fn read(&mut self, at: usize, node: usize) {
         let core = &self.writers[at].core;
         let to = self.nodes[node].address;
@@ -422,7 +422,7 @@ impl World {
         self.with_node(at, |core| core.on_control_persisted(token));
     }
 
-    /// Reads the records of an admitted request from the log and sends them.
+    /// Reads the records for an accepted request from the log, and sends them.
     pub(crate) fn serve(&mut self, at: usize) {
         let Some(Output::ServeRecords { to, answer, epochs, after, upto, .. }) =
             self.nodes[at].serving.pop_front()
@@ -457,7 +457,7 @@ impl World {
         }
     }
 
-    /// A segment asks one of its peers for what it lacks.
+    /// Makes a segment request its missing records from one of its peers.
     pub(crate) fn gossip(&mut self, at: usize) {
         let pg = self.nodes[at].address.pg;
         let peers: Vec<usize> = (0..self.nodes.len()).filter(|n| self.nodes[*n].address.pg == pg).collect();
@@ -473,7 +473,7 @@ impl World {
         }
     }
 
-    /// Kills a segment's process: what was not flushed is kept in part, or lost.
+    /// Kills a segment's process. Unflushed writes are partly or wholly lost.
     pub(crate) fn kill(&mut self, at: usize) {
         let kept = self.rng.below(self.nodes[at].log_writes.len() + 1);
         let control_kept = self.rng.below(self.nodes[at].control_writes.len() + 1);
@@ -521,7 +521,7 @@ impl World {
         }
     }
 
-    /// Takes an index checkpoint: restarts scan the log from here on.
+    /// Takes an index checkpoint, from which restarts scan the log.
     pub(crate) fn checkpoint(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         if let Some(core) = &node.core {
@@ -530,7 +530,7 @@ impl World {
     }
 }
 
-/// The first part of a range of linked, live records that one log frame holds.
+/// The first linked, live records of a range that are in one log frame.
 fn linked_part(disk: &Disk, after: Lsn, upto: Lsn) -> Option<RecordBatch> {
     let history = &disk.control.history;
     disk.log.iter().filter_map(|(batch, _)| batch.as_ref()).find_map(|batch| {

@@ -1,4 +1,4 @@
-//! One writer: how it numbers, what it sends, when it believes.
+//! Tests of a single writer: how it allocates LSNs, what it sends, and when it counts records as durable.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -16,7 +16,7 @@ use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, Pace, WriterCore, 
 
 const EPOCH: VolumeEpoch = VolumeEpoch::new(3);
 
-/// A writer of two groups of a hundred pages, recovered at VDL 9, with 10 to 50 voided.
+/// The initial state of a writer with two groups of 100 pages, recovered at VDL 9 with LSNs 10 to 50 truncated.
 pub(super) fn start() -> WriterStart {
     let history = History::new(VolumeEpoch::new(1));
     let history = history.extended(EPOCH, lsn(9), lsn(50)).expect("a history");
@@ -38,7 +38,7 @@ fn to(segment: u64) -> Address {
     Address { pg: PgId::new(((segment - 1) / 6) as u32), segment: SegmentId::new(segment) }
 }
 
-/// Connects a segment that has the history and holds everything up to `scl`.
+/// Connects a segment that has the history and all records up to `scl`.
 pub(super) fn connect(core: &mut WriterCore, segment: u64, scl: u64) {
     core.on_connected(to(segment));
     assert!(matches!(core.poll_send(to(segment)), Some(Message::AskStatus(_))));
@@ -69,7 +69,7 @@ fn writer() -> WriterCore {
     core
 }
 
-/// Appends one mini-transaction that changes these pages; returns its first and last LSN.
+/// Appends one mini-transaction that changes these pages. Returns its first and last LSN.
 fn append(core: &mut WriterCore, pages: &[u64]) -> (u64, u64) {
     let ops = some_ops();
     let budget = core.reserve(pages.len() as u32, (ops.as_bytes().len() * pages.len()) as u64);
@@ -99,7 +99,7 @@ fn appends(core: &mut WriterCore, segment: u64) -> Vec<Append> {
     sent
 }
 
-/// First and last LSN of what is sent.
+/// The first and last LSN of each batch that is sent to the segment.
 fn ranges(core: &mut WriterCore, segment: u64) -> Vec<(u64, u64)> {
     let batches = appends(core, segment).into_iter().filter_map(|a| a.batch);
     batches.map(|b| (b.summary().first().get(), b.summary().last().get())).collect()
@@ -125,16 +125,16 @@ fn records_are_numbered_and_linked() {
     assert_eq!(cpls, [53, 54]);
 }
 
-/// With PGCLs 103 and 104 over all records, VCL is 104: a group without newer records holds nothing back.
+/// With PGCLs of 53 and 54 that cover all records, VCL is 54: a group without newer records does not hold it back.
 #[test]
 fn vcl_and_vdl_follow_pgcls() {
-    // Acknowledged in group 0 and 1; then VCL, VDL, and the groups' tails.
+    // Each case has the acknowledged LSNs of groups 0 and 1, then the expected VCL, VDL and group tails.
     let table = [
         (51, 6, 51, 9, [9, 6]),
         (53, 6, 51, 9, [9, 6]),
         (53, 52, 53, 53, [53, 52]),
         (53, 54, 54, 54, [53, 54]),
-        // The newest mini-transaction lies in group 0 and spans 55 to 57.
+        // The newest mini-transaction is in group 0 and spans LSNs 55 to 57.
         (55, 54, 55, 54, [53, 54]),
         (56, 54, 56, 54, [53, 54]),
         (57, 54, 57, 57, [57, 54]),
@@ -186,7 +186,7 @@ fn acknowledgements_that_do_not_count() {
 #[test]
 fn allocation_is_limited() {
     let mut core = writer();
-    // The base is 50, the end of the voided range, although VDL is 9: 51 to 150 may be allocated.
+    // The allocation base is 50, the end of the truncated range, although VDL is 9. So LSNs 51 to 150 may be allocated.
     assert!(core.can_allocate(100, 0) && !core.can_allocate(101, 0));
     let pages: Vec<u64> = (0..60).collect();
     append(&mut core, &pages);
@@ -285,7 +285,7 @@ fn a_segment_that_missed_the_recovery_gets_the_history_first() {
     core.on_connected(to(1));
     core.poll_send(to(1));
     append(&mut core, &[1]);
-    // It counts voided records: its SCL means nothing yet.
+    // The segment's SCL includes truncated records, so it is ignored for now.
     assert_eq!(core.on_message(&Message::Status(status(1, 30, 2, 1))), WriterEvent::Wake(to(1)));
     assert_eq!(core.segments(PgId::new(0)).next().map(|s| s.scl), Some(Lsn::ZERO));
     let Some(Message::WriteHistory(write)) = core.poll_send(to(1)) else { panic!("the history is due") };
@@ -346,7 +346,7 @@ fn positions_are_announced_without_records() {
     );
 }
 
-/// While F is being replaced by G, records must reach a write quorum of both outcomes.
+/// While G is replacing F, records must reach a write quorum of both outcomes.
 #[test]
 fn a_membership_change_needs_both_write_quorums() {
     let pg = PgId::new(0);
@@ -400,13 +400,13 @@ fn a_volume_grows() {
     assert_eq!(core.vdl(), lsn(52));
 }
 
-/// Random acknowledgements against the definitions of PGCL, VCL and VDL.
+/// Checks PGCL, VCL and VDL against their definitions, under random acknowledgements.
 #[test]
 fn positions_agree_with_their_definitions() {
     let mut rng = Rng::new(21);
     for _ in 0..200 {
         let mut core = writer();
-        // Every record: LSN, group; and which end a mini-transaction.
+        // Track every record's LSN and group, and which records end a mini-transaction.
         let (mut written, mut cpls) = (Vec::new(), vec![9]);
         let mut scls = [9, 9, 9, 9, 9, 9, 6, 6, 6, 6, 6, 6];
         for _ in 0..60 {

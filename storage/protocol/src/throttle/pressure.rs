@@ -1,4 +1,4 @@
-//! How much a reader, the archive or a node slows writers when it falls behind.
+//! How much a lagging reader, archive or node slows down writers.
 
 use core::num::NonZeroU64;
 use core::ops::Range;
@@ -6,18 +6,19 @@ use core::ops::Range;
 use super::{LIGHT_BYTES_PER_MS, ThrottleCause};
 
 const FULL: u64 = 1000;
-/// A node's log slows writers between these fills, in thousandths of what lies above its lazy share.
+/// The range of log usage over which a node slows down writers, in thousandths of the space above the share that it may
+/// fill lazily.
 const LOG_FILL: Range<u64> = 750..950;
 const LOG_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(1 << 20).expect("not zero");
-/// A reader slows writers between these lags, unless it would be dropped before.
+/// The range of lag over which a reader slows down writers. It is lowered if the reader would be evicted first.
 const READER_LAG_BYTES: Range<u64> = (4 << 20)..(36 << 20);
 const READER_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 << 20).expect("not zero");
 
-/// A limit on the rate of writes. It has no effect where a lag begins to count, and falls with the square of the lag to
-/// a least rate. So writers settle at the rate of the slow party, and are never stopped.
+/// A limit on the write rate. It starts with no effect at a threshold lag, and the rate falls with the square of the
+/// further lag down to a minimum. Writers thus settle at the rate of the slow component, and are never stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pressure {
-    /// Who is behind.
+    /// The component that is lagging.
     pub cause: ThrottleCause,
     permille: u64,
     min_bytes_per_s: NonZeroU64,
@@ -30,35 +31,37 @@ impl Pressure {
         (permille > 0).then_some(Self { cause, permille, min_bytes_per_s })
     }
 
-    /// The pressure of a node that has reported this fill of its log.
+    /// The pressure from a node that has reported this log usage.
     pub fn of_log(fill_permille: u16) -> Option<Self> {
         Self::new(ThrottleCause::Coalescing, fill_permille.into(), LOG_FILL, LOG_MIN_BYTES_PER_S)
     }
 
-    /// The pressure of a reader that is dropped when it is `max_lag_bytes` behind.
+    /// The pressure from a reader that is evicted when it is `max_lag_bytes` behind.
     pub fn of_reader(lag_bytes: u64, max_lag_bytes: u64) -> Option<Self> {
         let end = READER_LAG_BYTES.end.min(max_lag_bytes / 2);
         let range = READER_LAG_BYTES.start.min(end / 2)..end;
         Self::new(ThrottleCause::Reader, lag_bytes, range, READER_MIN_BYTES_PER_S)
     }
 
-    /// The pressure of the archive. It begins at half of the archiver's buffers, and is full at three quarters.
+    /// The pressure from the archive. It starts when half of the archiver's buffers are in use, and peaks at three
+    /// quarters.
     pub fn of_archive(lag_bytes: u64, buffer_bytes: u64, min_bytes_per_s: NonZeroU64) -> Option<Self> {
         Self::new(ThrottleCause::Archive, lag_bytes, buffer_bytes / 2..buffer_bytes / 4 * 3, min_bytes_per_s)
     }
 
-    /// The one that allows the lowest rate.
+    /// The pressure that allows the lowest rate.
     pub fn strongest(all: impl IntoIterator<Item = Self>) -> Option<Self> {
         all.into_iter().max_by_key(|pressure| pressure.time_us(1 << 20))
     }
 
-    /// How long it takes to write so much at the allowed rate.
+    /// How long it takes to write `bytes` at the allowed rate.
     pub(super) fn time_us(self, bytes: u32) -> u64 {
-        // The two factors of a thousand make microseconds of seconds.
+        // The two per-mille factors convert seconds to microseconds.
         u64::from(bytes) * self.permille * self.permille / self.min_bytes_per_s
     }
 
-    /// The rate up to which a session is light. It falls to a sixteenth as a log fills, because many light sessions can fill it too.
+    /// The rate up to which a session counts as light. It falls to a sixteenth as a log fills, because many light
+    /// sessions can fill it too.
     pub(super) fn light_bytes_per_ms(self) -> u32 {
         match self.cause {
             ThrottleCause::Coalescing => LIGHT_BYTES_PER_MS >> (4 * self.permille / FULL),
@@ -66,7 +69,7 @@ impl Pressure {
         }
     }
 
-    /// Only the archive does, when it is about to lose records.
+    /// Whether light sessions are slowed down too. Only the archive does that, when it is about to lose records.
     pub(super) fn slows_light_sessions(self) -> bool {
         self.cause == ThrottleCause::Archive && self.permille == FULL
     }

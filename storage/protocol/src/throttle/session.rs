@@ -1,17 +1,18 @@
-//! What a session has written lately, and whether that makes it heavy.
+//! Tracks a session's recent writes, and whether they make it a heavy session.
 
-/// A session asks for admission when it has appended so much.
+/// A session requests admission each time that it has appended this many bytes.
 pub const PORTION_BYTES: u32 = 64 << 10;
-/// Times are kept in milliseconds, in so many bits. When they wrap, one light portion may count as heavy.
+/// The mask for times, which are stored as milliseconds in 31 bits. When they wrap, one light portion may count as
+/// heavy.
 const TIME_MASK: u32 = u32::MAX >> 1;
 
-/// What a session has appended since its last admission.
+/// The data that a session has appended since its last admission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Portion {
-    /// Its size.
+    /// The number of bytes appended.
     pub bytes: u32,
     elapsed_ms: u32,
-    /// The same transaction has written the portion before.
+    /// Whether the same transaction also wrote the previous portion.
     pub(super) is_in_large_transaction: bool,
 }
 
@@ -21,57 +22,59 @@ impl Portion {
     }
 }
 
-/// One session's account with the throttle. It fits a `u64`, so that it can follow the session from thread to thread.
+/// One session's write counters for the throttle. They fit in a `u64`, so that they can move with the session between
+/// threads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecentWrites {
     unpaid_bytes: u32,
-    /// The time of the last admission, shifted left by one. The low bit is set if it was within the running transaction.
+    /// The time of the last admission, shifted left by one. The low bit is set if it was within the current
+    /// transaction.
     admitted: u32,
 }
 
 impl RecentWrites {
-    /// The account of a session that has written nothing.
+    /// The counters of a session that has written nothing.
     pub const NONE: Self = Self { unpaid_bytes: 0, admitted: 0 };
 
-    /// Counts a mini-transaction.
+    /// Returns the counters after appending a mini-transaction of `bytes` bytes.
     #[inline]
     #[must_use]
     pub fn appended(self, bytes: u32) -> Self {
         Self { unpaid_bytes: self.unpaid_bytes.saturating_add(bytes), ..self }
     }
 
-    /// The bytes that were appended since the last admission.
+    /// The number of bytes appended since the last admission.
     #[inline]
     pub fn unpaid_bytes(self) -> u32 {
         self.unpaid_bytes
     }
 
-    /// Whether the session has to ask for admission in the middle of a transaction.
+    /// Whether the session must request admission in the middle of a transaction.
     #[inline]
     pub fn is_due(self) -> bool {
         self.unpaid_bytes >= PORTION_BYTES
     }
 
-    /// Whether the session has to ask between two transactions. It asks early there, where it holds no locks. So a
-    /// transaction of less than half a portion never waits.
+    /// Whether the session must request admission between two transactions. The threshold is lower there, because the
+    /// session holds no locks. A transaction of less than half a portion thus never waits.
     #[inline]
     pub fn is_due_between_transactions(self) -> bool {
         self.unpaid_bytes >= PORTION_BYTES / 2
     }
 
-    /// What the session asks to be admitted with.
+    /// The portion for which the session requests admission.
     pub fn portion(self, now_us: u64) -> Portion {
         let elapsed_ms = ((now_us / 1000) as u32).wrapping_sub(self.admitted >> 1) & TIME_MASK;
         Portion { bytes: self.unpaid_bytes, elapsed_ms, is_in_large_transaction: self.admitted & 1 == 1 }
     }
 
-    /// The account after an admission.
+    /// Returns the counters right after an admission.
     pub fn admitted(now_us: u64) -> Self {
         Self { unpaid_bytes: 0, admitted: ((now_us / 1000) as u32) << 1 | 1 }
     }
 
-    /// The account after the end of a transaction. What is still due then is forgiven, or the next transaction would wait
-    /// for it while it holds locks.
+    /// Returns the counters after a transaction ends. Bytes that still need admission are dropped, or the next
+    /// transaction would wait for them while it holds locks.
     #[inline]
     #[must_use]
     pub fn transaction_ended(self) -> Self {
@@ -79,13 +82,13 @@ impl RecentWrites {
         Self { unpaid_bytes, admitted: self.admitted & !1 }
     }
 
-    /// For [`RecentWrites::from_bits`].
+    /// Packs the counters for [`RecentWrites::from_bits`].
     #[inline]
     pub fn to_bits(self) -> u64 {
         u64::from(self.admitted) << 32 | u64::from(self.unpaid_bytes)
     }
 
-    /// Zero is [`RecentWrites::NONE`].
+    /// Unpacks the counters. Zero gives [`RecentWrites::NONE`].
     #[inline]
     pub fn from_bits(bits: u64) -> Self {
         Self { unpaid_bytes: bits as u32, admitted: (bits >> 32) as u32 }

@@ -1,11 +1,11 @@
-//! How many bytes heavy sessions may have above VDL: the measured rate times a target delay.
+//! The window of bytes that heavy sessions may have above VDL: the measured write rate times a target delay.
 //!
-//! A *probe* notes the backlog at some moment, and ends when all of that is durable. Its duration is what a commit at that
-//! moment would have waited. The target is a few milliseconds, or a multiple of the *base delay*, which is what a write
-//! takes with no bulk records before it: a round trip and a flush.
+//! A *probe* records the backlog at some point in time, and ends when all of it is durable. Its duration is how long a
+//! commit at that time would have waited. The target is a few milliseconds, or a multiple of the *base delay*, which is
+//! the time that a write takes with no bulk records ahead of it: a round trip and a flush.
 //!
-//! A job that keeps processors or disks busy slows every write. If that counted as base delay, the job would raise its own
-//! target. So the window closes for a moment in each period, and the commits of other sessions are timed meanwhile.
+//! A job that keeps CPUs or disks busy slows down every write. If that counted as base delay, the job would raise its
+//! own target. So the window closes briefly in each period, while the commits of other sessions are timed.
 
 use alloc::collections::VecDeque;
 use redoubt_page::Lsn;
@@ -13,19 +13,21 @@ use redoubt_page::Lsn;
 use super::Backlog;
 use crate::planted::{Bugs, Planted};
 
-/// The target while other sessions commit: the greater of a fixed time and a multiple of the base delay.
+/// The target delay while other sessions commit: the greater of a fixed time in microseconds and a multiple of the base
+/// delay.
 const SHARED_TARGET: (u64, u64) = (7_000, 3);
-/// The target otherwise. Larger writes use the disks better.
+/// The target delay while no other session commits. Larger writes use the disks more efficiently.
 const ALONE_TARGET: (u64, u64) = (60_000, 24);
-/// The first target holds for so long after a commit.
+/// How long `SHARED_TARGET` applies after a commit.
 const SHARED_FOR_US: u64 = 1_000_000;
-/// The base delay is measured this often. The lesser of the last two measurements counts.
+/// The interval between measurements of the base delay. The lower of the last two is used.
 const BASE_PERIOD_US: u64 = 2_000_000;
-/// Once the bulk records are durable, heavy sessions wait until so many commits have been timed, or for so long.
+/// Once the bulk records are durable, heavy sessions wait until this many commits have been timed, or for
+/// `SAMPLING_US`.
 const BASE_SAMPLES: u32 = 4;
 const SAMPLING_US: u64 = 20_000;
 const INITIAL_BYTES_PER_S: u64 = 32 << 20;
-/// Each measurement moves the rate by this fraction of the difference.
+/// Each measurement moves the rate estimate by the difference divided by this.
 const SMOOTHING: u64 = 4;
 const US_PER_S: u64 = 1_000_000;
 
@@ -33,16 +35,16 @@ const US_PER_S: u64 = 1_000_000;
 struct Probe {
     started_us: u64,
     backlog: Backlog,
-    /// The backlog had no earlier portion of a heavy session.
+    /// Whether the probe measures the base delay, because the backlog had no earlier portion of a heavy session.
     measures_base: bool,
 }
 
-/// How far the measurement of the base delay has come in this period.
+/// The phase of the current period's base delay measurement.
 #[derive(Clone, Copy, Debug)]
 enum Phase {
     /// The window is open.
     Open { until_us: u64 },
-    /// The window is closed until the records up to this one are durable.
+    /// The window is closed until the records up to `upto` are durable.
     Draining { upto: Lsn },
     /// The window is closed while the commits of light sessions are timed.
     Sampling { until_us: u64, samples: u32 },
@@ -53,7 +55,7 @@ pub(super) struct Window {
     max_bytes: u64,
     probes: VecDeque<Probe>,
     bytes_per_s: u64,
-    /// The least base delay of the last period, and of this one.
+    /// The minimum base delay of the previous period and of the current one.
     base_us: [Option<u64>; 2],
     phase: Phase,
     shared_until_us: u64,
@@ -71,7 +73,7 @@ impl Window {
         }
     }
 
-    /// A heavy session is admitted while the backlog is at most this.
+    /// The window size. A heavy session is admitted while the backlog is at most this.
     pub(super) fn bytes(&self, now_us: u64, bugs: Bugs) -> u64 {
         match self.phase {
             _ if bugs.has(Planted::WindowInBytes) => self.max_bytes,
@@ -80,7 +82,7 @@ impl Window {
         }
     }
 
-    /// Until when heavy sessions wait because commits are being timed.
+    /// The time until which heavy sessions must wait because commits are being timed.
     pub(super) fn sampling_until_us(&self, now_us: u64) -> Option<u64> {
         match self.phase {
             Phase::Sampling { until_us, samples } if now_us < until_us && samples < BASE_SAMPLES => {
@@ -95,12 +97,12 @@ impl Window {
         fixed_us.max(multiple * self.base_us.into_iter().flatten().min().unwrap_or(0))
     }
 
-    /// A session has waited for a commit while another one wrote in bulk.
+    /// Records that a session has waited for a commit while another was writing in bulk.
     pub(super) fn note_commit(&mut self, now_us: u64) {
         self.shared_until_us = now_us + SHARED_FOR_US;
     }
 
-    /// A heavy session has appended a portion.
+    /// Records that a heavy session has appended a portion.
     pub(super) fn on_portion(&mut self, now_us: u64, backlog: Backlog, bugs: Bugs) {
         let mut measures_base = self.probes.is_empty();
         match self.phase {
@@ -119,7 +121,7 @@ impl Window {
         self.start_probe(Probe { started_us: now_us, backlog, measures_base });
     }
 
-    /// The backlog is being sent.
+    /// Records that the backlog is being sent.
     pub(super) fn on_send(&mut self, now_us: u64, backlog: Backlog) {
         if self.probes.is_empty() && self.sampling_until_us(now_us).is_some() {
             self.start_probe(Probe { started_us: now_us, backlog, measures_base: true });
@@ -151,7 +153,8 @@ impl Window {
             }
             newest = Some(probe);
         }
-        // Only the newest measures the rate: the others have also waited for later records that were flushed with theirs.
+        // Only the newest probe measures the rate. The others also waited for later records that were flushed with
+        // theirs.
         let Some(probe) = newest else { return };
         match &mut self.phase {
             Phase::Open { .. } => self.note_rate(now_us, probe.backlog.bytes, delay_us(&probe)),
@@ -169,7 +172,8 @@ impl Window {
 
     fn note_rate(&mut self, now_us: u64, bytes: u64, delay_us: u64) {
         let measured = bytes * US_PER_S / delay_us;
-        // A short queue that was quick says nothing against a higher rate, nor a slow one against a lower rate.
+        // A queue that drained within the target does not rule out a higher rate, and one that missed it does not rule
+        // out a lower rate.
         if (delay_us > self.target_us(now_us)) == (measured < self.bytes_per_s) {
             self.bytes_per_s = (self.bytes_per_s * (SMOOTHING - 1) + measured) / SMOOTHING;
         }

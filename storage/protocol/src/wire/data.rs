@@ -1,4 +1,4 @@
-//! Appends and reads, each of which has two forms with one head.
+//! The encoding of appends and reads. Each has two forms that share a header.
 
 use redoubt_page::filter::RowFilter;
 

@@ -1,11 +1,11 @@
-//! The two forms of the pages in `Images`.
+//! The two encodings of the pages in an `Images` message.
 
 use super::*;
 use crate::stored_page::{MAX_STORED_PAGES, StoredBlob, StoredPage};
 
-/// In a blob's length.
+/// The flag in a blob's length field that marks it as compressed.
 const COMPRESSED: u16 = 1 << 15;
-/// Number, LSN and two lengths.
+/// The minimum encoded size of a stored page: its ID, LSN and two lengths.
 const LEAST_PAGE_BYTES: usize = 20;
 
 pub(super) fn write(w: &mut Writer<'_>, images: &PageImages) -> Option<SharedBytes> {

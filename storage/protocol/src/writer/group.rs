@@ -1,4 +1,4 @@
-//! One protection group as the writer sees it: its batches, its segments, its PGCL.
+//! The writer's state for one protection group: its batches, segments and PGCL.
 
 use super::*;
 
@@ -13,20 +13,20 @@ use redoubt_page::MembershipEpoch;
 pub(super) struct Group {
     pg: PgId,
     membership: Arc<Membership>,
-    /// A membership on its way: writes must meet its quorum too until it is in force.
+    /// A membership that is being installed. Until it takes effect, writes must meet its quorum too.
     pending: Option<Arc<Membership>>,
-    /// A membership that is about to be named: PGCL must not pass its join point without its write quorum.
+    /// A membership that is about to be published. PGCL must not pass its join point without its write quorum.
     expected: Option<Arc<Membership>>,
-    /// Who must hold `pending` for it to be in force, if it is a repair.
+    /// For a repair, the quorum that must store `pending` for it to take effect.
     survivors: Option<QuorumSet>,
     links: Vec<Link>,
-    /// Records that have not left yet.
+    /// The records that have not been sent yet.
     open: BatchBuilder,
-    /// Batches that some segment may still have to be sent, oldest first.
+    /// The batches that may still have to be sent to some segment, oldest first.
     kept: VecDeque<RecordBatch>,
-    /// The number of the oldest kept batch, counted from the writer's start.
+    /// The sequence number of the oldest retained batch, counted from the writer's start.
     first_seq: u64,
-    /// How many batches at the front PGCL covers: kept only for stragglers.
+    /// The number of leading batches at or below PGCL, which are retained only for slow segments.
     covered: usize,
     covered_bytes: u64,
     /// The group's last record.
@@ -34,7 +34,8 @@ pub(super) struct Group {
     pgcl: Lsn,
     /// The group's last record at or below VDL.
     tail: Lsn,
-    /// The group has no record strictly between these, so a read floor there is no news.
+    /// An LSN range, exclusive at both ends, in which the group has no record. A read floor within it need not be
+    /// announced.
     idle_stretch: (Lsn, Lsn),
     pub(super) is_awake: bool,
 }
@@ -101,7 +102,7 @@ impl Group {
         self.links.iter_mut().find(|l| l.segment == segment)
     }
 
-    /// Returns the record's encoded length.
+    /// Appends a record to the open batch, and returns its encoded length.
     pub(super) fn push(&mut self, header: &RecordHeader, ops: &[u8]) -> usize {
         let room_bytes = BATCH_TARGET_BYTES.saturating_sub(self.open.len_bytes());
         if MAX_RECORD_HEADER_BYTES + ops.len() > room_bytes && encoded_len(header, ops.len()) > room_bytes {
@@ -132,7 +133,7 @@ impl Group {
         self.links.iter().any(|link| self.link_has_pending(link))
     }
 
-    /// A bit for each link that is due. Two memberships have fewer than 64 segments.
+    /// A bit mask of the links that have a message due. Two memberships together have fewer than 64 segments.
     pub(super) fn due_links(&self, pace: Pace, bugs: Bugs, wanted: impl Fn(NodeId) -> bool) -> u64 {
         let mut due = 0;
         for (at, link) in self.links.iter().enumerate() {
@@ -176,19 +177,19 @@ impl Group {
         }
     }
 
-    /// Whether the open batch may leave if so many may be under way.
+    /// Whether the open batch may be sent, if up to `batches` may be in flight.
     fn may_close(&self, batches: usize) -> bool {
         self.kept.len() - self.covered < batches || self.open.len_bytes() >= BULK_BYTES
     }
 
-    /// Whether the leading segments alone can make PGCL rise.
+    /// Whether the leading segments alone can advance PGCL.
     fn leaders_suffice(&self) -> bool {
         let leads = |s: SegmentId| self.links.iter().any(|l| l.segment == s && l.leads && l.is_ready());
         let mut memberships = [&self.membership].into_iter().chain(&self.pending).chain(&self.expected);
         memberships.all(|membership| membership.write().is_met(leads))
     }
 
-    /// Gives `send` the next message for the link in this place, if there is one.
+    /// Passes the next message for the link at index `at` to `send`, if there is one.
     #[inline]
     pub(super) fn send_next(
         &mut self,
@@ -228,8 +229,8 @@ impl Group {
         );
     }
 
-    /// The next batch that the segment at `at` was not sent and does not have. Closes the open batch when
-    /// its turn comes: this is the moment it really leaves.
+    /// The next batch that the segment at index `at` has not been sent and does not have. If that is the open batch, it
+    /// is closed now, just as it is sent.
     #[inline]
     fn next_batch(&mut self, at: usize) -> Option<RecordBatch> {
         loop {
@@ -237,7 +238,7 @@ impl Group {
                 self.close_batch();
             }
             let link = &mut self.links[at];
-            // Batches dropped in the meantime are durable on a write quorum; peers will fill them in.
+            // Batches dropped in the meantime are durable on a write quorum, and the segment gets them from its peers.
             link.next_seq = link.next_seq.max(self.first_seq);
             let index = usize::try_from(link.next_seq - self.first_seq).expect("batches fit in memory");
             let batch = self.kept.get(index)?;
@@ -266,25 +267,28 @@ impl Group {
         let released = self.kept.front().map_or(Lsn::ZERO, |batch| batch.summary().prev_pg_lsn());
         for link in &mut self.links {
             if link.on_tick() {
-                // Sent again from above its SCL on; `next_batch` skips what it has. Behind a gap that only peers can close,
-                // that would repeat all kept batches at every other tick, in vain.
+                // Resend from the segment's SCL, since `next_batch` skips what it has. Not if it has a gap that only
+                // peers can close, because that would uselessly resend all retained batches every other tick.
                 if link.scl >= released {
                     link.next_seq = first_seq;
                 }
-                // What it lacks may not be here any more. It is told whom to tell when a peer has filled it.
+                // The writer may no longer have the missing records. Announce positions, so that the segment knows
+                // where to acknowledge once a peer has filled the gap.
                 link.announce |= link.scl < last;
             }
         }
     }
 
-    /// Before the record `next` is pushed. Logs may also hold voided records, up to `voided`.
+    /// Updates `idle_range` before the record `next` is pushed. Logs may also contain truncated records up to
+    /// `truncated_upto`.
     pub(super) fn note_idle_stretch(&mut self, read_floor: Lsn, voided: Lsn, next: Lsn) {
         if self.last <= read_floor {
             self.idle_stretch = (self.last.max(voided), next);
         }
     }
 
-    /// Returns whether the group stays awake.
+    /// Schedules announcements of the VDL and read floor to the segments that need them. Returns whether the group
+    /// stays awake.
     pub(super) fn announce_positions(&mut self, vdl: Lsn, floor: Lsn, bugs: Bugs) -> bool {
         let last = if bugs.has(Planted::IdleGroupsTold) { Lsn::MAX } else { self.last };
         let useful_floor = floor.min(if floor < self.idle_stretch.1 { self.idle_stretch.0 } else { last });
@@ -300,7 +304,7 @@ impl Group {
             is_awake |= !link.is_ready() || link.announce || !is_confirmed || link.scl < last;
         }
         if !is_awake && self.open.is_empty() {
-            // It keeps room for a batch as long as the last.
+            // Free the builder, which keeps capacity for a batch as large as the last.
             self.open = BatchBuilder::default();
             self.release_stragglers(0);
             self.kept.shrink_to_fit();
@@ -312,7 +316,7 @@ impl Group {
         self.links.iter_mut().for_each(|link| link.announce |= link.told.is_some_and(|told| told.0 < vdl));
     }
 
-    /// A restart may have lowered them.
+    /// Records the VDL and read floor that a segment has reported. A restart may have lowered them.
     pub(super) fn take_positions(&mut self, status: &Status) {
         if let Some(link) = self.link(status.from.segment) {
             link.confirmed =
@@ -328,10 +332,10 @@ impl Group {
         }
     }
 
-    /// Recomputes PGCL. Returns whether it moved.
+    /// Recomputes PGCL. Returns whether it advanced.
     #[inline]
     pub(super) fn raise_pgcl(&mut self, bugs: Bugs) -> bool {
-        // Of a batch's acknowledgements only the one that completes a quorum can move it.
+        // Of a batch's acknowledgements, only the one that completes a quorum can advance PGCL.
         let ahead = self.links.iter().filter(|link| link.scl > self.pgcl).count();
         (ahead >= self.membership.write().fewest_segments() || bugs.has(Planted::AckAtReadQuorum))
             && self.evaluate_quorums(bugs)
@@ -366,8 +370,8 @@ impl Group {
         true
     }
 
-    /// Drops batches that a write quorum holds and that no connected segment still has to be sent, or that
-    /// are too many to be kept for it.
+    /// Drops the batches that a write quorum has, unless a connected segment still needs them and they fit in
+    /// `max_bytes`.
     #[inline]
     pub(super) fn release_stragglers(&mut self, max_bytes: u64) {
         while self.covered > 0 {
@@ -393,7 +397,7 @@ impl Group {
         WriterEvent::Wake(from)
     }
 
-    /// The history is durable at the segment; its membership may still have to be asked for.
+    /// Records that the history is durable on the segment. Its membership may still have to be queried.
     pub(super) fn has_history(&mut self, from: Address) -> WriterEvent {
         let Some(link) = self.link(from.segment) else { return WriterEvent::Nothing };
         if !matches!(link.state, LinkState::WritingHistory { .. }) {
@@ -403,7 +407,7 @@ impl Group {
         WriterEvent::Wake(from)
     }
 
-    /// The segment has the history, and told the epoch of its membership.
+    /// Records that the segment has the history, and has reported this membership epoch.
     pub(super) fn is_up_to_date(&mut self, from: Address, membership: MembershipEpoch) -> WriterEvent {
         let newest = self.pending.as_ref().unwrap_or(&self.membership).epoch();
         let first_seq = self.first_seq;
@@ -427,14 +431,14 @@ impl Group {
         } else {
             link.state = LinkState::Ready;
             link.next_seq = first_seq;
-            // In an idle group nothing else tells it how much there is to hold.
+            // In an idle group, nothing else informs the new segment of the positions that it must reach.
             link.announce |= is_newcomer;
             self.settle_membership();
         }
         WriterEvent::Wake(from)
     }
 
-    /// Why a segment did not take what it was sent, and what to do about it.
+    /// Handles a segment's rejection, according to its reason.
     pub(super) fn on_refused(&mut self, refused: &Refused) -> WriterEvent {
         let from = refused.from;
         let Some(link) = self.link(from.segment) else { return WriterEvent::Nothing };
@@ -452,7 +456,7 @@ impl Group {
                 WriterEvent::SegmentFailed(from, refused.reason)
             }
             Refusal::BadRecords | Refusal::WrongPage => WriterEvent::Contradiction(from),
-            // Sent again by a later tick: the segment has no room for it now, or answered something else.
+            // A later tick resends. The segment has no space right now, or the rejection was for another request.
             _ => WriterEvent::Nothing,
         }
     }
@@ -496,7 +500,8 @@ impl Group {
         }
     }
 
-    /// Puts the pending membership in force once its epoch is on a write quorum of both, or on the survivors of a repair.
+    /// Makes the pending membership take effect once its epoch is on a write quorum of both memberships, or on a
+    /// repair's survivors.
     fn settle_membership(&mut self) {
         let Some(pending) = &self.pending else { return };
         let links = &self.links;
@@ -509,7 +514,7 @@ impl Group {
         if is_settled {
             let settled = Arc::clone(pending);
             self.links.retain(|l| settled.member(l.segment).is_some());
-            // The new segments of a repair hear from the writer only now.
+            // The writer connects to a repair's new segments only now.
             for member in settled.members() {
                 if self.link(member.segment).is_none() {
                     self.links.push(Link::new(member, settled.epoch()));

@@ -1,4 +1,4 @@
-//! One segment as the writer sees it: is it up to date, what was it sent, how far is it.
+//! The writer's state for one segment: whether it is up to date, what it was sent, and its positions.
 
 use super::*;
 
@@ -6,7 +6,7 @@ use crate::geometry::Member;
 use crate::ids::{RequestId, SegmentId};
 use redoubt_page::MembershipEpoch;
 
-/// What every send carries.
+/// The writer's state that is needed to build any message to a segment.
 pub(super) struct SendContext<'a> {
     pub(super) request: RequestId,
     pub(super) volume_epoch: VolumeEpoch,
@@ -15,19 +15,19 @@ pub(super) struct SendContext<'a> {
     pub(super) read_floor: Lsn,
 }
 
-/// What the segment has to have before it takes records. Each question is sent once, and again by a tick
-/// that finds it unanswered.
+/// The handshake step that a segment must complete before it accepts records. Each request is sent once, and again by
+/// any tick that finds it without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LinkState {
-    /// Not connected, or not able to serve.
+    /// The segment is not connected, or cannot serve requests.
     Down,
-    /// To be asked for its positions.
+    /// The segment's positions must be queried.
     Asking { sent: bool },
-    /// To be given the history.
+    /// The history must be written to the segment.
     WritingHistory { sent: bool },
-    /// To be given the membership.
+    /// The membership must be written to the segment.
     WritingMembership { sent: bool },
-    /// Takes records.
+    /// The segment accepts records.
     Ready,
 }
 
@@ -38,21 +38,22 @@ pub(super) struct Link {
     pub(super) state: LinkState,
     /// The highest SCL acknowledged under this writer's epoch.
     pub(super) scl: Lsn,
-    /// The newest membership that the segment has said is durable there.
+    /// The newest membership epoch that the segment has reported as durable.
     pub(super) membership_epoch: MembershipEpoch,
-    /// The batch to send next, counted from the group's first.
+    /// The sequence number of the next batch to send, counted from the group's first.
     pub(super) next_seq: u64,
-    /// Positions are to be sent even without records.
+    /// Whether the positions must be sent even without records.
     pub(super) announce: bool,
-    /// The VDL and read floor that it should have, unless a message was lost,
+    /// The VDL and read floor that the segment should have, unless a message was lost.
     pub(super) told: Option<(Lsn, Lsn)>,
-    /// and those that it last said it has. Nothing while it needs positions to count in quorums.
+    /// The VDL and read floor that the segment last reported. `None` while it still needs positions to count in
+    /// quorums.
     pub(super) confirmed: Option<(Lsn, Lsn)>,
-    /// It is to be asked for them.
+    /// Whether the segment's positions must be queried.
     pub(super) probe: bool,
-    /// It was among those that made PGCL rise last.
+    /// Whether the segment was among those that last advanced PGCL.
     pub(super) leads: bool,
-    /// The SCL at the last tick, and whether something had been sent by then.
+    /// The segment's SCL at the last tick, used to detect a lack of progress. `None` after a resend or a disconnect.
     pub(super) ticked: Option<Lsn>,
 }
 
@@ -79,7 +80,7 @@ impl Link {
         matches!(self.state, LinkState::Ready)
     }
 
-    /// Whether the state itself has something to send.
+    /// Whether a handshake request is waiting to be sent.
     #[inline]
     pub(super) fn has_question(&self) -> bool {
         matches!(
@@ -90,7 +91,7 @@ impl Link {
         )
     }
 
-    /// The message that the state asks for.
+    /// Returns the handshake request for the current state, unless it was sent already.
     pub(super) fn take_question(
         &mut self,
         to: Address,
@@ -117,8 +118,8 @@ impl Link {
         }
     }
 
-    /// An unanswered question is asked again. Returns whether records should be sent again instead: the
-    /// segment takes them, and its SCL has not moved since the last tick.
+    /// Schedules a handshake request without a response to be resent. Returns whether records should be resent instead,
+    /// because the segment is ready but its SCL has not advanced since the last tick.
     pub(super) fn on_tick(&mut self) -> bool {
         match &mut self.state {
             LinkState::Asking { sent }

@@ -1,4 +1,4 @@
-//! The writer's positions, for those who ask, and the order that they keep.
+//! Accessors for the writer's positions, and the invariants between them.
 
 use super::*;
 
@@ -6,34 +6,34 @@ use crate::geometry::Member;
 use crate::ids::SegmentId;
 use crate::throttle::Backlog;
 
-/// What a writer knows of one segment.
+/// The writer's view of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentView {
-    /// The segment.
+    /// The segment's ID.
     pub segment: SegmentId,
-    /// Its SCL, as last heard under the writer's epoch.
+    /// The segment's SCL, as last reported under the writer's epoch.
     pub scl: Lsn,
-    /// Whether it is connected and up to date with history and membership.
+    /// Whether the segment is connected and has the current history and membership.
     pub ready: bool,
 }
 
 impl WriterCore {
-    /// The writer's incarnation.
+    /// The writer's volume epoch.
     pub fn volume_epoch(&self) -> VolumeEpoch {
         self.volume_epoch
     }
 
-    /// The history under which this writer allocates.
+    /// The truncation history under which this writer allocates LSNs.
     pub fn history(&self) -> &Arc<History> {
         &self.history
     }
 
-    /// The newer epoch that ended this writer, if one did.
+    /// The newer epoch that has fenced this writer, if any.
     pub fn fenced_by(&self) -> Option<VolumeEpoch> {
         self.fenced_by
     }
 
-    /// The highest consistency point at or below VCL: durable, and what readers see.
+    /// The highest consistency point at or below VCL. It is durable, and is the position that readers see.
     pub fn vdl(&self) -> Lsn {
         self.vdl
     }
@@ -43,17 +43,17 @@ impl WriterCore {
         self.vcl
     }
 
-    /// The LSN that the next record gets.
+    /// The LSN that the next record will get.
     pub fn next_lsn(&self) -> Lsn {
         self.next
     }
 
-    /// The lowest read point announced.
+    /// The read floor: the lowest read point announced to the segments.
     pub fn read_floor(&self) -> Lsn {
         self.read_floor
     }
 
-    /// LSNs are allocated up to the allocation limit above this.
+    /// The LSN above which up to the allocation limit of LSNs may be allocated.
     pub fn allocation_base(&self) -> Lsn {
         self.vdl.max(self.history.end())
     }
@@ -68,12 +68,12 @@ impl WriterCore {
         Backlog { last: self.last, bytes: self.unacked_bytes }
     }
 
-    /// The cap on [`WriterCore::unacked_bytes`].
+    /// The limit on [`WriterCore::unacked_bytes`].
     pub fn max_unacked_bytes(&self) -> u64 {
         self.max_unacked_bytes
     }
 
-    /// How many protection groups there are.
+    /// The number of protection groups.
     pub fn group_count(&self) -> usize {
         self.groups.len()
     }
@@ -83,35 +83,35 @@ impl WriterCore {
         self.groups.get(pg.get() as usize).map(Group::pgcl)
     }
 
-    /// The group's last record at or below the current VDL. Good for any read point up to that VDL; one
-    /// taken *before* the read point was established is not good for it (rule 14).
+    /// The group's last record at or below the current VDL. It is valid for any read point up to that VDL, but a tail
+    /// obtained *before* the read point was established is not valid for it (rule 14).
     pub fn pg_tail(&self, pg: PgId) -> Option<Lsn> {
         self.groups.get(pg.get() as usize).map(Group::tail)
     }
 
-    /// The membership in force for the group.
+    /// The group's membership that is currently in effect.
     pub fn membership(&self, pg: PgId) -> Option<&Arc<Membership>> {
         self.groups.get(pg.get() as usize).map(Group::membership)
     }
 
-    /// The newest membership that this writer was told of, in force or on its way there.
+    /// The newest membership that this writer has been given, whether in effect or still being installed.
     pub fn newest_membership(&self, pg: PgId) -> Option<&Arc<Membership>> {
         self.groups.get(pg.get() as usize).map(Group::newest_membership)
     }
 
-    /// The group's segments, those joining and leaving included.
+    /// The group's segments, including those that are joining or leaving.
     pub fn segments(&self, pg: PgId) -> impl Iterator<Item = SegmentView> {
         self.groups.get(pg.get() as usize).into_iter().flat_map(Group::segments)
     }
 
-    /// The page read to send to a segment for a read point at or below VDL, if the segment is known to be
-    /// complete that far. A segment that is not may still be asked, and says so itself.
+    /// The segments that are known to be complete up to a read point at or below VDL. Other segments may still be
+    /// tried, and reject the read if they are behind.
     pub fn complete_segments(&self, pg: PgId, read_point: Lsn) -> impl Iterator<Item = SegmentId> {
         let needed = self.pg_tail(pg).map_or(Lsn::MAX, |tail| tail.min(read_point));
         self.segments(pg).filter(move |s| s.ready && s.scl >= needed).map(|s| s.segment)
     }
 
-    /// Whether a member takes records, and holds all that was durable when it joined (rule 8).
+    /// Whether a member accepts records, and has everything that was durable when it joined (rule 8).
     pub(crate) fn has_joined(&self, pg: PgId, member: &Member) -> bool {
         let durable = self.pg_tail(pg).map(|tail| (self.vdl, tail));
         self.segments(pg).any(|s| {
@@ -119,13 +119,13 @@ impl WriterCore {
         })
     }
 
-    /// The fencing numbers for requests to a segment.
+    /// The epochs to send with requests to a segment.
     pub fn epochs(&self, to: Address) -> Option<Epochs> {
         let membership = self.groups.get(to.pg.get() as usize)?.membership_epoch_of(to.segment)?;
         Some(Epochs { volume: self.volume_epoch, membership })
     }
 
-    /// The order of all positions: `read floor <= VDL <= VCL < next LSN <= base + limit + 1`.
+    /// Asserts the order of the positions: `read floor <= VDL <= VCL < next LSN <= base + limit + 1`.
     pub(super) fn check_order(&self) {
         let (floor, vdl, vcl, next) = (self.read_floor, self.vdl, self.vcl, self.next);
         assert!(floor <= vdl, "the read floor {floor} is above VDL {vdl}");

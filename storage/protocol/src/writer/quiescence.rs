@@ -1,24 +1,26 @@
-//! Idle groups are told nothing (rule 29).
+//! Quiescence: the writer sends nothing to idle groups (rule 29).
 //!
-//! A segment has no use for a VDL or a read floor above its group's last record. Once every connected segment has confirmed both,
-//! the group is *quiescent*: ticks pass it by until it gets a record, a connection, a membership or a message.
+//! A segment does not need a VDL or a read floor above its group's last record. Once every connected segment has
+//! confirmed both, the group is *quiescent*, and ticks skip it until it gets a record, a connection, a membership or a
+//! message.
 
 use super::*;
 
 impl WriterCore {
-    /// The groups that are not quiescent. No other has anything to send.
+    /// The groups that are not quiescent. No other group has anything to send.
     pub fn awake_groups(&self) -> &[PgId] {
         &self.awake
     }
 
-    /// To be called at an interval of the driver's choice (some round trips): whatever was sent to a segment
-    /// that made no progress since the last call is sent again, so that no lost message stays lost.
+    /// Resends to each segment that has made no progress since the last call, so that lost messages are recovered. Call
+    /// this every few round trips.
     pub fn on_tick(&mut self) {
         self.awake.iter().for_each(|pg| self.groups[pg.get() as usize].on_tick());
     }
 
-    /// Sends VDL, tail and floor to the segments that have a use for them, even if no record follows. Those that have been sent
-    /// them are asked to confirm. A driver that can lose messages calls it at an interval.
+    /// Sends the VDL, tail and read floor to the segments that need them, even if no record follows, and requests
+    /// confirmation from those that were already sent them. A driver that can lose messages must call this
+    /// periodically.
     pub fn announce_positions(&mut self) {
         self.awake.retain(|pg| {
             let group = &mut self.groups[pg.get() as usize];
@@ -27,7 +29,8 @@ impl WriterCore {
         });
     }
 
-    /// Tells a group the VDL although it may be idle. Without a quorum, only that shows a salvage that it lacks nothing.
+    /// Sends the VDL to a group even if it is idle. Without a quorum, this is the only evidence for a salvage that the
+    /// group lacks no records.
     pub fn refresh_positions(&mut self, pg: PgId) {
         let vdl = self.vdl;
         self.wake(pg).into_iter().for_each(|group| group.refresh_positions(vdl));

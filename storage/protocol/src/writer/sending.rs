@@ -1,10 +1,10 @@
-//! What is sent next: to one segment, or to all of a group that are due in one pass.
+//! Selects the next messages to send, either to one segment or in one pass to all due segments of a group.
 
 use super::*;
 
 use crate::ids::RequestId;
 
-/// Segments of one group, by their places in it. Good only until the writer takes its next event.
+/// A set of one group's segments, by index. It is only valid until the writer handles its next event.
 #[derive(Clone, Copy, Debug)]
 pub struct DueSegments {
     pg: PgId,
@@ -12,22 +12,21 @@ pub struct DueSegments {
 }
 
 impl DueSegments {
-    /// Whether there are none.
+    /// Whether the set is empty.
     pub fn is_empty(self) -> bool {
         self.links == 0
     }
 }
 
 impl WriterCore {
-    /// What is to be sent to a segment next, if anything: call when its connection has room, until nothing
-    /// comes back.
+    /// The next message for a segment, if any. Call this while its connection has capacity, until it returns `None`.
     pub fn poll_send(&mut self, to: Address) -> Option<Message> {
         let (links, mut next) = (self.groups.get(to.pg.get() as usize)?.link_bit(to.segment), None);
         self.send_next(DueSegments { pg: to.pg, links }, |_, message| next = Some(message));
         next
     }
 
-    /// Gives `send` the next message for each of these segments that has one.
+    /// Passes the next message for each of these segments to `send`, if it has one.
     pub fn send_next(
         &mut self,
         DueSegments { pg, mut links }: DueSegments,
@@ -51,23 +50,23 @@ impl WriterCore {
         group.release_stragglers(self.max_straggler_bytes);
     }
 
-    /// The segments of a group on wanted nodes for which `has_pending` and `is_due` are true.
+    /// The segments of a group for which `has_pending` and `is_due` are true, on nodes that pass `accepts_node`.
     pub fn due_segments(&self, pg: PgId, pace: Pace, wanted: impl Fn(NodeId) -> bool) -> DueSegments {
         let group = self.groups.get(pg.get() as usize).filter(|_| self.fenced_by.is_none());
         DueSegments { pg, links: group.map_or(0, |group| group.due_links(pace, self.bugs, wanted)) }
     }
 
-    /// Those of them for which both are still true.
+    /// The segments in `due` for which `has_pending` and `is_due` are still true.
     pub fn still_due(&self, due: DueSegments, pace: Pace) -> DueSegments {
         DueSegments { links: due.links & self.due_segments(due.pg, pace, |_| true).links, ..due }
     }
 
-    /// Whether a driver that keeps this pace calls `poll_send` for a segment now.
+    /// Whether a driver with this pace should call `poll_send` for a segment now.
     pub fn is_due(&self, to: Address, pace: Pace) -> bool {
         self.groups.get(to.pg.get() as usize).is_some_and(|group| group.is_due(to.segment, pace, self.bugs))
     }
 
-    /// Whether `poll_send` would return something.
+    /// Whether `poll_send` would return a message.
     pub fn has_pending(&self, to: Address) -> bool {
         let group = self.groups.get(to.pg.get() as usize);
         self.fenced_by.is_none() && group.is_some_and(|g| g.has_pending(to.segment))
