@@ -1,4 +1,5 @@
-//! The writer's thread that keeps the archive. It throttles writers that outrun it, and never stops them.
+//! The archiver: a background thread of the writer that maintains the archive. It throttles writes when it falls
+//! behind, but never blocks them.
 
 mod pin;
 mod shift;
@@ -25,77 +26,77 @@ use crate::retention::Limits;
 pub use pin::LogPin;
 use shift::{Scrub, Shift};
 
-/// How often the thread looks for work, and tries a store that has failed.
+/// How often the thread polls for work, and retries after a store failure.
 const LOOK: Duration = Duration::from_secs(1);
-/// How often a failure that lasts is logged.
+/// How often a persistent failure is logged again.
 const REMINDER: Duration = Duration::from_secs(60);
-/// How often a writer says in the owner's object how far it has archived.
+/// How often the writer records its archiving progress in the `owner` object.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);
-/// How long a server that stops waits for a store that is slow,
+/// How long a server that is shutting down waits for a slow store.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
-/// and after how long without an answer the store is taken to hang.
+/// The store is considered hung after this long without a response.
 const SILENCE_LIMIT: Duration = Duration::from_secs(5);
-/// How long a writer waits when clients may be waiting for the next one.
+/// How long a stopping writer waits for the archiver when clients may be waiting for the next writer.
 const SHORT_LIMIT: Duration = Duration::from_secs(2);
-/// Who waits for a base backup under way is not told of failures that end within this time.
+/// A request that waits for a running base backup fails only if archiving has been failing for this long.
 const BASE_PATIENCE: Duration = Duration::from_secs(120);
-/// A store that is silent for so long slows writers no more.
+/// Write throttling is lifted when the store has not responded for this long.
 const THROTTLE_LEASE: Duration = Duration::from_secs(10);
-/// So many conflicts in a row are tried again at once: a deposed writer causes some.
+/// This many consecutive conflicts are retried immediately, because a deposed writer can cause a few.
 const CONFLICTS: u32 = 4;
 
-/// Why a writer ends.
+/// The reason why the writer is stopping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// Another takes over at once, and archives the rest.
+    /// Another writer takes over immediately and archives the remaining log.
     Handover,
-    /// It is told to stop. Another takes over, unless that is being stopped too.
+    /// This writer was asked to stop. Another takes over, unless it is being stopped too.
     Resign,
-    /// The next one starts when a client comes.
+    /// The cluster is pausing. The next writer starts when a client connects.
     Pause,
-    /// The cluster stops. Standbys are told that they have everything.
+    /// The whole cluster is stopping. The last object is marked so that standbys can see that the log is complete.
     Final,
 }
 
-/// What the archiver asks of the server.
+/// The interface through which the archiver calls the server.
 pub trait Host: Send + 'static {
-    /// The settings as they are now.
+    /// Returns the current archive settings.
     fn limits(&self) -> Limits;
-    /// The rate to which writers are slowed while the archive is behind, if they are.
+    /// Returns the rate to which writes are throttled while the archive is behind, or `None` if throttling is off.
     fn throttle_bytes_per_s(&self) -> Option<NonZeroU64>;
-    /// The configuration files as they are now.
+    /// Returns the current configuration files.
     fn files(&self) -> Files;
-    /// The format of the data directory.
+    /// Returns the format version of the data directory.
     fn format_version(&self) -> u32;
-    /// How many pages a volume has used, by its first page.
+    /// Returns the number of pages that a volume has used, given its page 0.
     fn pages_in_use(&self, first: &Page) -> u64;
-    /// How commits are recognised in the log.
+    /// Returns the function that extracts commit times from log records.
     fn commit_time(&self) -> CommitTime;
-    /// The volume is archived in this folder of the location.
+    /// Records the folder, within the archive location, that this volume is archived in.
     ///
     /// # Errors
     /// When the metadata store fails.
     fn note_folder(&self, folder: &str) -> Result<()>;
-    /// The archive has all that earlier writers committed.
+    /// Called once the archive contains everything that earlier writers committed.
     fn note_caught_up(&self);
-    /// What tells this cluster from its copies.
+    /// Returns the identity that distinguishes this cluster from its copies.
     fn home(&self) -> ClusterHome;
 }
 
-/// What can be waited for. The answer is a position that can be restored, not below the durable end at the time of asking.
+/// A request to the archiver. The response is a restorable LSN at or above the VDL at the time of the request.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub enum Request {
-    /// No more than that.
+    /// Only archive the log up to the current VDL.
     Flush,
-    /// The position is given this name.
+    /// Create a restore point with this name.
     Point(String),
-    /// A base backup is made, or the one under way finished.
+    /// Take a base backup, or finish the one in progress.
     Base,
-    /// The same, but not an incremental one.
+    /// Like `Base`, but the backup must be full, not incremental.
     FullBase,
-    /// The operator declares this cluster the primary, whichever copy has claimed its folder too.
+    /// The operator declares this cluster the primary, even if a copy of it has also claimed its archive folder.
     Claim,
-    /// The configuration files are archived again and a full base backup is begun, unless one is under way.
+    /// Archive the configuration files again, and start a full base backup unless one is in progress.
     Renew,
 }
 
@@ -105,67 +106,68 @@ impl Request {
     }
 }
 
-/// How the archiver is doing.
+/// The archiver's progress and error counters.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
-    /// Where the newest window begins; nothing until its base backup is done.
+    /// The start of the newest restore window, or `None` until its base backup has finished.
     pub restorable_from: Option<Moment>,
-    /// How far the log is archived, and when that was last all of it.
+    /// The end of the archived log, and the last time at which that was also the end of the durable log.
     pub archived: Moment,
     /// The archive's size.
     pub bytes: u64,
-    /// Objects of the log that this writer has archived.
+    /// The number of log objects that this writer has archived.
     pub archived_count: u64,
-    /// The last of them, and when.
+    /// The log object archived most recently, and when.
     pub last_archived: Option<(Name, Time)>,
-    /// Attempts that have failed.
+    /// The number of failed archiving attempts.
     pub failed_count: u64,
-    /// When the last one did.
+    /// The time of the last failed attempt.
     pub last_failed: Option<Time>,
-    /// What is wrong, while something is.
+    /// The current error, while archiving is failing.
     pub error: Option<String>,
-    /// How often records were gone before they could be archived.
+    /// How many times records were discarded before they could be archived.
     pub gap_count: u64,
-    /// How long writers have waited for the archive, added up.
+    /// The total time for which writes were throttled for the archive.
     pub throttled: Duration,
-    /// Objects that were found damaged when they were read back.
+    /// The number of objects found damaged when they were read back.
     pub damaged_count: u64,
-    /// Those of them that were replaced.
+    /// The number of damaged objects that were replaced.
     pub repaired_count: u64,
-    /// Those that could not be, and have not expired.
+    /// The number of damaged objects that could not be replaced and have not expired yet.
     pub unrepaired_count: u64,
-    /// What the scrub has read.
+    /// The number of bytes that the scrub has read.
     pub scrubbed_bytes: u64,
-    /// Why objects do not expire or are not read back, while the log is archived all the same.
+    /// The error that prevents expiry or scrubbing, if any. The log is still archived in that case.
     pub review_error: Option<String>,
-    /// Since when the thread has been working without getting an object archived.
+    /// Since when the thread has been working without completing an object.
     busy_since: Option<Instant>,
 }
 
 type Asked = (Request, Sender<Result<Lsn>>);
 
 enum Call {
-    /// Many records have gathered.
+    /// Wakes the thread because many records have accumulated.
     Look,
     Ask(Asked),
-    /// Answered if everything is archived.
+    /// Stops the thread. A reply is sent only if everything was archived.
     Stop(Stop, Sender<()>),
 }
 
-/// The way to the thread. Clones share it.
+/// A handle to the archiver thread. Clones share the thread.
 #[derive(Clone)]
 pub struct Archiver {
     calls: Sender<Call>,
     status: Arc<Mutex<Status>>,
-    /// It outlives the thread, which may end before all is archived.
+    /// Held here so that the pin outlives the thread, which may exit before everything is archived.
     _pin: LogPin,
 }
 
 impl Archiver {
-    /// Begins where the volume's archive ends. Up to `buffer_bytes` of records wait in memory for a slow store.
+    /// Starts archiving from the current end of the volume's archive. Up to `buffer_bytes` of records are buffered in
+    /// memory when the store is slow.
     ///
     /// # Errors
-    /// When there is no thread to be had. A store that fails is tried again and again.
+    /// When the thread cannot be spawned. Store failures are retried indefinitely.
     pub fn start(
         volume: &Volume,
         pin: LogPin,
@@ -199,19 +201,19 @@ impl Archiver {
         Ok(Self { calls, status, _pin: pin })
     }
 
-    /// How it is doing.
+    /// Returns the archiver's current status.
     pub fn status(&self) -> Status {
         self.status.lock().clone()
     }
 
-    /// Where the answer will come. None does when the archiver has stopped.
+    /// Submits a request and returns the channel for its response. No response arrives if the archiver has stopped.
     pub fn ask(&self, request: Request) -> Receiver<Result<Lsn>> {
         let (answer, answered) = mpsc::channel();
         let _stopped = self.calls.send(Call::Ask((request, answer)));
         answered
     }
 
-    /// Asks, and waits for the answer.
+    /// Submits a request and waits for the response.
     ///
     /// # Errors
     /// When the store fails, or the archiver has stopped.
@@ -219,8 +221,8 @@ impl Archiver {
         self.ask(request).recv().map_err(|_| ArchiveError::Refused("the archiver has stopped".into()))?
     }
 
-    /// Archives what has been appended, and ends the thread. Returns whether that was done in time; the next writer
-    /// archives what is left.
+    /// Archives all appended log and stops the thread. Returns whether that finished in time; otherwise the next writer
+    /// archives the rest.
     pub fn stop(&self, stop: Stop) -> bool {
         let ((done, wait), begun) = (mpsc::channel(), Instant::now());
         drop(self.calls.send(Call::Stop(stop, done)));
@@ -240,8 +242,9 @@ impl Archiver {
         false
     }
 
-    /// The same for a command. If no writer follows, nobody is waiting and nobody archives the rest, so a slow store gets
-    /// all the time that it needs. One that is failing has had its time.
+    /// Like `stop`, for a command-line operation. If no writer follows, no client is waiting and nothing else would
+    /// archive the rest, so this waits for a slow store without a timeout. A store that is already failing gets only
+    /// the normal timeout.
     pub fn stop_after_command(&self, stop: Stop) -> bool {
         if stop != Stop::Final || self.status().error.is_some() {
             return self.stop(stop);
@@ -251,11 +254,11 @@ impl Archiver {
     }
 }
 
-/// What the thread has for as long as it lives.
+/// The state that lasts for the whole life of the archiver thread.
 struct Worker {
     identity: ArchiveWriter,
     pin: LogPin,
-    /// Whether a base backup was under way at the last turn.
+    /// Whether a base backup was in progress in the last iteration.
     is_copying: Cell<bool>,
     volume: Volume,
     follower: Follower,
@@ -283,7 +286,8 @@ impl Worker {
             if self.volume.ended().is_some() || matches!(stop, Some((Stop::Handover, _))) {
                 break;
             }
-            // Until the opening has its write quorum, another opener may void records below this VDL.
+            // Until recovery has reached its write quorum, another recovering writer may truncate records below this
+            // VDL.
             if self.volume.is_recovering() {
                 pause = LOOK / 10;
                 continue;
@@ -311,7 +315,8 @@ impl Worker {
         }
     }
 
-    /// After a failure nobody knows what the store holds, so the next shift begins with a listing.
+    /// Runs `work` in the current archive session, starting one if needed. After a failure the store's contents are
+    /// unknown, so the next session starts by listing them.
     fn in_shift<'a>(
         &'a self,
         shift: &mut Option<Shift<'a>>,
@@ -330,9 +335,10 @@ impl Worker {
         }
     }
 
-    /// The present. It may be archived once the clock's watch is owed nothing.
+    /// Returns the current time and VDL. The stamp may be archived once the clock watch has no pending clock-jump
+    /// stamps.
     fn read_clock(&self) -> Stamp {
-        // The clock comes first: whatever was acknowledged before that time is at or below this VDL.
+        // Read the clock first, so that every commit acknowledged before that time is at or below this VDL.
         let (time, monotonic) = (Time::now(), self.started.elapsed());
         let now = Stamp { lsn: self.volume.vdl(), time_us: time.0, epoch: self.identity.epoch };
         if let Some(jump_us) = self.clock.borrow_mut().observe(now, monotonic.as_micros() as i64) {
@@ -341,7 +347,7 @@ impl Worker {
         now
     }
 
-    /// For whenever the store is seen to work.
+    /// Renews the lease on write throttling. Called whenever the store is seen to be working.
     fn renew_throttle(&self) {
         self.follower
             .set_backpressure(self.host.throttle_bytes_per_s().map(Backpressure::Archive), THROTTLE_LEASE);

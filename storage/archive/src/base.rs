@@ -1,5 +1,5 @@
-//! A base backup: every page, each as of whenever it was read. The records of the meantime make them consistent.
-//! An incremental one reads and stores only the pages that the log names since its parent, a full one, began.
+//! Base backups. Each page is copied as of the time it is read, and the log written during the backup makes the copies
+//! consistent. An incremental backup reads and stores only the pages changed since its parent, a full backup, started.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,15 @@ use crate::parallel::ahead;
 use crate::replay::records_above;
 use crate::store::Store;
 
-/// Object `n` has those of the pages from `n` times this on that were ever written.
+/// Pages per part of a backup. Image object `n` holds the initialised pages of the range that starts at `n *
+/// PART_PAGES`.
 pub(crate) const PART_PAGES: u64 = 512;
-/// Pages asked for together.
+/// The number of pages per read request.
 pub(crate) const READ_PAGES: usize = 32;
-/// Objects of the log that are read in one turn of the archiver.
+/// The number of log objects scanned per iteration of the archiver.
 const SCAN_OBJECTS: usize = 16;
 
-/// What a restored volume is made like.
+/// The format and geometry with which a restored volume is created.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Manifest {
     /// The format of the data directory.
@@ -30,19 +31,19 @@ pub struct Manifest {
     pub segment_pages: u64,
 }
 
-/// The content of an object of [`Kind::Base`]. Format 3 wrote only `manifest`.
+/// The content of an [`ObjectKind::Base`] object. Format 3 wrote only `manifest`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Contents {
     #[serde(flatten)]
     pub(crate) manifest: Manifest,
-    /// Its objects and its parent's, with their sizes.
+    /// The image objects of the backup and of its parent, with their sizes.
     pub(crate) objects: Option<Vec<(Name, u64)>>,
-    /// The pages of an incremental one.
+    /// For an incremental backup, the pages that it contains.
     pub(crate) changed: Option<PageSet>,
 }
 
 impl Contents {
-    /// The objects of the base backup, by parts. Pages in a later one replace those in an earlier one.
+    /// Returns the backup's image objects in order of parts. Pages in a later object replace those in an earlier one.
     pub(crate) fn images(&self, base: &Name) -> Vec<Name> {
         match &self.objects {
             Some(objects) => objects.iter().map(|(name, _)| *name).collect(),
@@ -51,7 +52,7 @@ impl Contents {
     }
 }
 
-/// A bitmap for each part that has any of the pages.
+/// A set of page numbers, stored as one bitmap for each non-empty part.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct PageSet(BTreeMap<u64, [u64; PART_PAGES as usize / 64]>);
 
@@ -70,13 +71,13 @@ impl PageSet {
     }
 }
 
-/// A base backup under way.
+/// A base backup in progress.
 pub(crate) struct Copying {
-    /// Its name, but for where and when it ends. The parts below `part` are done.
+    /// The backup's name, without its final end LSN and time. The parts below `name.part` are finished.
     pub(crate) name: Name,
-    /// Pages that the volume gains meanwhile are in the log from their first record on.
+    /// The number of pages to copy. Pages added during the backup are fully covered by the log.
     page_count: u64,
-    /// For an incremental one: the pages with records from its parent's beginning up to `scanned`.
+    /// For an incremental backup, the pages changed between the start of its parent and `scanned`.
     changed: Option<PageSet>,
     scanned: Lsn,
 }
@@ -86,7 +87,8 @@ impl Copying {
         Self { name, page_count, changed: None, scanned: name.after }
     }
 
-    /// Goes on from the pages of the newest base backup; nothing if that does not tell them.
+    /// Starts an incremental backup from the changed-page set of the newest base backup. Returns `None` if that set is
+    /// not available.
     pub(crate) fn incremental(
         name: Name,
         page_count: u64,
@@ -102,13 +104,14 @@ impl Copying {
         Ok(changed.is_some().then_some(Self { name, page_count, changed, scanned: newest.after }))
     }
 
-    /// Whether it is known which pages to read.
+    /// Whether the log scan has finished, so that the set of pages to copy is known.
     pub(crate) fn is_scanned(&self) -> bool {
         self.scanned >= self.name.after
     }
 
-    /// Reads more of the log. Returns whether it should stay incremental: not after a gap, nor when a third of the pages
-    /// have changed. Freed ones count, so that a large table that was dropped leaves the archive.
+    /// Scans more of the log for changed pages. Returns whether the backup should stay incremental: false after a gap,
+    /// or when a third of the pages have changed. Freed pages count as changed, so that a large dropped table
+    /// eventually leaves the archive.
     pub(crate) fn scan(&mut self, store: &Store, catalog: &Catalog) -> Result<bool> {
         let (from, changed) = (self.scanned, self.changed.get_or_insert_default());
         let is_needed = |log: &&Name| log.after.max(from) < log.upto.min(self.name.after);
@@ -122,7 +125,7 @@ impl Copying {
         Ok(self.scanned > from && changed.count() <= self.page_count / 3)
     }
 
-    /// The name and the content of the next object, and the highest LSN in it; nothing after the last.
+    /// Returns the name, content and highest page LSN of the next image object, or `None` after the last.
     pub(crate) fn next_part(
         &mut self,
         follower: &Follower,
@@ -140,7 +143,7 @@ impl Copying {
         Ok(Some((self.name.images(part), content, highest)))
     }
 
-    /// Its name, but for where and when it ends, and its content.
+    /// Returns the backup's name, without its end LSN and time, and the content of its manifest object.
     pub(crate) fn finish(self, manifest: Manifest, catalog: &Catalog) -> (Name, Contents) {
         let name = Name { part: self.part_count(), ..self.name };
         let objects =
@@ -162,7 +165,7 @@ impl Copying {
     }
 }
 
-/// The content of an object of images with these pages as they are now, and the highest LSN in it.
+/// Reads the current versions of these pages. Returns the content of an image object and the highest page LSN in it.
 pub(crate) fn read_images(follower: &Follower, ids: &[PageId]) -> Result<(Vec<u8>, Lsn)> {
     let (mut content, mut highest) = (Vec::with_capacity(ids.len() * PAGE_BYTES), Lsn::ZERO);
     for ids in ids.chunks(READ_PAGES) {
@@ -175,12 +178,12 @@ pub(crate) fn read_images(follower: &Follower, ids: &[PageId]) -> Result<(Vec<u8
     Ok((content, highest))
 }
 
-/// The pages of a part, in a volume that uses so many.
+/// Returns the page IDs of a part, in a volume that uses `page_count` pages.
 pub(crate) fn pages_of(part: u64, page_count: u64) -> Vec<PageId> {
     (part * PART_PAGES..page_count.min((part + 1) * PART_PAGES)).map(PageId::new).collect()
 }
 
-/// The pages in an object of images, checked and still sealed.
+/// Parses and verifies the pages in an image object. They are returned still sealed.
 pub(crate) fn images_in(name: &Name, content: &[u8]) -> Result<Vec<Page>> {
     let check = |image| {
         let page = Page::from_slice(image).map_err(|error| damaged(name, error))?;

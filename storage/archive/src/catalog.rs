@@ -1,4 +1,5 @@
-//! What an archive holds, and which moments can be restored from that. Only names and sizes are looked at.
+//! The catalog of an archive's objects, and the points in time that can be restored from them. It uses only object
+//! names and sizes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,15 +9,16 @@ use redoubt_page::Lsn;
 use crate::moment::{Moment, Time};
 use crate::name::{Kind, Name};
 
-/// A small file takes a whole block, and a quiet server writes many.
+/// Object sizes are rounded up to this, because a small file takes a whole block and a quiet server writes many small
+/// files.
 const BLOCK_BYTES: u64 = 4096;
 
-/// Every moment from one to another can be restored.
+/// A range in which every point in time can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// The first.
+    /// The earliest restorable point.
     pub from: Moment,
-    /// The last.
+    /// The latest restorable point.
     pub to: Moment,
 }
 
@@ -44,12 +46,12 @@ impl Extend<(Name, u64)> for Catalog {
 }
 
 impl Catalog {
-    /// What all objects take.
+    /// Returns the total size of all objects.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// All objects, by kind.
+    /// Returns the names of all objects, ordered by kind.
     pub fn names(&self) -> impl ExactSizeIterator<Item = &Name> {
         self.objects.keys()
     }
@@ -60,12 +62,12 @@ impl Catalog {
         self.objects.range(first..Name { after: Lsn::MAX, ..first }).map(|(name, _)| name)
     }
 
-    /// What the pages of a base backup take, without its parent's.
+    /// Returns the size of a base backup's image objects, excluding its parent's.
     pub fn base_bytes(&self, base: &Name) -> u64 {
         self.objects.range(base.images(0)..base.images(base.part)).map(|(_, bytes)| bytes).sum()
     }
 
-    /// What can be restored, oldest first. There are several windows when records are missing between them.
+    /// Returns the restore windows, oldest first. There are several if the log has gaps.
     pub fn windows(&self) -> Vec<Window> {
         let mut windows: Vec<Window> = Vec::new();
         for base in self.of(Kind::Base) {
@@ -88,12 +90,12 @@ impl Catalog {
         self.bytes -= self.objects.remove(name).unwrap_or(0);
     }
 
-    /// Adds what another listing has.
+    /// Adds the objects of another catalog.
     pub(crate) fn absorb(&mut self, other: Catalog) {
         self.extend(other.objects);
     }
 
-    /// Takes out the objects that a merge has made superfluous or left unfinished, and returns them.
+    /// Removes and returns the objects that a merge has replaced or left unfinished.
     pub(crate) fn remove_merged(&mut self) -> Vec<Name> {
         let replaced_by = |merged: &Name| {
             let (merged, first) = (*merged, Name { kind: Kind::Log, after: merged.after, ..Name::default() });
@@ -110,12 +112,13 @@ impl Catalog {
         gone
     }
 
-    /// The highest record, whether it can be reached or not.
+    /// Returns the highest archived LSN, whether or not it is restorable.
     pub fn end(&self) -> Lsn {
         self.names().map(|name| name.upto).max().unwrap_or_default()
     }
 
-    /// The log from a position on, up to its first hole. Objects of a deposed writer may overlap its successor's.
+    /// Returns the log objects from an LSN up to the first hole. Objects of a deposed writer may overlap those of its
+    /// successor.
     pub(crate) fn log_from(&self, mut end: Lsn) -> impl Iterator<Item = &Name> {
         self.of(Kind::Log).filter(move |log| {
             let goes_on = (log.after..=log.upto).contains(&end);
@@ -126,14 +129,16 @@ impl Catalog {
         })
     }
 
-    /// What can be restored from a base backup: nothing without the records of the time in which it was made.
+    /// Returns the restore window that starts at a base backup, or `None` if the log written during the backup is
+    /// missing.
     pub(crate) fn window_of(&self, base: &Name) -> Option<Window> {
         let later = |a: Moment, b: Moment| if b.time == Time::MARK { Moment { lsn: b.lsn, ..a } } else { b };
         let ends = self.log_from(base.after).map(Name::end).filter(|end| end.lsn >= base.upto);
         Some(Window { from: base.end(), to: ends.reduce(later)? })
     }
 
-    /// A base backup that was interrupted, with the number of its parts that are done, and the end of the log since it began.
+    /// Returns an interrupted base backup, with `part` set to its number of finished parts, and the end of the log
+    /// since it started.
     pub(crate) fn unfinished_base(&self) -> Option<(Name, Moment)> {
         let first = self.of(Kind::Images).next_back()?.images(0);
         let end = self.log_from(first.after).last()?.end();
@@ -142,7 +147,7 @@ impl Catalog {
             .then_some((Name { kind: Kind::Base, part, ..first }, end))
     }
 
-    /// Stretches of the log that were archived once and are not there.
+    /// Returns the LSN ranges that were once archived but are now missing.
     pub(crate) fn holes(&self) -> Vec<(Lsn, Lsn)> {
         let Some(mut end) = self.of(Kind::Base).next().map(|base| base.after) else { return Vec::new() };
         let known = self.of(Kind::Log).chain(self.of(Kind::Gap)).map(|name| (name.after, name.upto));

@@ -1,4 +1,4 @@
-//! Taking a folder of the archive and keeping it: the driver of [`OwnershipCore`].
+//! Acquires and keeps ownership of an archive folder, by performing the I/O for [`OwnershipCore`].
 
 pub(crate) mod listing;
 
@@ -20,10 +20,10 @@ use crate::restore::CommitTime;
 use crate::store::{Store, VOLUME_PREFIX};
 
 pub(crate) const KEY: &str = "archive";
-/// So many objects of the log are searched for a commit that proves the lineage.
+/// How many log objects are searched for a commit that proves that the archive belongs to this volume's history.
 const PROOF_OBJECTS: usize = 64;
 
-/// Format 3 wrote only the first two fields.
+/// The archive claim as stored in the metadata store. Format 3 wrote only the first two fields.
 #[derive(Serialize, Deserialize)]
 struct StoredClaim {
     folder: String,
@@ -34,22 +34,22 @@ struct StoredClaim {
     left: Option<(u64, StoredDeparture)>,
 }
 
-/// A folder that this writer has taken.
+/// An archive folder that this writer owns.
 pub(crate) struct OwnedFolder {
     pub(crate) name: String,
     pub(crate) store: Store,
     pub(crate) catalog: Catalog,
-    /// Objects that nobody reads, and that are still to be deleted.
+    /// Unused objects that have not been deleted yet.
     pub(crate) garbage: Vec<Name>,
     /// The object that was written last.
     previous: Option<Name>,
-    /// The saved listing that the next writer may believe.
+    /// The saved listing that the next writer may rely on.
     listing: Option<Name>,
     core: OwnershipCore,
 }
 
 impl OwnedFolder {
-    /// Makes one attempt.
+    /// Makes one attempt to acquire ownership of the volume's folder.
     pub(crate) fn take(
         location: &Location,
         follower: &Follower,
@@ -108,7 +108,7 @@ impl OwnedFolder {
                     });
                 }
                 OwnershipStep::Owned(folder) => {
-                    // One that could not be read now must not be believed later.
+                    // A saved listing that could not be read now must not be trusted later.
                     garbage.extend(owner.listing.filter(|_| listing.is_none()));
                     garbage.extend(catalog.remove_merged());
                     let (store, previous) =
@@ -133,10 +133,11 @@ impl OwnedFolder {
         Ok(())
     }
 
-    /// Adds an object of the log that replaces others. Those are deleted later, so that a listing meanwhile has no hole.
+    /// Adds a merged log object. The objects that it replaces are deleted later, so that a concurrent listing shows no
+    /// hole.
     pub(crate) fn put_merged(&mut self, merged: &Merged) -> Result<()> {
         let (newest, times) = (self.previous, merged.name.times());
-        // An interrupted merge may have left it.
+        // An interrupted merge may have left this object behind.
         self.garbage.retain(|name| *name != times);
         let put = self.put_json(times, &merged.ends).and_then(|()| self.put(merged.name, &merged.records));
         self.previous = newest;
@@ -167,7 +168,8 @@ impl OwnedFolder {
         Ok(())
     }
 
-    /// Changes the owner's object. That the owner runs shows that it was a copy which has moved.
+    /// Updates the `owner` object. Also clears a `Moved` departure: since the owner is still running, it was a copy
+    /// that moved.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Owner)) -> Result<()> {
         let mut owner = self.confirm()?;
         owner.record.departure.take_if(|departure| *departure == Departure::Moved);
@@ -185,7 +187,7 @@ impl OwnedFolder {
     }
 }
 
-/// Where the last writer that archived has run.
+/// Returns the identity of the cluster directory in which the last archiving writer ran.
 pub fn claimed_home(metadata: &dyn MetadataStore) -> Option<ClusterHome> {
     decode(&metadata.read(KEY).ok()??.value).ok()?.home
 }
@@ -195,7 +197,7 @@ pub fn claimed_epoch(metadata: &dyn MetadataStore) -> Option<VolumeEpoch> {
     Some(decode(&metadata.read(KEY).ok()??.value).ok()?.epoch)
 }
 
-/// Whether a volume's folder, as this machine sees it, has an object.
+/// Whether an object exists in a volume's archive folder, as seen from this machine.
 ///
 /// # Errors
 /// When the store fails.
@@ -203,7 +205,7 @@ pub fn has_object(folder: &Location, name: &Name) -> Result<bool> {
     Store::existing(folder.clone())?.map_or(Ok(false), |store| store.has(name))
 }
 
-/// Tells the standbys of a folder that the writer of this epoch archives elsewhere, or not at all.
+/// Records in a folder, for its standbys, that the writer of this epoch archives elsewhere or not at all.
 ///
 /// # Errors
 /// When the store fails.
@@ -245,7 +247,8 @@ fn search(location: &Location) -> Result<Vec<(u64, OwnerRecord)>> {
     Ok(found)
 }
 
-/// Compares the archived log with the volume's, from the last commit on. Its time is in no other history.
+/// Compares the archived log with the volume's, back to the last commit. That commit's timestamp cannot occur in any
+/// other history.
 fn compare(
     store: &Store,
     catalog: &Catalog,

@@ -1,7 +1,9 @@
-//! A drill reads the archive as a new machine would, and compares every page of one LSN with the running volume.
+//! The restore test (drill): reads the archive as a new machine would, and compares every page at one LSN with the
+//! running volume.
 //!
-//! Holding the read floor at that LSN for hours would fill the nodes' log. So the volume is read as it is. A page that has not
-//! changed since must equal the archive's. One that has must come out of the archive's when the later log is applied to it.
+//! Holding the read floor at that LSN for hours would fill the nodes' logs, so the volume is read at its current state.
+//! A page that has not changed since that LSN must equal the archived page. A page that has changed must equal the
+//! archived page with the later log applied.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -23,43 +25,43 @@ use crate::restore::{Archive, CatalogSource, NO_FILES, Plan, Progress, Target};
 use crate::store::{Store, check_room};
 use crate::verify::describe_hole;
 
-/// What a drill works with.
+/// The inputs of a restore test.
 pub struct Drill<'a> {
-    /// The volume, at its writer.
+    /// The volume, as opened by its writer.
     pub volume: &'a Volume,
-    /// Its archiver. Nothing that this remembers is believed.
+    /// The volume's archiver. The test does not rely on any of its cached state.
     pub archiver: &'a Archiver,
-    /// The volume's folder.
+    /// The volume's folder in the archive.
     pub folder: &'a Location,
     /// An empty directory for the log since the last base backup, and for the pages that change meanwhile.
     pub scratch: &'a Path,
-    /// How many pages a volume has used, by its first page.
+    /// Returns the number of pages that a volume has used, given its page 0.
     pub pages_in_use: fn(&Page) -> u64,
 }
 
-/// What a drill has shown.
+/// The result of a successful restore test.
 #[derive(Clone, Debug)]
 pub struct Proof {
-    /// A restore to here gives the volume's pages.
+    /// The point in time at which the restored pages matched the volume's.
     pub at: Moment,
-    /// How many were compared.
+    /// The number of pages compared.
     pub pages: u64,
-    /// What it has noticed of older moments, which it does not read.
+    /// Problems noticed in older parts of the archive, which the test does not read.
     pub warnings: Vec<String>,
 }
 
-/// Pages that the volume has changed since the drill's LSN.
+/// Pages that have changed in the volume since the LSN under test.
 struct Changed {
     archived: Pages,
-    /// The LSN and the checksum that each had in the volume.
+    /// The LSN and checksum that each page had when it was read from the volume.
     expected: BTreeMap<PageId, (Lsn, u64)>,
 }
 
 impl Drill<'_> {
-    /// Proves the present. The archiver must have flushed up to `lsn`.
+    /// Tests a restore to `lsn`. The archiver must have flushed up to `lsn`.
     ///
     /// # Errors
-    /// `Damaged` or `Unsound` when the archive is at fault. Any other when that could not be told.
+    /// `Damaged` or `Inconsistent` when the archive is faulty. Any other error means that the test was inconclusive.
     pub fn run(&self, lsn: Lsn, progress: Progress<'_>) -> Result<Proof> {
         let (time, store) = (Time::now(), Store::open_afresh(self.folder.clone())?);
         let archive = Archive::in_store(store, CatalogSource::Store)?;
@@ -113,7 +115,7 @@ impl Drill<'_> {
 }
 
 impl Changed {
-    /// Takes each page from `last` on to the version that the volume had.
+    /// Applies the log after `last` to each page, up to the version read from the volume, and compares the two.
     fn compare(mut self, archive: &Archive, mut last: Lsn) -> Result<()> {
         for name in archive.catalog.log_from(last) {
             if name.upto == last || self.expected.is_empty() {
@@ -148,7 +150,7 @@ impl Archive {
     }
 }
 
-/// Not a CRC: that of a page which holds its own would say little.
+/// Hashes a sealed page. A CRC would be nearly useless here, because the page contains its own CRC.
 fn checksum(sealed: &Page) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(sealed.bytes());

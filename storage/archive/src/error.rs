@@ -1,4 +1,4 @@
-//! What can go wrong with an archive.
+//! Archive errors.
 
 use std::fmt::Display;
 
@@ -6,35 +6,35 @@ use redoubt_client::{MetadataError, VolumeError};
 
 use crate::name::Name;
 
-/// Why an archive was not written or read.
+/// An error in reading or writing an archive.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// The store is away, full, or refuses.
+    /// The store is unreachable or full, or rejected the request.
     #[error("archive \"{place}\": {reason}")]
     Store {
-        /// Where the archive is.
+        /// The archive's location.
         place: String,
-        /// What the store said.
+        /// The store's error message.
         reason: String,
     },
-    /// The folder is not as this writer left it.
+    /// The folder has changed since this writer last wrote to it.
     #[error("archive \"{0}\" was changed by another writer, or has lost objects")]
     Conflict(String),
-    /// An object is not what was written.
+    /// An object is corrupt or missing.
     #[error("archived object \"{name}\" is damaged: {reason}")]
     Damaged {
-        /// The object.
+        /// The object's name.
         name: Box<Name>,
-        /// What is wrong with it.
+        /// A description of the damage.
         reason: String,
     },
-    /// The archive lacks something that the volume has, or has something else.
+    /// The archive is missing data that the volume has, or differs from the volume.
     #[error("{0}")]
     Unsound(String),
-    /// What was asked for cannot be done with what the archive holds.
+    /// The request cannot be satisfied from the archive's contents.
     #[error("{0}")]
     Refused(String),
-    /// The file in which pages are put together failed.
+    /// An I/O error on the temporary file in which pages are assembled.
     #[error("temporary file for pages: {0}")]
     Scratch(String),
     /// The volume failed.
@@ -46,7 +46,7 @@ pub enum ArchiveError {
 }
 
 impl ArchiveError {
-    /// Whether a bucket has turned down the request or its keys.
+    /// Whether a bucket rejected the request or its credentials.
     pub(crate) fn is_refusal_of_bucket(&self) -> bool {
         matches!(self, Self::Store { reason, .. } if redoubt_s3::is_refusal(reason))
     }

@@ -1,7 +1,7 @@
-//! Holds: what keeps the objects of a clone on demand from expiring.
+//! Retention holds, which prevent the objects that an on-demand clone reads from expiring.
 //!
-//! The command that makes a clone confirms its hold when it is done. One that is not confirmed expires. A confirmed one never
-//! does, because a clone that is stopped cannot be told from one that was deleted.
+//! The command that creates a clone confirms its hold when it finishes. An unconfirmed hold expires. A confirmed hold
+//! never does, because a stopped clone cannot be distinguished from a deleted one.
 
 use std::time::Duration;
 
@@ -12,19 +12,20 @@ use crate::origin::published;
 use crate::restore::Archive;
 use crate::store::Store;
 
-/// When a hold that is not confirmed expires. It can be confirmed for half as long, so clocks may differ by hours.
+/// How long an unconfirmed hold lasts. It can be confirmed only during the first half of this time, which tolerates
+/// hours of clock skew.
 const UNCONFIRMED_FOR: Duration = Duration::from_secs(86_400);
 
-/// A clone's claim on an archive.
+/// A retention hold that a clone has placed on an archive.
 pub struct Hold {
-    /// When it was taken, which identifies it.
+    /// When the hold was created. This also identifies it.
     pub time: Time,
-    /// Where the clone was made. Nothing if it is not finished.
+    /// Where the clone was created, or `None` if its creation has not finished.
     pub clone: Option<String>,
 }
 
 impl Archive {
-    /// The holds on this archive, without those on its snapshots.
+    /// Returns the retention holds on this archive, excluding those on its snapshots.
     ///
     /// # Errors
     /// When the store fails.
@@ -38,7 +39,7 @@ impl Archive {
         Ok(all.of(Kind::Hold).map(describe).collect())
     }
 
-    /// Deletes the hold of this time. Returns whether there was one.
+    /// Deletes the retention hold that was created at `time`. Returns whether it existed.
     ///
     /// # Errors
     /// When the store fails.
@@ -55,7 +56,7 @@ pub(crate) fn expire(store: &Store) -> Result<Vec<Name>> {
         if Time::now().since(hold.time) < UNCONFIRMED_FOR || is_confirmed(store, hold)? {
             live.push(*hold);
         } else {
-            // Another user may have published it, which must not stop all expiry.
+            // Another OS user may have published the origin. Failing to remove it must not block all expiry.
             if let Err(error) = published::remove(store, hold) {
                 tracing::warn!(%error, "the origin of a clone that was never finished was not removed");
             }
@@ -79,7 +80,7 @@ pub(crate) fn confirm(store: &Store, hold: &Name, clone: &str) -> Result<()> {
     Err(ArchiveError::Refused("the clone's hold on the archive has expired or was released".into()))
 }
 
-/// What an interruption leaves of it expires.
+/// Deletes a retention hold. If this is interrupted, the remaining objects expire later.
 pub(crate) fn release(store: &Store, hold: &Name) -> Result<()> {
     store.delete(&[confirmation(hold)])?;
     published::remove(store, hold)?;

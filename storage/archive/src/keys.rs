@@ -1,4 +1,5 @@
-//! Which master keys the objects in a local folder need. No key is needed to find that out.
+//! Finds the master keys that the objects in a local folder are encrypted with. This works without having any of the
+//! keys.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -9,7 +10,7 @@ use redoubt_crypto::KeyId;
 
 use crate::store::ENCRYPTED_MAGIC;
 
-/// The ids of the keys, from the header of every object below `folder`. Objects may be deleted meanwhile.
+/// Returns the key IDs in the headers of all objects under `folder`. Objects may be deleted concurrently.
 ///
 /// # Errors
 /// When a folder or an object cannot be read.

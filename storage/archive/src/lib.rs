@@ -1,5 +1,5 @@
-//! A volume's past in an object store: its records, images of all its pages now and then, and the way back from these to
-//! the pages of any moment. See this crate's README.
+//! Archives a volume's log records and periodic base backups in an object store, and restores its pages from them to
+//! any point in time. See this crate's README.
 
 mod archiver;
 mod base;
@@ -48,5 +48,5 @@ pub use store::{destroy, missing_bytes, outlast_outages};
 pub use verify::Findings;
 pub use writing::{Backtrack, fill_volume, packed_bytes};
 
-/// Configuration files: their names and texts.
+/// The contents of the configuration files, by file name.
 pub type Files = std::collections::BTreeMap<String, String>;

@@ -1,4 +1,4 @@
-//! Where objects are: in a directory, or under a prefix of a bucket.
+//! Archive locations: a local directory, or a prefix in a bucket.
 
 use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use object_store::path::Path as ObjectPath;
 use crate::error::ArchiveError;
 use crate::s3::Bucket;
 
-/// Where archives are, with a folder for each volume; or one of those folders.
+/// The root location of archives, which has one folder per volume, or one of those folders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Location(pub(crate) Place);
 
@@ -19,7 +19,8 @@ pub(crate) enum Place {
 }
 
 impl Location {
-    /// A directory, absolute or within `home`, or a `file://` or `s3://` URL. It reads what `Display` writes.
+    /// Parses a directory path (absolute, or relative to `home`) or a `file://` or `s3://` URL. Accepts the output of
+    /// `Display`.
     ///
     /// # Errors
     /// For any other URL.
@@ -41,7 +42,7 @@ impl Location {
         }
     }
 
-    /// A folder here.
+    /// Returns the location of a subfolder.
     pub fn join(&self, folder: &str) -> Self {
         match &self.0 {
             Place::Directory(path) => path.join(folder).into(),
@@ -51,7 +52,7 @@ impl Location {
         }
     }
 
-    /// What this is a folder of.
+    /// Returns the location of the parent folder.
     pub fn parent(&self) -> Self {
         match &self.0 {
             Place::Directory(path) => path.parent().unwrap_or(path).to_owned().into(),
@@ -59,12 +60,12 @@ impl Location {
         }
     }
 
-    /// The same place from any working directory.
+    /// Returns this location in a form that does not depend on the working directory.
     pub fn absolute(&self) -> Self {
         self.directory().and_then(|path| path.canonicalize().ok()).map_or_else(|| self.clone(), Self::from)
     }
 
-    /// The directory, unless it is in a bucket.
+    /// Returns the local directory, or `None` for a location in a bucket.
     pub fn directory(&self) -> Option<&Path> {
         match &self.0 {
             Place::Directory(path) => Some(path),

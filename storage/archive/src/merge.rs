@@ -1,4 +1,4 @@
-//! Merging small objects of the log, so that their number follows the bytes archived and not the seconds.
+//! Merges small log objects, so that the object count grows with the bytes archived rather than with elapsed time.
 
 use std::collections::BTreeSet;
 
@@ -12,25 +12,26 @@ use crate::parallel::ahead;
 use crate::replay::records_above;
 use crate::store::Store;
 
-/// So many objects of one level make one of the next.
+/// How many objects of one level are merged into one object of the next level.
 const FAN_IN: usize = 64;
-/// Fewer are merged if a large object follows them.
+/// The minimum number of objects to merge, used when a large object follows them.
 const MIN_FAN_IN: usize = 4;
 const LEVELS: u64 = 2;
-/// Standbys and new snapshots read the newest objects, which are left alone.
+/// How many of the newest log objects are never merged, because standbys and new snapshots read them.
 const KEPT_OBJECTS: usize = 64;
-/// An object that takes so much is not merged.
+/// Objects of this size or larger are not merged.
 const LARGE_BYTES: u64 = 512 << 10;
 /// A merge ends with the object that brings its records to this size.
 const MERGED_BYTES: usize = 16 << 20;
 
-/// The objects to merge next, and the level of the result. The first has records, and each begins where the last ends or before.
+/// Returns the next run of objects to merge, and the level of the result. The first object is not empty, and each
+/// starts at or before the end of the previous one.
 pub(crate) fn next_run(catalog: &Catalog, unreadable: &BTreeSet<Name>) -> Option<(Vec<Name>, u64)> {
     let old = catalog.of(Kind::Log).count().checked_sub(KEPT_OBJECTS)?;
     (1..=LEVELS).find_map(|level| {
         let (mut run, mut weight, mut before) = (Vec::<Name>::new(), 0, Time(i64::MIN));
         for log in catalog.of(Kind::Log).take(old) {
-            // A listing must show where the clock has jumped, and how far back.
+            // Do not merge across a clock jump: a listing must show where the clock jumped, and how far back.
             let is_at_jump = log.time < before || [log.time, before].contains(&Time::MARK);
             before = log.time;
             let is_small = !is_at_jump
@@ -55,21 +56,21 @@ pub(crate) fn next_run(catalog: &Catalog, unreadable: &BTreeSet<Name>) -> Option
     })
 }
 
-/// The end of the last old object that is never merged. No run spans it.
+/// Returns the end LSN of the last old object that will never be merged. No merge crosses that LSN.
 pub(crate) fn settled_end(catalog: &Catalog) -> Option<Lsn> {
     let is_settled = |log: &&Name| log.level() >= LEVELS || catalog.bytes_of(log) >= LARGE_BYTES;
     catalog.of(Kind::Log).rev().skip(KEPT_OBJECTS).find(is_settled).map(|log| log.upto)
 }
 
-/// A new object of the log.
+/// The log object produced by a merge.
 pub(crate) struct Merged {
     pub(crate) name: Name,
     pub(crate) records: Vec<u8>,
-    /// The content of its object of [`Kind::Times`]: LSNs and times.
+    /// The end LSN and time of each source object: the content of the companion [`ObjectKind::Times`] object.
     pub(crate) ends: Vec<(u64, i64)>,
 }
 
-/// Merges a run, or its first objects.
+/// Merges a run of log objects, or a prefix of the run if it is too large.
 pub(crate) fn merge(store: &Store, run: &[Name], level: u64) -> Result<Merged> {
     let (after, mut records, mut ends) = (run[0].after, Vec::new(), Vec::new());
     let mut name = Name { upto: after, ..run[0] };
@@ -78,10 +79,10 @@ pub(crate) fn merge(store: &Store, run: &[Name], level: u64) -> Result<Merged> {
         records_above(log, &content, name.upto)?
             .iter()
             .for_each(|record| records.extend_from_slice(record.bytes()));
-        // Nobody has watched the clock between two writers.
+        // The clock was not monitored between two writers, so record a possible jump.
         ends.extend((log.epoch != name.epoch).then_some((name.upto.get(), Time::MARK.0)));
         ends.extend(own_ends.iter().map(|end| (end.lsn.get(), end.time.0)));
-        // With the epoch and end of an object that is not void, it is not void either.
+        // The result takes the epoch and end LSN of an object that is not fenced off, so it is not fenced off either.
         name = Name { after, part: level + 1, time: name.time.max(log.time), ..*log };
         if records.len() >= MERGED_BYTES {
             break;
@@ -90,7 +91,7 @@ pub(crate) fn merge(store: &Store, run: &[Name], level: u64) -> Result<Merged> {
     Ok(Merged { name, records, ends })
 }
 
-/// Where and when an object of the log ends, or those did that it was merged from.
+/// Returns the end LSN and time of a log object, or of each object that it was merged from.
 pub(crate) fn ends_in(store: &Store, log: &Name) -> Result<Vec<Moment>> {
     if log.level() == 0 {
         return Ok(vec![log.end()]);
@@ -99,7 +100,7 @@ pub(crate) fn ends_in(store: &Store, log: &Name) -> Result<Vec<Moment>> {
     Ok(ends.into_iter().map(|(lsn, time)| Moment { lsn: Lsn::new(lsn), time: Time(time) }).collect())
 }
 
-/// The records of `wanted`, out of those of an object that replaces it.
+/// Extracts the records of the log object `original` from the merged object that replaced it.
 pub(crate) fn cut(merged: &Name, content: &[u8], wanted: &Name) -> Result<Vec<u8>> {
     let mut cut = Vec::new();
     for record in records(content) {

@@ -1,4 +1,5 @@
-//! A standby's copy of another volume's log. It lies beside the origin, which can be moved on to its end without the archive.
+//! A standby's local copy of its primary's log. It is stored next to the standby's origin, which can then advance to
+//! the end of the copy without the archive.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,47 +20,48 @@ use crate::parallel::ahead;
 use crate::replay::records_above;
 use crate::store::Store;
 
-/// What the archive says of its primary, once all of it has been received.
+/// The primary's state according to the archive, after all available log has been received.
 #[derive(Clone, Copy, Debug)]
 pub struct Primary {
     /// Every commit before this time, by the primary's clock, has been received.
     pub complete_at: Time,
-    /// It was stopped cleanly then, and no start is known since.
+    /// Whether the primary was cleanly stopped at that time, with no known restart since.
     pub is_stopped: bool,
-    /// It is taken to run, and to say so while it is idle.
+    /// Whether the primary is presumed to be running, and so should send heartbeats while idle.
     owes_heartbeats: bool,
 }
 
 impl Primary {
-    /// Whether it should have been heard of by now. It may be committing without reaching its archive.
+    /// Whether the primary's heartbeat is overdue. If so, it may be committing without being able to reach its archive.
     pub fn is_overdue(&self, now: Time) -> bool {
         self.owes_heartbeats && now.since(self.complete_at) > HEARTBEAT + Duration::from_secs(5)
     }
 }
 
-/// See the module. One thread may receive while another replays.
+/// A standby's local copy of its primary's log. One thread may receive log while another replays it.
 pub struct Mirror {
     origin: Arc<Origin>,
     source: Location,
-    /// Held by who receives.
+    /// Held by the thread that is receiving log.
     turn: Mutex<()>,
-    /// Whether an image of page 0 is of the middle of a backtrack. Only the engine can tell.
+    /// Returns whether an image of page 0 shows a backtrack in progress. Supplied by the engine, which defines that
+    /// page's format.
     is_backtracking: fn(&Page) -> bool,
     end: Mutex<End>,
-    /// Those that the origin has not been given.
+    /// The received log objects that have not been applied to the origin yet.
     waiting: Mutex<VecDeque<Name>>,
 }
 
-/// How far the log has arrived.
+/// The end of the received log.
 #[derive(Clone, Copy)]
 struct End {
-    /// The newest object.
+    /// The newest received log object.
     last: Name,
-    /// The position before a backtrack whose end has not arrived.
+    /// If a backtrack has started and its end has not been received, the LSN just before it.
     before_backtrack: Option<Lsn>,
 }
 
-/// A record that replaces page 0, with which a backtrack begins or ends.
+/// A full-image record of page 0, which marks the start or end of a backtrack.
 struct Mark {
     after: Lsn,
     is_backtracking: bool,
@@ -86,19 +88,21 @@ fn marks_in(content: &[u8], is_backtracking: fn(&Page) -> bool) -> Vec<Mark> {
 }
 
 impl Mirror {
-    /// Goes on from what the origin's directory holds. `source` is the other volume's folder, and is not asked yet.
+    /// Opens the mirror, resuming from the log in the origin's directory. `source` is the primary's archive folder,
+    /// which is not accessed yet.
     ///
     /// # Errors
     /// When the directory cannot be read.
     pub fn open(origin: Arc<Origin>, source: Location, is_backtracking: fn(&Page) -> bool) -> Result<Self> {
         let (lsn, here) = (origin.lsn(), origin.store.list_from(Kind::Log, Lsn::ZERO)?);
         origin.store.clear_incoming()?;
-        // An origin may have been saved within a backtrack, whose beginning is then behind it.
+        // The origin may have been saved in the middle of a backtrack, so that the backtrack's start is before the
+        // origin's LSN.
         let before_backtrack = is_backtracking(&origin.page(PageId::new(0))?).then_some(Lsn::ZERO);
         let mut end = End { last: Name { upto: lsn, ..Name::default() }, before_backtrack };
         let mut waiting = VecDeque::new();
         for name in here.log_from(lsn) {
-            // What has rotted here is fetched again.
+            // A corrupt local copy is fetched again.
             let Ok(content) = origin.store.get(name) else { break };
             end.add(*name, &marks_in(&content, is_backtracking));
             waiting.push_back(*name);
@@ -113,34 +117,37 @@ impl Mirror {
         })
     }
 
-    /// The newest object that is durable here.
+    /// Returns the newest log object that is durable locally.
     pub fn last(&self) -> Name {
         self.end.lock().last
     }
 
-    /// How far the origin may be moved on: to the end of [`Mirror::last`], but not into a backtrack whose end has not arrived.
-    /// That may never come, and an origin cannot go back.
+    /// Returns the LSN up to which the origin may advance: the end of [`LogMirror::last`], but not into a backtrack
+    /// whose end has not been received. That end may never arrive, and an origin cannot move back.
     pub fn replayable_end(&self) -> Lsn {
         let end = *self.end.lock();
         end.before_backtrack.unwrap_or(end.last.upto)
     }
 
-    /// Whether what has arrived ends within a backtrack.
+    /// Whether the received log ends in the middle of a backtrack.
     pub fn ends_in_backtrack(&self) -> bool {
         self.end.lock().before_backtrack.is_some()
     }
 
-    /// Copies what is new in the archive, and calls `received` after each object. While a new writer takes the folder
-    /// over, its last objects may yet become void: only the `is_last_call` of a promotion copies them.
+    /// Copies new log objects from the archive, and calls `received` after each. While a new writer is taking over the
+    /// folder, the latest objects may still be fenced off, so they are copied only if `is_last_call` is set, as for a
+    /// promotion.
     ///
     /// # Errors
-    /// When a store fails, an object is damaged, the archive goes on only after a gap, or the primary has left it.
+    /// When a store fails, an object is damaged, the archived log continues only after a gap, or the primary has
+    /// stopped using the archive.
     pub fn receive(&self, is_last_call: bool, received: impl Fn()) -> Result<Primary> {
         let (_turn, source, last) = (self.turn.lock(), Store::open(self.source.clone())?, self.last());
         let mut log = source.list_from(Kind::Log, last.after)?;
         let mut end = log.end();
         if log.log_from(last.upto).last().is_none_or(|name| name.upto < end) {
-            // A new writer's first object may begin before its predecessor's last, and a listing may miss a new one.
+            // A new writer's first object may start before its predecessor's last one, and a listing may miss a new
+            // object.
             log = source.list_from(Kind::Log, Lsn::ZERO)?;
         }
         let owner = Owner::read(&source)?;
@@ -195,13 +202,14 @@ impl Mirror {
         }
     }
 
-    /// The next object, and its records above the origin's position. Both are cut off at [`Mirror::replayable_end`].
+    /// Returns the next log object and its records above the origin's LSN, both truncated at
+    /// [`LogMirror::replayable_end`].
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// When the object cannot be read.
     ///
     /// # Panics
-    /// When the origin is not behind that.
+    /// When the origin has already reached that LSN.
     pub fn next(&self) -> Result<(Name, Vec<u8>)> {
         let (lsn, mut waiting) = (self.origin.lsn(), self.waiting.lock());
         while waiting.pop_front_if(|name| name.upto <= lsn).is_some() {}

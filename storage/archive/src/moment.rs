@@ -1,4 +1,4 @@
-//! Times and positions, written and read as PostgreSQL does.
+//! Timestamps and LSNs, formatted and parsed as in PostgreSQL.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,20 +8,20 @@ use chrono::{DateTime, Utc};
 use redoubt_page::Lsn;
 use redoubt_protocol::Stamp;
 
-/// A time of the writer's clock, in microseconds since 1970.
+/// A timestamp from the writer's clock, in microseconds since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Time(pub i64);
 
 impl Time {
-    /// That of an object of the log which marks a jump of the clock.
+    /// The special timestamp of a log object that marks a clock jump.
     pub(crate) const MARK: Self = Self(Stamp::MARK_US);
 
-    /// What the clock says.
+    /// Returns the current wall-clock time.
     pub fn now() -> Self {
         Self(Utc::now().timestamp_micros())
     }
 
-    /// How much later this is than `earlier`; zero when it is not.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0).try_into().unwrap_or(0))
     }
@@ -39,7 +39,7 @@ impl fmt::Display for Time {
 impl FromStr for Time {
     type Err = &'static str;
 
-    /// A time without an offset is refused: a wrong guess at its zone would restore another hour's data.
+    /// Rejects a time without a UTC offset, because guessing the wrong time zone would restore the wrong data.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim().replace("UTC", "Z").replace('T', " ");
         let read = |format| DateTime::parse_from_str(&text, format).ok();
@@ -72,12 +72,12 @@ impl FromStr for Position {
     }
 }
 
-/// A consistency point, and when it was the durable end of the log.
+/// A consistency point, and a time at which it was the durable end of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moment {
-    /// The point.
+    /// The LSN of the consistency point.
     pub lsn: Lsn,
-    /// The time.
+    /// A time at which `lsn` was the durable end of the log.
     pub time: Time,
 }
 

@@ -1,4 +1,5 @@
-//! Objects' names. They say all that is needed to plan a restore, so that a listing is the catalog.
+//! Names of archived objects. A name encodes everything needed to plan a restore, so a listing of the store serves as
+//! the catalog.
 
 use std::fmt;
 
@@ -8,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::moment::{Moment, Time};
 
-/// What an object holds.
+/// The type of an archived object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// The manifest of a base backup whose pages were read between `after` and `upto`, into `part` objects.
@@ -18,23 +19,24 @@ pub enum Kind {
     Images,
     /// The name of a restore point at `upto`.
     Point,
-    /// The records in `(after, upto]`. No commit above `upto` was acknowledged before `time`.
+    /// The log records in `(after, upto]`. No commit above `upto` was acknowledged before `time`.
     Log,
-    /// Nothing: the records in `(after, upto]` were gone before they could be archived.
+    /// An empty marker: the records in `(after, upto]` were discarded before they could be archived.
     Gap,
     /// The configuration files as they were at `upto`.
     Files,
-    /// In an origin: records up to `upto` for the pages of one `part`.
+    /// In an origin: the log records up to `upto` for the pages of one `part`.
     Changes,
-    /// In an origin: which objects make up each part as of `upto`.
+    /// In an origin: the list of objects that make up each part as of `upto`.
     Index,
-    /// The ends of the objects that were merged into the one of the log with the same name.
+    /// The end LSNs and times of the objects that were merged into the log object with the same name.
     Times,
-    /// Nothing: a clone still reads from the base backup with the same name but for `time`, and from its head.
+    /// An empty marker: a clone still reads from the base backup whose name matches except for `time`, and from that
+    /// backup's head.
     Hold,
-    /// Where the clone is that has the hold of the same name, once it is made.
+    /// The location of the clone that owns the hold with the same name. Written once the clone has been created.
     Clone,
-    /// The names and sizes of the log's objects that begin below `after`.
+    /// The names and sizes of the log objects that start below `after`.
     Listing,
 }
 
@@ -59,28 +61,29 @@ const FOLDERS: [(Kind, &str); 12] = [
     (Kind::Listing, "listings"),
 ];
 
-/// An object's name. Within a kind, names are in the order of the log.
+/// The name of an archived object. Within one kind, names sort in log order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
-    /// What it holds, and what the other fields mean.
+    /// The object's type, which determines the meaning of the other fields.
     pub kind: Kind,
-    /// Where it begins.
+    /// The start LSN (exclusive).
     pub after: Lsn,
-    /// Where it ends.
+    /// The end LSN (inclusive).
     pub upto: Lsn,
-    /// Which writer wrote it.
+    /// The epoch of the writer that wrote the object.
     pub epoch: VolumeEpoch,
-    /// Counts that writer's attempts, so that no name is used twice.
+    /// A counter of that writer's write attempts, so that no name is used twice.
     pub serial: u64,
-    /// See [`Kind::Base`] and [`Name::is_final`].
+    /// A part number, part count or flag, depending on `kind`. See [`ObjectKind::Base`] and [`ObjectName::is_final`].
     pub part: u64,
-    /// When.
+    /// The object's timestamp.
     pub time: Time,
-    /// For an incremental base backup and its images: the full one, which has the pages that have not changed since.
+    /// For an incremental base backup and its images: the full backup that holds the unchanged pages.
     pub parent: Option<FullBase>,
 }
 
-/// Identifies the images of a full base backup. They outlive its manifest for as long as an incremental one needs them.
+/// Identifies the images of a full base backup. They outlive its manifest for as long as an incremental backup needs
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FullBase {
     after: Lsn,
@@ -91,7 +94,7 @@ pub struct FullBase {
 }
 
 impl Name {
-    /// Where and when it ends.
+    /// Returns the object's end LSN and time.
     pub fn end(&self) -> Moment {
         Moment { lsn: self.upto, time: self.time }
     }
@@ -100,22 +103,22 @@ impl Name {
         Stamp { lsn: self.upto, time_us: self.time.0, epoch: self.epoch }
     }
 
-    /// Orders objects as their names were given out, whatever the clock said.
+    /// Returns a key that sorts objects in the order in which they were named, independent of the clock.
     pub(crate) fn sequence(&self) -> (Lsn, VolumeEpoch, u64) {
         (self.upto, self.epoch, self.serial)
     }
 
-    /// Whether this object of the log is the last one of a cluster that was stopped.
+    /// Whether this is the last log object written before a clean cluster shutdown.
     pub fn is_final(&self) -> bool {
         self.kind == Kind::Log && self.part == 1
     }
 
-    /// How often the records in this object of the log have been merged.
+    /// Returns how many times the records in this log object have been merged.
     pub(crate) fn level(&self) -> u64 {
         self.part.saturating_sub(1)
     }
 
-    /// Whether this object of the log was merged from others, and makes `other` superfluous.
+    /// Whether this is a merged log object that makes `other` obsolete.
     pub(crate) fn replaces(&self, other: &Self) -> bool {
         self.level() > other.level()
             && self.after <= other.after
@@ -123,22 +126,23 @@ impl Name {
             && (other.upto, other.epoch, other.serial) <= (self.upto, self.epoch, self.serial)
     }
 
-    /// What goes with a merged object of the log.
+    /// Returns the name of the `Times` object that accompanies this merged log object.
     pub(crate) fn times(&self) -> Self {
         Self { kind: Kind::Times, ..*self }
     }
 
-    /// Whether these are images of a base backup, rather than something that an origin has made.
+    /// Whether this is an image object of a base backup, as opposed to one written by an origin.
     pub(crate) fn is_of_base(&self) -> bool {
         self.kind == Kind::Images && self.time == Time(0)
     }
 
-    /// One part of the pages of this base backup.
+    /// Returns the name of the image object for one part of this base backup.
     pub(crate) fn images(&self, part: u64) -> Self {
         Self { kind: Kind::Images, upto: self.after, part, time: Time(0), ..*self }
     }
 
-    /// This base backup if it is full, or else its parent, but for where that ends.
+    /// Returns this base backup if it is full, or otherwise its parent. The parent's end LSN is not known here, and is
+    /// set to its start LSN.
     pub(crate) fn full(&self) -> Self {
         self.parent.map_or(*self, |FullBase { after, epoch, serial, parts, time }| Self {
             kind: Kind::Base,
@@ -152,23 +156,24 @@ impl Name {
         })
     }
 
-    /// The parent of an incremental base backup that follows this one.
+    /// Returns the parent that an incremental base backup taken after this one would have.
     pub(crate) fn as_parent(&self) -> FullBase {
         let Self { after, epoch, serial, part, time, .. } = self.full();
         FullBase { after, epoch, serial, parts: part, time }
     }
 
-    /// The parent's object for a part, if there is one.
+    /// Returns the parent backup's image object for a part, if there is one.
     pub(crate) fn parent_images(&self, part: u64) -> Option<Self> {
         self.parent.filter(|parent| part < parent.parts).map(|_| self.full().images(part))
     }
 
-    /// The objects that this base backup may have, by parts. Pages in a later one replace those in an earlier one.
+    /// Returns all image objects that this base backup may have, in order of parts. Pages in a later object replace
+    /// those in an earlier one.
     pub(crate) fn possible_images(&self) -> impl Iterator<Item = Self> {
         (0..self.part).flat_map(|part| self.parent_images(part).into_iter().chain([self.images(part)]))
     }
 
-    /// Nothing for what is not ours.
+    /// Parses an object path. Returns `None` if it is not the name of an archive object.
     pub(crate) fn parse(path: &str) -> Option<Self> {
         let (folder, rest) = path.split_once('/')?;
         let mut fields = rest.split('-');

@@ -1,5 +1,6 @@
-//! One moment of another volume, in a directory, in a form from which any page can be read without a restore: the objects of a
-//! base backup, and the records since then, sorted into the same parts. A clone's stays as it is; a standby's moves on.
+//! Origins. An origin is a point-in-time image of another volume, stored in a directory so that any page can be read
+//! without a full restore. It consists of a base backup's image objects and the later log records, sorted into the same
+//! parts (page ranges). A clone's origin is fixed; a standby's advances.
 
 mod cache;
 pub(crate) mod head;
@@ -32,42 +33,45 @@ use published::Published;
 pub use source::Held;
 use source::Source;
 
-/// Records are saved by parts when so many have gathered.
+/// Buffered records are saved, grouped by part, when they reach this size.
 const UNSAVED_BYTES: usize = 64 << 20;
-/// What looks like a commit so long before its object was written is not worth unpacking a part to find out.
+/// A possible commit record whose time is this many seconds before its log object's is ignored, to avoid unpacking a
+/// part just to check it.
 const IMPLAUSIBLE_S: u64 = 365 * 86_400;
 
-/// See the module. Any thread may read pages; one at a time moves it on or saves it.
+/// A point-in-time image of another volume, from which a clone or standby reads pages. Any thread may read pages; only
+/// one at a time may advance or save it.
 pub struct Origin {
     pub(crate) store: Store,
-    /// Where the objects are that `store` lacks.
+    /// Where to read the objects that are not in `store`.
     source: Option<Source>,
     state: Mutex<State>,
 }
 
-/// The content of an object of [`Kind::Index`].
+/// The content of an [`ObjectKind::Index`] object.
 #[derive(Clone, Serialize, Deserialize)]
 struct Index {
     manifest: Manifest,
-    /// The base backup that it began with.
+    /// The base backup that the origin started from.
     #[serde(default)]
     base: Option<Name>,
     last_commit_us: Option<i64>,
-    /// The same with time marks counted as commits.
+    /// Like `last_commit_us`, but time marks also count as commits.
     #[serde(default)]
     last_change_us: Option<i64>,
-    /// The objects of each part: its images, if it has any, then its changes in their order.
+    /// The objects of each part: its image objects, if any, followed by its change objects in log order.
     parts: BTreeMap<u64, Vec<Name>>,
-    /// For a clone that has not fetched all objects yet.
+    /// The retention hold of a clone that has not fetched all its objects yet.
     #[serde(default)]
     held: Option<Held>,
-    /// In the place of `held`, whose hold is released as soon as one directory has all objects.
+    /// Set instead of `held` for a published origin, because the hold in `held` is released as soon as one directory
+    /// has all objects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     published: Option<Published>,
 }
 
 impl Index {
-    /// That of a base backup without any log, and its position.
+    /// Returns the index of a base backup with no log applied, and its LSN.
     fn of_base(archive: &Store, base: Name) -> Result<(Index, Lsn)> {
         let (contents, mut parts) = (archive.get_json::<Contents>(&base)?, BTreeMap::<_, Vec<_>>::new());
         contents.images(&base).into_iter().for_each(|name| parts.entry(name.part).or_default().push(name));
@@ -89,13 +93,13 @@ impl Index {
         self.parts.values().flatten().copied()
     }
 
-    /// With the position that it is of.
+    /// Returns the newest index in a store, and its LSN.
     fn newest(store: &Store) -> Result<(Index, Lsn)> {
         let name = Self::newest_name(store)?;
         Ok((store.get_json(&name)?, name.upto))
     }
 
-    /// Makes this a store's newest index, at the position of the last.
+    /// Writes this index as the store's newest, at the same LSN as the previous one.
     fn supersede(&self, store: &Store) -> Result<Name> {
         let last = Self::newest_name(store)?;
         let name = Name { part: last.part + 1, ..last };
@@ -111,17 +115,17 @@ impl Index {
 struct State {
     index: Index,
     lsn: Lsn,
-    /// Each part's records that are in none of its objects yet.
+    /// For each part, the records that have not been saved in an object yet.
     unsaved: BTreeMap<u64, Vec<u8>>,
-    /// The parts that were asked for. They are in `pages`, as of `lsn`.
+    /// The parts that have been unpacked into `pages`, which are current as of `lsn`.
     unpacked: BTreeSet<u64>,
     pages: Pages,
 }
 
 impl Origin {
-    /// Makes one in a new directory. It needs the archive no longer, unless the plan is [`Plan::on_demand`].
-    /// Then it takes an older base backup if the best one lacks an object.
-    /// Whoever then removes the directory, also after an error, first calls [`Origin::abandon`].
+    /// Creates an origin in a new directory. It is independent of the archive unless the plan is
+    /// [`RestorePlan::on_demand`]; in that case an older base backup is used if the best one is missing an object. Call
+    /// [`Origin::abandon`] before removing the directory, even after an error.
     ///
     /// # Errors
     /// When a store fails, or the log is damaged. Images are checked when they are read.
@@ -149,7 +153,7 @@ impl Origin {
     ) -> Result<Self> {
         let base = plan.base();
         let must_encrypt = redoubt_crypto::is_on() && !archive.store.is_encrypted(&base)?;
-        // Writers of format 3 know no holds.
+        // Writers of format 3 do not respect retention holds.
         if plan.is_on_demand && !must_encrypt && archive.store.get_json::<Contents>(&base)?.objects.is_some()
         {
             return Self::create_on_demand(archive, plan, uses_head, commit_time, directory, progress);
@@ -178,7 +182,8 @@ impl Origin {
         origin.save().map(|()| origin)
     }
 
-    /// One that reads from the archive, and is not saved. `directory` gets the log after the checkpoint, if that is long.
+    /// Creates a temporary origin that reads from the archive and is not saved. The log after the checkpoint spills to
+    /// `directory` if it is long.
     pub(crate) fn borrow(
         archive: &Archive,
         plan: &Plan,
@@ -190,7 +195,7 @@ impl Origin {
         let (store, source) =
             (Store::create(directory.to_owned().into())?, Source::of(archive.store.clone(), &plan.base()));
         let checkpoint = if uses_head { source.checkpoint(plan) } else { None };
-        // A backtrack reads all that it needs before it relies on it.
+        // A backtrack needs no such check, because it reads all required pages before relying on them.
         let checkpoint = checkpoint.filter(|(index, _)| !plan.is_on_demand || source.is_whole(index));
         let start = checkpoint.map_or_else(|| Index::of_base(&archive.store, plan.base()), Ok)?;
         if plan.is_on_demand {
@@ -200,7 +205,7 @@ impl Origin {
         origin.read_log(archive, plan, commit_time, Self::save, progress).map(|()| origin)
     }
 
-    /// Moves on to a plan's target. `save` is called when memory is full.
+    /// Advances to a plan's target. Calls `save` whenever the record buffer is full.
     fn read_log(
         &self,
         archive: &Archive,
@@ -224,10 +229,10 @@ impl Origin {
         Ok(())
     }
 
-    /// Opens one as it was last saved.
+    /// Opens an origin in its last saved state.
     ///
     /// # Errors
-    /// When there is none, or its index is damaged.
+    /// When the directory has no origin, or its index is damaged.
     pub fn open(directory: &Path) -> Result<Self> {
         let store = Store::open(directory.to_owned().into())?;
         let (index, lsn) = Index::newest(&store)?;
@@ -236,51 +241,51 @@ impl Origin {
         Self::at(store, source.transpose()?, (index, lsn), directory)
     }
 
-    /// The consistency point that its pages are of.
+    /// Returns the consistency point that the origin's pages reflect.
     pub fn lsn(&self) -> Lsn {
         self.state.lock().lsn
     }
 
-    /// The other volume's shape.
+    /// Returns the format and geometry of the source volume.
     pub fn manifest(&self) -> Manifest {
         self.state.lock().index.manifest.clone()
     }
 
-    /// When the last transaction committed, if one did after the base backup.
+    /// Returns the time of the last commit, if there was one after the base backup.
     pub fn last_commit(&self) -> Option<Time> {
         self.state.lock().index.last_commit_us.map(Time)
     }
 
-    /// One of its pages.
+    /// Reads a page of the origin.
     ///
     /// # Errors
-    /// When an object of its part is damaged, or the temporary file fails.
+    /// When an object of the page's part is damaged, or the temporary file fails.
     pub fn page(&self, id: PageId) -> Result<Page> {
         let mut state = self.state.lock();
         self.unpack(&mut state, id.get() / PART_PAGES)?;
         state.pages.copy(id)
     }
 
-    /// How many parts it has.
+    /// Returns the number of parts (page ranges) in the origin.
     pub(crate) fn part_count(&self) -> u64 {
         let state = self.state.lock();
         state.index.parts.keys().chain(state.unsaved.keys()).max().map_or(0, |last| last + 1)
     }
 
-    /// The sealed pages of a part, without those that were never written. They are not kept.
+    /// Returns the sealed pages of a part, omitting those that were never written. The pages are not cached.
     pub(crate) fn read_part(&self, part: u64) -> Result<Vec<Page>> {
         self.assemble_current(&self.state.lock(), part)
     }
 
-    /// Moves on by the next records, which are from the object `name`.
+    /// Applies the next log records, which come from the object `name`.
     ///
     /// # Errors
-    /// When they do not fit their pages. It must be opened again then.
+    /// When the records do not apply to their pages. The origin must then be reopened.
     pub fn advance(&self, name: &Name, content: &[u8], commit_time: CommitTime) -> Result<()> {
         self.take(name, content, commit_time, None).map(drop)
     }
 
-    /// Whether it holds as many records in memory as it should.
+    /// Whether the unsaved records have reached the memory limit.
     pub fn is_save_due(&self) -> bool {
         self.state.lock().unsaved.values().map(Vec::len).sum::<usize>() >= UNSAVED_BYTES
     }
@@ -294,7 +299,8 @@ impl Origin {
         Ok(Self { store, source, state: Mutex::new(State { index, lsn, unsaved, unpacked, pages }) })
     }
 
-    /// Takes whole mini-transactions, and breaks at the target. Up to its base backup's end a page may be ahead of its record.
+    /// Applies whole mini-transactions, and returns `Break` at the plan's target. Up to the end of the base backup, a
+    /// page may be newer than a record for it.
     fn take(
         &self,
         name: &Name,
@@ -351,7 +357,7 @@ impl Origin {
         Ok(())
     }
 
-    /// The sealed pages of a part, without those that were never written.
+    /// Builds the sealed pages of a part from its objects and unsaved records, omitting pages that were never written.
     fn assemble(&self, part: u64, objects: &[Name], unsaved: &[u8]) -> Result<Vec<Page>> {
         let mut pages = BTreeMap::new();
         let change = |pages: &mut BTreeMap<PageId, Page>, name: &Name, content: &[u8]| -> Result<()> {

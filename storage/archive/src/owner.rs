@@ -1,4 +1,5 @@
-//! A folder's object `owner`, the only one that is ever replaced. It holds no secret and is not encrypted.
+//! The `owner` object of an archive folder, the only object that is ever replaced. It holds no secrets and is not
+//! encrypted.
 
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{ArchiveWriter, ClusterHome, Departure, OwnerRecord};
@@ -11,33 +12,35 @@ use crate::store::{Store, Version};
 
 const OBJECT: &str = "owner";
 
-/// The object as it was read. The default stands for none.
+/// The `owner` object as it was read. The default value represents a missing object.
 #[derive(Clone, Default)]
 pub(crate) struct Owner {
     pub(crate) record: OwnerRecord,
     pub(crate) heartbeat: Heartbeat,
-    /// The saved listing that counts. A deposed writer cannot name one here.
+    /// The valid saved listing. A deposed writer cannot change this field.
     pub(crate) listing: Option<Name>,
-    /// A damaged object reads as none, so that it bars no restore. The next writer replaces it.
+    /// Whether the object was damaged. It is then treated as missing, so that it cannot block a restore, and the next
+    /// writer replaces it.
     pub(crate) is_damaged: bool,
     version: Option<Version>,
 }
 
-/// What tells standbys a primary that is idle from one that cannot archive, and restores how far the log once reached.
+/// The writer's heartbeat. It lets standbys distinguish an idle primary from one that cannot archive, and shows a
+/// restore how far the log once reached.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
-    /// Every commit before `time_us` is archived at or below this.
+    /// Every commit before `time_us` is archived at or below this LSN.
     pub(crate) lsn: u64,
     pub(crate) time_us: i64,
-    /// The writer has stopped or paused there, and none takes over.
+    /// Whether the writer stopped or paused at this point, with no other writer taking over.
     pub(crate) is_last: bool,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
-    /// Random. A version is derived from the content, which must therefore never repeat.
+    /// A random value. The object's version is derived from its content, which must therefore never repeat.
     nonce: u64,
-    /// Token, epoch and home.
+    /// The owning writer's token, epoch and cluster identity.
     owner: Option<(u64, u64, [u64; 3])>,
     sealed_by: Option<u64>,
     fences: Vec<(u64, u64)>,
@@ -101,8 +104,8 @@ impl Owner {
         Ok(())
     }
 
-    /// Takes the void objects out of a listing, and returns them. Other kinds than these hold only what their writer had
-    /// confirmed as archived.
+    /// Removes the fenced-off log and gap objects of deposed writers from a catalog, and returns them. Other kinds of
+    /// object refer only to log that their writer had confirmed as archived.
     pub(crate) fn remove_void(&self, catalog: &mut Catalog) -> Vec<Name> {
         let log = catalog.of(Kind::Log).chain(catalog.of(Kind::Gap));
         let void: Vec<_> = log.filter(|name| self.record.voids(name.epoch, name.upto)).copied().collect();
@@ -110,7 +113,7 @@ impl Owner {
         void
     }
 
-    /// Why the primary may have commits that will never come here.
+    /// Returns the reason, if any, why the primary may have commits that will never reach this archive.
     pub(crate) fn departure(&self) -> Option<&'static str> {
         self.record.departure.map(|departure| match departure {
             Departure::Moved => "the primary, or a copy of it, has gone on without this archive",

@@ -1,4 +1,5 @@
-//! The pages of a volume while they are put together: in a nameless file, and those that were changed last in memory.
+//! Scratch storage for a volume's pages while they are being restored: an anonymous temporary file, with the most
+//! recently changed pages in memory.
 
 use std::collections::hash_map::Entry;
 use std::fmt::Display;
@@ -10,19 +11,19 @@ use rustc_hash::FxHashMap;
 
 use crate::error::{ArchiveError, Result};
 
-/// 256 MiB.
+/// The maximum number of changed pages kept in memory (256 MiB).
 const PAGES_IN_MEMORY: usize = 32_768;
 
-/// See the module.
+/// Pages being restored, held in a temporary file and a write-back cache.
 pub(crate) struct Pages {
     file: ScratchFile,
-    /// The file has no page from this one on.
+    /// One past the highest page number in the file.
     end: u64,
     changed: FxHashMap<PageId, Page>,
 }
 
 impl Pages {
-    /// There is no page from this one on.
+    /// Returns one past the highest page number stored.
     pub(crate) fn end(&self) -> u64 {
         self.changed.keys().map(|id| id.get() + 1).fold(self.end, u64::max)
     }
@@ -31,7 +32,7 @@ impl Pages {
         self.changed.get(&id).cloned().map_or_else(|| read(&self.file, self.end, id), Ok)
     }
 
-    /// A page that may be changed.
+    /// Returns a page for modification.
     pub(crate) fn page(&mut self, id: PageId) -> Result<&mut Page> {
         if self.changed.len() >= PAGES_IN_MEMORY {
             self.write_changed()?;
@@ -57,7 +58,8 @@ impl Pages {
         Ok(())
     }
 
-    /// A page stays in memory until the file has it. After a full disk its older image would be read otherwise.
+    /// Writes the changed pages to the file. Each stays in memory until its write succeeds; otherwise a full disk would
+    /// cause its older version to be read.
     fn write_changed(&mut self) -> Result<()> {
         let mut changed: Vec<_> = self.changed.keys().copied().collect();
         changed.sort_unstable();

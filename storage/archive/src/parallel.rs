@@ -1,13 +1,14 @@
-//! Several requests to a store at a time: each one mostly waits, for a network or for a flush.
+//! Runs several store requests concurrently, since each mostly waits for the network or a flush.
 
 use std::thread;
 
 use crate::error::Result;
 
-/// So many objects are in memory at most.
+/// The number of concurrent requests, which also bounds the number of objects in memory.
 const WIDTH: usize = 8;
 
-/// What `work` makes of each item, in their order. It is done some items ahead of who asks.
+/// Applies `work` to each item and yields the results in order. Items are processed in parallel batches, ahead of the
+/// consumer.
 pub(crate) fn ahead<T: Sync, R: Send>(
     items: &[T],
     work: impl Fn(&T) -> Result<R> + Sync,

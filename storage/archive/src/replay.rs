@@ -14,13 +14,13 @@ use crate::parallel::ahead;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 use crate::times::{last_commit, time_mark};
 
-/// A volume as it was.
+/// A volume's pages, restored to a point in time.
 pub struct Restored<'a> {
-    /// Its shape.
+    /// The volume's format and geometry.
     pub manifest: Manifest,
-    /// The consistency point that its pages are of.
+    /// The consistency point that the pages reflect.
     pub lsn: Lsn,
-    /// When the last transaction committed, if one did after the base backup.
+    /// The time of the last commit, if there was one after the base backup.
     pub last_commit: Option<Time>,
     archive: &'a Archive,
     pub(crate) pages: Pages,
@@ -29,7 +29,7 @@ pub struct Restored<'a> {
 }
 
 impl<'a> Restored<'a> {
-    /// One of its pages.
+    /// Returns a restored page.
     ///
     /// # Errors
     /// When the temporary file fails.
@@ -78,7 +78,7 @@ impl<'a> Restored<'a> {
         Ok(())
     }
 
-    /// Applies whole mini-transactions, and breaks at the target.
+    /// Applies whole mini-transactions, and returns `Break` at the plan's target.
     fn apply_log(
         &mut self,
         name: &Name,
@@ -90,7 +90,8 @@ impl<'a> Restored<'a> {
             records_above(name, content, self.lsn)?.split_inclusive(|record| record.header().flags.is_cpl())
         {
             let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
-            // Up to the base backup's end a page may be ahead of its record, and tells nothing about it.
+            // Up to the end of the base backup, a page may be newer than the record, so its kind cannot be used to
+            // interpret the record.
             let is_consistent = cpl > self.base.upto;
             let marked = time_mark(mtr, commit_time).filter(|_| is_consistent);
             for record in mtr {
@@ -111,7 +112,8 @@ impl<'a> Restored<'a> {
     }
 }
 
-/// The records of an object of the log above `last`, which must be a whole chain from there to the end that its name says.
+/// Returns the records above `last` in a log object. They must form an unbroken chain from `last` to the end LSN in the
+/// object's name.
 pub(crate) fn records_above<'a>(name: &Name, content: &'a [u8], mut last: Lsn) -> Result<Vec<RecordRef<'a>>> {
     let mut chain = Vec::new();
     for record in records(content) {

@@ -1,4 +1,4 @@
-//! From an archive to the pages of one moment.
+//! Plans and performs a point-in-time restore from an archive.
 
 use std::fmt;
 use std::path::Path;
@@ -18,11 +18,11 @@ use crate::store::Store;
 
 pub(crate) const NO_FILES: &str = "the archived configuration files are missing";
 
-/// Is told how much of how much is done.
+/// A progress callback, called with the amount of work done and the total.
 pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 
-/// When a transaction committed, if this record says so of a page of that kind. Only the engine can tell. The time of a record
-/// of page 0, whatever the kind, marks a change without a commit.
+/// Extracts a commit time from a record, with the kind that the record's page must have for it to be a commit. Supplied
+/// by the engine. A time in a record of page 0, whatever the kind, marks a change made without a commit.
 pub type CommitTime = fn(&RecordRef<'_>) -> Option<(PageKind, Time)>;
 
 /// Where a restore stops.
@@ -30,9 +30,9 @@ pub type CommitTime = fn(&RecordRef<'_>) -> Option<(PageKind, Time)>;
 pub enum Target {
     /// At the end of the archive.
     Latest,
-    /// Before the first commit or time mark that is later.
+    /// Before the first commit or time mark later than this time.
     Time(Time),
-    /// At the last consistency point that is not above.
+    /// At the last consistency point at or below this LSN.
     Lsn(Lsn),
     /// At the newest restore point of this name.
     Name(String),
@@ -49,22 +49,22 @@ impl fmt::Display for Target {
     }
 }
 
-/// How a target is reached.
+/// The base backups and log range with which to reach a restore target.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The base backups from which it can be, the best one last.
+    /// The base backups from which the target can be reached, with the best one last.
     pub(crate) bases: Vec<Name>,
-    /// No record above this is applied,
+    /// No record above this LSN is applied.
     pub(crate) upto: Lsn,
-    /// and no commit or time mark that is above this position and later than this time.
+    /// Replay also stops at the first commit or time mark that is above this LSN and later than this time.
     until: Option<(Lsn, Time)>,
-    /// The configuration files.
+    /// The object that holds the configuration files.
     pub(crate) files: Option<Name>,
     pub(crate) is_on_demand: bool,
 }
 
 impl Plan {
-    /// For the pages alone.
+    /// Returns a plan that restores only the pages, without configuration files.
     pub(crate) fn from_base(base: Name, upto: Lsn) -> Self {
         Self { bases: vec![base], upto, until: None, files: None, is_on_demand: false }
     }
@@ -74,51 +74,51 @@ impl Plan {
         cpl > self.upto || self.until.is_some_and(|(from, until)| cpl > from && time > Some(until))
     }
 
-    /// The best base backup.
+    /// Returns the base backup that the restore tries first.
     pub(crate) fn base(&self) -> Name {
         self.bases[self.bases.len() - 1]
     }
 
-    /// For a clone: objects stay in the archive until [`crate::Origin::fetch_rest`].
+    /// Sets whether a clone leaves its objects in the archive until [`crate::Origin::fetch_rest`] is called.
     pub fn on_demand(self, is_on_demand: bool) -> Self {
         Self { is_on_demand, ..self }
     }
 }
 
-/// How a reader learns which objects an archive has.
+/// How the catalog is built when an archive is opened for reading.
 #[derive(Clone, Copy, Debug)]
 pub enum CatalogSource {
-    /// The store lists them all.
+    /// By listing all objects in the store.
     Store,
-    /// Manifests and the saved listing name the older ones. One that was lost is noticed only when it is read.
+    /// From the manifests and the saved listing, for older objects. A lost object is then noticed only when it is read.
     SavedListing,
 }
 
-/// One volume's archive, to be read. Its writer may be running.
+/// One volume's archive, opened for reading. Its writer may be running.
 pub struct Archive {
     pub(crate) store: Store,
-    /// What it held when it was opened.
+    /// The archive's objects at the time it was opened.
     pub catalog: Catalog,
     pub(crate) owner: Owner,
 }
 
 impl Archive {
-    /// Opens a volume's folder, or a location that has only one.
+    /// Opens a volume's folder, or a location that contains exactly one such folder.
     ///
     /// # Errors
-    /// When the store fails, or has several.
+    /// When the store fails, or the location contains several volumes.
     pub fn open(location: &Location, source: CatalogSource) -> Result<Self> {
         Self::in_store(Store::open(location.clone())?.only_volume()?, source)
     }
 
     pub(crate) fn in_store(store: Store, source: CatalogSource) -> Result<Self> {
-        // Before the listing, which must then reach as far as its heartbeat.
+        // Read the heartbeat before listing, so that the listing must reach at least as far.
         let Owner { listing, heartbeat, .. } = Owner::read(&store)?;
         let mut catalog = match source {
             CatalogSource::Store => store.list()?,
             CatalogSource::SavedListing => listing::list(&store, listing)?.0,
         };
-        // A listing may miss an object that is written meanwhile, and show a later one.
+        // A listing may miss a concurrently written object and still show a later one.
         if !catalog.holes().is_empty() {
             let (end, again) = (catalog.end(), store.list()?);
             catalog = Catalog::default();
@@ -126,7 +126,7 @@ impl Archive {
                 again.names().filter(|name| name.upto <= end).map(|name| (*name, again.bytes_of(name))),
             );
         }
-        // After the listing, so that it has the fences of every writer in there.
+        // Read the owner again after listing, so that it has the fences of every writer that appears in the listing.
         let mut owner = Owner::read(&store)?;
         owner.heartbeat = heartbeat;
         owner.remove_void(&mut catalog);
@@ -134,7 +134,7 @@ impl Archive {
         Ok(Self { store, catalog, owner })
     }
 
-    /// Why its cluster may have commits that will never be archived here.
+    /// Returns the reason, if any, why the cluster may have commits that will never reach this archive.
     pub fn departure(&self) -> Option<&'static str> {
         self.owner.departure()
     }
@@ -144,22 +144,24 @@ impl Archive {
         self.owner.record.owner.map(|owner| owner.epoch)
     }
 
-    /// How far its writer last said that it reached, if the log up to there has been lost since.
+    /// Returns the LSN in the writer's last heartbeat if the archived log now ends before it, which means that log was
+    /// lost.
     pub fn lost_end(&self) -> Option<Lsn> {
         Some(Lsn::new(self.owner.heartbeat.lsn)).filter(|end| *end > self.catalog.end())
     }
 
-    /// From now on, what is read from a bucket is kept in this directory, and what is there already is not fetched.
+    /// Caches objects downloaded from a bucket in this directory. Objects that are already there are not downloaded
+    /// again.
     pub fn keep_downloads_in(&mut self, directory: &Path) {
         self.store.downloads = Some(directory.into());
     }
 
-    /// Where it is.
+    /// Returns the archive's location.
     pub fn location(&self) -> &Location {
         &self.store.location
     }
 
-    /// What a restore point is called.
+    /// Returns the user-given name of a restore point.
     ///
     /// # Errors
     /// When its object cannot be read.
@@ -167,10 +169,10 @@ impl Archive {
         String::from_utf8(self.store.get(point)?).map_err(|error| damaged(point, error))
     }
 
-    /// Finds the way to a target.
+    /// Plans a restore to a target.
     ///
     /// # Errors
-    /// When there is none. The message says what can be restored.
+    /// When the target cannot be reached. The message lists what can be restored.
     pub fn plan(&self, target: &Target) -> Result<Plan> {
         let (upto, point, timed) = match target {
             Target::Latest => (self.catalog.end(), None, None),
@@ -219,10 +221,10 @@ impl Archive {
         self.store.get_json(name)
     }
 
-    /// Puts the pages together, in a temporary file in `scratch`.
+    /// Restores the pages into a temporary file in `scratch`.
     ///
     /// # Errors
-    /// When an object is damaged that cannot be done without.
+    /// When a required object is damaged.
     pub fn restore(
         &self,
         plan: &Plan,
@@ -245,7 +247,7 @@ impl Archive {
         }
     }
 
-    /// The objects with the records from a base backup to a plan's target.
+    /// Returns the log objects needed to get from a base backup to a plan's target.
     pub(crate) fn log_of(&self, plan: &Plan, base: &Name) -> Vec<Name> {
         let is_needed = |log: &&Name| log.after.max(base.after) < log.upto.min(plan.upto);
         self.catalog.log_from(base.after).filter(is_needed).copied().collect()

@@ -1,4 +1,4 @@
-//! When a base backup is due, and what may go.
+//! The retention policy: when a base backup is due, and which objects may be deleted.
 
 use std::time::Duration;
 
@@ -8,39 +8,41 @@ use crate::catalog::Catalog;
 use crate::moment::Time;
 use crate::name::{FullBase, Kind, Name};
 
-/// A full base backup is made when the changes since the last one take this part of its size,
+/// A full base backup is taken when the changes since the last full backup reach its size divided by this.
 const CHANGES_PER_FULL: u64 = 4;
-/// or after so many retention times, so that deleted rows leave the archive.
+/// A full base backup is taken at least once per this many retention periods, so that deleted rows eventually leave the
+/// archive.
 const RETENTIONS_PER_FULL: u32 = 7;
 
-/// The settings that may change while a server runs.
+/// The archive settings that may change while a server runs.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// How long a durable record may wait to be archived.
     pub interval: Duration,
-    /// How far back the window should reach,
+    /// How far back the restore window should reach, subject to `size_bytes`.
     pub retention: Duration,
-    /// unless that takes more than this.
+    /// The size limit of the archive, which takes precedence over `retention`.
     pub size_bytes: u64,
-    /// After so much log the head is moved on; 0 is never.
+    /// The amount of new log after which the head is advanced. 0 disables heads.
     pub head_lag_bytes: u64,
-    /// How fast objects are read back; 0 is never.
+    /// The rate at which the scrub reads objects back. 0 disables the scrub.
     pub scrub_bytes_per_s: u64,
 }
 
 impl Limits {
-    /// Whether the log since the last base backup is long or old enough for the next. Log as large as that backup is
-    /// always waited for: however small the limit, pages are not copied faster than they are changed.
+    /// Whether the log since the last base backup is large or old enough for a new backup. The size threshold is at
+    /// least the size of the last full backup, so that even with a small limit, pages are not copied faster than they
+    /// change.
     pub(crate) fn is_base_due(&self, catalog: &Catalog, now: Stamp) -> bool {
         let Some(base) = catalog.of(Kind::Base).next_back() else { return true };
         let log_bytes = log_bytes_since(catalog, base);
-        // One too many does no harm, so either clock may call for it.
+        // An extra backup is harmless, so either measure of age may trigger one.
         let is_old = catalog.age_of(base, now, self.retention).max(Time(now.time_us).since(base.time))
             >= self.retention / 2;
         log_bytes >= catalog.base_bytes(&base.full()).max(self.size_bytes / 6) || (is_old && log_bytes > 0)
     }
 
-    /// What a base backup of so many parts builds on, unless it should be a full one.
+    /// Returns the parent for a new base backup with `parts` parts, or `None` if the backup should be full.
     pub(crate) fn parent(&self, catalog: &Catalog, parts: u64, now: Time) -> Option<FullBase> {
         let base = catalog.of(Kind::Base).next_back()?;
         let changed_bytes =
@@ -51,8 +53,8 @@ impl Limits {
         (is_near && apart < self.retention * RETENTIONS_PER_FULL).then(|| base.as_parent())
     }
 
-    /// The oldest base backup and the log that only it needs, if it may go; the manifest first. For the sake of size the last two
-    /// never do: the window would shrink to nothing each time that one is made.
+    /// Returns the oldest base backup and the log that only it needs, manifest first, if they may be deleted. The last
+    /// two backups are never deleted because of size, or the restore window would shrink to nothing after each backup.
     pub(crate) fn expired(&self, catalog: &Catalog, now: Stamp) -> Vec<Name> {
         let bases: Vec<_> = catalog.of(Kind::Base).collect();
         let [oldest, next, newer @ ..] = bases.as_slice() else { return Vec::new() };
@@ -64,7 +66,8 @@ impl Limits {
         let goes = |name: &&Name| match name.kind {
             Kind::Base => name == oldest,
             Kind::Point => name.upto < next.upto,
-            // The files are archived anew after a rotation, and on an idle volume only they tell what has the old key.
+            // The configuration files are archived again after a key rotation. On an idle volume, only they show which
+            // objects still use the old key.
             Kind::Log | Kind::Times | Kind::Gap => {
                 name.upto < next.after || files.is_some_and(|files| name.sequence() < files.sequence())
             }
@@ -75,7 +78,8 @@ impl Limits {
     }
 }
 
-/// Images that no base backup needs, nor any of `others`: the one under way, and holds.
+/// Returns the image objects needed neither by a finished base backup nor by any of `others`, which are the running
+/// backup and the retention holds.
 pub(crate) fn orphans(catalog: &Catalog, others: &[Name]) -> Vec<Name> {
     let bases = catalog.of(Kind::Base).chain(others);
     let needed: Vec<_> = bases.flat_map(|base| [base.images(0), base.full().images(0)]).collect();

@@ -1,4 +1,4 @@
-//! A bucket of S3, or of a store that speaks its protocol.
+//! Buckets in S3 or an S3-compatible store.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,11 +11,11 @@ use tokio::runtime::Runtime;
 
 const REQUEST_LIMIT: Duration = Duration::from_secs(30);
 
-/// What a URL says of a bucket. It holds no secret, so that it can be shown and archived.
+/// A bucket's settings, parsed from a URL. They contain no secrets, so they can be displayed and archived.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Bucket {
     pub(crate) name: String,
-    /// As they were written.
+    /// The URL's query string, as written.
     pub(crate) options: String,
     region: Option<String>,
     endpoint: Option<String>,
@@ -60,7 +60,7 @@ impl Bucket {
         Ok(bucket)
     }
 
-    /// The process has one client for each bucket.
+    /// Returns the process-wide client for this bucket.
     pub(crate) fn client(&self) -> io::Result<Client> {
         static CLIENTS: Mutex<BTreeMap<Bucket, Client>> = Mutex::new(BTreeMap::new());
         let mut clients = CLIENTS.lock();
@@ -86,7 +86,7 @@ impl Bucket {
     }
 }
 
-/// What drives the connections, from the first use of a bucket on.
+/// Returns the async runtime for S3 connections, which is started on first use.
 pub(crate) fn runtime() -> io::Result<&'static Runtime> {
     static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         tokio::runtime::Builder::new_multi_thread()
@@ -98,7 +98,7 @@ pub(crate) fn runtime() -> io::Result<&'static Runtime> {
     RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))
 }
 
-/// A parser of URLs would take the path of `http:///x` for one.
+/// Whether a URL has a host. A URL parser would mistake the path of `http:///x` for one.
 fn has_host(url: &str) -> bool {
     url.split_once("://").is_some_and(|(_, rest)| !rest.starts_with('/'))
 }

@@ -1,5 +1,5 @@
-//! Snapshots: the objects that one moment needs, in a folder of their own, which is an archive like any other. They are
-//! links or copies, so that archive and snapshots can be deleted in any order.
+//! Snapshots. A snapshot is a separate folder with the objects needed to restore one point in time, and is itself a
+//! normal archive. Its objects are hard links or copies, so the archive and its snapshots can be deleted in any order.
 
 use redoubt_page::Lsn;
 
@@ -17,10 +17,10 @@ pub(crate) const FOLDER: &str = "snapshots";
 const MAX_NAME_BYTES: usize = 63;
 
 impl Archive {
-    /// Keeps a position that the archiver has answered a request with, until the snapshot is dropped.
+    /// Creates a snapshot at `lsn`, which must be an LSN returned by the archiver. It is retained until it is dropped.
     ///
     /// # Errors
-    /// When the name is taken or no name, the store fails, or an object cannot be read back.
+    /// When the name is invalid or already in use, the store fails, or an object cannot be read back.
     pub fn create_snapshot(&self, name: &str, lsn: Lsn) -> Result<()> {
         let place = self.place_of(name)?;
         if self.has_snapshot(name)? {
@@ -32,7 +32,7 @@ impl Archive {
         names.extend(plan.files);
         let is_needed = |log: &&Name| log.upto <= lsn || log.level() > 0 && log.after < lsn;
         let log = self.catalog.log_from(base.after).filter(is_needed);
-        // Of a merged object that goes further, only the first records are kept.
+        // If a merged object extends past the snapshot's LSN, keep only its records up to that LSN.
         let log: Vec<_> = log
             .map(
                 |log| {
@@ -40,7 +40,7 @@ impl Archive {
                 },
             )
             .collect();
-        // It marks the end, so that the loss of the last records is noticed.
+        // This restore point marks the end, so that a loss of the last records can be detected.
         let last = log.iter().rfind(|log| log.time != Time::MARK).unwrap_or(&base);
         let end = Name { kind: Kind::Point, after: lsn, upto: lsn, ..*last };
         let replayed: Vec<_> = log.iter().filter(|log| log.upto > base.after).copied().collect();
@@ -50,7 +50,7 @@ impl Archive {
             .and_then(|()| self.store.share(&names, &kept))
             .and_then(|()| ahead(&[&names[..], &replayed].concat(), |name| kept.check(name)).collect())
             .and_then(|()| kept.put(&end, name.as_bytes()));
-        // Until it has the manifest, nothing can be restored from it.
+        // The manifest goes last, because nothing can be restored from the snapshot without it.
         made.and_then(|_| self.store.share(&[base], &kept)).and_then(|()| kept.check(&base)).inspect_err(
             |_| {
                 let _in_vain = kept.destroy();
@@ -58,7 +58,7 @@ impl Archive {
         )
     }
 
-    /// The names of all snapshots, those that were not finished too.
+    /// Returns the names of all snapshots, including unfinished ones.
     ///
     /// # Errors
     /// When the store fails.
@@ -72,10 +72,10 @@ impl Archive {
         Ok(names)
     }
 
-    /// A snapshot, whose end is its moment.
+    /// Opens a snapshot as an archive that ends at the snapshot's point in time.
     ///
     /// # Errors
-    /// When there is none of this name, or it was not finished, or the store fails.
+    /// When the snapshot does not exist or is unfinished, or the store fails.
     pub fn snapshot(&self, name: &str) -> Result<Archive> {
         let snapshot = Archive::open(&self.existing(name)?, crate::CatalogSource::Store)?;
         if snapshot.catalog.of(Kind::Base).next().is_none() {
@@ -87,7 +87,7 @@ impl Archive {
     /// Deletes a snapshot.
     ///
     /// # Errors
-    /// When there is none of this name, or the store fails.
+    /// When the snapshot does not exist, or the store fails.
     pub fn drop_snapshot(&self, name: &str) -> Result<()> {
         let store = Store::open(self.existing(name)?)?;
         if let Some(hold) = holds::expire(&store)?.first() {
@@ -99,7 +99,8 @@ impl Archive {
         store.destroy()
     }
 
-    /// Objects that were merged meanwhile are made again.
+    /// Links or copies log objects to another store. Objects that have been merged since they were listed are extracted
+    /// from the merged object.
     fn share_log(&self, log: &[Name], to: &Store) -> Result<()> {
         let copy =
             |name: &Name| if to.has(name)? { Ok(()) } else { to.put(name, &self.store.get(name)?).map(drop) };

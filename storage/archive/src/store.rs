@@ -1,4 +1,5 @@
-//! Objects in a store: packed, checksummed, written once, and durable before they have their name.
+//! Reads and writes archive objects. They are compressed, checksummed, written once, and made durable before they get
+//! their final name.
 //!
 //! ```text
 //!  0  "RdArch", u16 version: 1, or 2 if encrypted
@@ -46,37 +47,38 @@ pub use destroying::destroy;
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
 pub(crate) const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
 const MAX_CONTENT_BYTES: u64 = 64 << 20;
-/// Left free on the file system, which may be the volume's as well; of a small one, a sixteenth.
+/// Space left free on the file system, which the volume may share. Capped at a sixteenth of a small file system.
 const RESERVE_BYTES: u64 = 256 << 20;
-/// Where an object is until it is durable.
+/// The staging folder that holds an object until it is durable.
 const INCOMING: &str = "incoming";
-/// What the name of each volume's folder begins with.
+/// The name prefix of each volume's folder.
 pub(crate) const VOLUME_PREFIX: &str = "volume-";
-/// A long job gives a request up when it has failed for so long. The archiver tries again by itself.
+/// A long-running job abandons a request that has been failing for this long. The archiver has its own retry loop.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Whether the stores that this process opens have that patience.
+/// Whether stores opened by this process retry requests for `LONG_RETRY_TIMEOUT`.
 static IS_PATIENT: AtomicBool = AtomicBool::new(false);
 
-/// For a process that does one long job: from now on, it repeats requests to buckets for ten minutes.
+/// Makes this process retry failed bucket requests for ten minutes from now on. Meant for a process that runs one long
+/// job.
 pub fn outlast_outages() {
     IS_PATIENT.store(true, Ordering::Relaxed);
 }
 
-/// One volume's objects. Every call blocks.
+/// The object store for one volume's archive. All methods block.
 #[derive(Clone)]
 pub(crate) struct Store {
     objects: Arc<dyn ObjectStore>,
     prefix: ObjectPath,
     backend: Backend,
     pub(crate) location: Location,
-    /// The merged object of the log that was last read in the place of another.
+    /// Caches the merged log object that was last read as a substitute for an object that it replaced.
     merged: Arc<Mutex<Option<Unpacked>>>,
-    /// In the place of the keys of this process.
+    /// Master keys to use instead of the process's keys.
     keys: Option<Arc<MasterKeys>>,
-    /// Where objects of a bucket are kept once they have been read.
+    /// The directory in which objects downloaded from a bucket are cached.
     pub(crate) downloads: Option<PathBuf>,
-    /// Its files leave the kernel's cache after each use.
+    /// Whether files are dropped from the kernel's page cache after each use.
     is_uncached: bool,
 }
 
@@ -127,20 +129,20 @@ impl Store {
         self
     }
 
-    /// As a restore on a new machine would open it, which has the current master key and no other.
+    /// Opens the store as a restore on a new machine would: with the current master key only.
     pub(crate) fn open_afresh(location: Location) -> Result<Self> {
         let keys = redoubt_crypto::is_on().then(MasterKeys::read_current).transpose();
         let keys = keys.map_err(|error| location.failed(error))?.map(Arc::new);
         Ok(Self { keys, ..Self::open(location)?.with_patience().uncached() })
     }
 
-    /// Nothing for a directory that is missing.
+    /// Opens the store, or returns `None` if its directory does not exist.
     pub(crate) fn existing(location: Location) -> Result<Option<Self>> {
         let exists = location.directory().map_or(Ok(true), Path::try_exists);
         exists.map_err(|error| location.failed(error))?.then(|| Self::open(location)).transpose()
     }
 
-    /// The one volume's archive that is here, or in a folder here.
+    /// Returns the store of the single volume archived at this location or in a subfolder of it.
     pub(crate) fn only_volume(self) -> Result<Self> {
         let mut folders = self.folders("")?;
         folders.retain(|name| name.starts_with(VOLUME_PREFIX));
@@ -153,8 +155,8 @@ impl Store {
         }
     }
 
-    /// Opens a volume's folder, which is made if it is missing. So is the folder of all volumes, but nothing above it: that
-    /// would put the archive below a mount point whose disk is away.
+    /// Opens a volume's folder, creating it and its parent if they are missing. Higher directories are not created,
+    /// because that could put the archive under the mount point of an unmounted disk.
     pub(crate) fn create(location: Location) -> Result<Self> {
         for directory in location.parent().directory().into_iter().chain(location.directory()) {
             make_directory(directory).map_err(|error| location.failed(error))?;
@@ -162,7 +164,8 @@ impl Store {
         Self::open(location)
     }
 
-    /// If root has made this folder within another user's archive, that user gets it with these objects, and the folder above.
+    /// If root created this folder inside another user's archive, changes the owner of the folder, its parent and these
+    /// objects to that user.
     pub(crate) fn give_to_owner_of(&self, archive: &Store, names: &[Name]) -> Result<()> {
         let Some((folder, root)) = self.location.directory().zip(archive.location.directory()) else {
             return Ok(());
@@ -176,16 +179,16 @@ impl Store {
             .map_err(|error| self.location.failed(error))
     }
 
-    /// Removes what earlier writers were writing when they ended.
+    /// Removes the partial objects that earlier writers left in the staging folder.
     pub(crate) fn clear_incoming(&self) -> Result<()> {
         let Some(root) = self.location.directory() else { return Ok(()) };
         let files = incoming(root).and_then(fs::read_dir).map_err(|error| self.location.failed(error))?;
-        // One that stays harms nothing, and a deposed writer may be renaming it.
+        // Errors are ignored: a leftover file is harmless, and a deposed writer may be renaming it.
         files.flatten().for_each(|file| drop(fs::remove_file(file.path())));
         Ok(())
     }
 
-    /// The folders within one, in order. Some stores show those too that have become empty.
+    /// Returns the sorted names of a folder's subfolders. Some stores also list folders that have become empty.
     pub(crate) fn folders(&self, within: &str) -> Result<Vec<String>> {
         let listed = self
             .ask(async || self.objects.list_with_delimiter(Some(&self.path(within))).await)?
@@ -206,7 +209,7 @@ impl Store {
         }
     }
 
-    /// All that an archive has, void objects included.
+    /// Lists all objects of an archive, including those that are fenced off.
     pub(crate) fn list(&self) -> Result<Catalog> {
         self.list_kinds(&[
             Kind::Base,
@@ -219,8 +222,8 @@ impl Store {
         ])
     }
 
-    /// The same for a writer, without the log. Manifests name their images, so only newer ones are listed, and older orphans
-    /// are missing.
+    /// Like `list`, but for a writer and without the log. Images are taken from the manifests and only newer ones are
+    /// listed, so older orphaned images are not included.
     pub(crate) fn list_by_manifests(&self) -> Result<Catalog> {
         let mut catalog = self.list_kinds(&[Kind::Base, Kind::Point, Kind::Gap, Kind::Files])?;
         let (bases, folder): (Vec<_>, _) = (catalog.of(Kind::Base).copied().collect(), Kind::Images.folder());
@@ -232,7 +235,7 @@ impl Store {
             return Ok(catalog);
         };
         catalog.extend(named.into_iter().flatten());
-        // The dot sorts just after the dash that the newest one's images have there.
+        // A dot sorts just after the dash that the newest backup's image names have at this position.
         let offset = self.path(&format!("{folder}/{0:016X}-{0:016X}-{epoch}-{serial}.", after.get()));
         catalog.absorb(self.catalog_of(|| self.objects.list_with_offset(Some(&self.path(folder)), &offset))?);
         Ok(catalog)
@@ -244,19 +247,19 @@ impl Store {
         })
     }
 
-    /// The objects of one kind that begin at `after` or later.
+    /// Lists the objects of one kind that start at or after `after`.
     pub(crate) fn list_from(&self, kind: Kind, after: Lsn) -> Result<Catalog> {
         self.list_some(kind, after, usize::MAX)
     }
 
-    /// Up to `most` of those: the first, if the store lists in order.
+    /// Like `list_from`, but returns at most `limit` objects: the first ones, if the store lists in order.
     pub(crate) fn list_some(&self, kind: Kind, after: Lsn, most: usize) -> Result<Catalog> {
         let offset = self.path(&format!("{}/{:016X}", kind.folder(), after.get()));
         self.catalog_of(|| self.objects.list_with_offset(Some(&self.path(kind.folder())), &offset).take(most))
     }
 
-    /// Gives another store these objects: as links on one file system, as the store's own copies in one bucket, or else
-    /// by way of this process.
+    /// Copies these objects to another store: as hard links within one file system, by server-side copy within one
+    /// bucket, and otherwise through this process.
     pub(crate) fn share(&self, names: &[Name], to: &Store) -> Result<()> {
         if let Some((from, to)) = self.location.directory().zip(to.location.directory()) {
             use io::ErrorKind::{CrossesDevices, PermissionDenied, TooManyLinks, Unsupported};
@@ -282,7 +285,7 @@ impl Store {
         ahead(names, copy).collect()
     }
 
-    /// Returns how many bytes the object has.
+    /// Writes an object, and returns its stored size.
     pub(crate) fn put(&self, name: &Name, content: &[u8]) -> Result<u64> {
         let packed = zstd::bulk::compress(content, 1).map_err(|error| self.location.failed(error))?;
         let path = name.to_string();
@@ -299,7 +302,8 @@ impl Store {
         self.put(name, &serde_json::to_vec(content).expect("texts and numbers are JSON"))
     }
 
-    /// An object's content. One of the log may have been merged since it was listed.
+    /// Reads an object's content. A log object that has been merged since it was listed is extracted from the merged
+    /// object.
     pub(crate) fn get(&self, name: &Name) -> Result<Vec<u8>> {
         let error = match self.unpack(name) {
             Err(error @ ArchiveError::Damaged { .. }) if name.kind == Kind::Log => error,
@@ -329,7 +333,7 @@ impl Store {
         let decrypted = object.starts_with(ENCRYPTED_MAGIC).then(decrypt).transpose()?;
         let packed = decrypted.as_deref().unwrap_or(stored);
         let content_bytes = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten().unwrap_or(0);
-        // These grow with their volume.
+        // Objects of these kinds grow with the size of the volume.
         let most_bytes = if matches!(name.kind, Kind::Index | Kind::Base | Kind::Listing) {
             32 * MAX_CONTENT_BYTES
         } else {
@@ -343,7 +347,7 @@ impl Store {
         serde_json::from_slice(&self.get(name)?).map_err(|error| damaged(name, error))
     }
 
-    /// Deletes one kind after the other, in the order given.
+    /// Deletes the objects in the order given, finishing one kind before starting the next.
     pub(crate) fn delete(&self, names: &[Name]) -> Result<()> {
         for names in names.chunk_by(|a, b| a.kind == b.kind) {
             let paths: Vec<_> = names.iter().map(|name| Ok(self.path(&name.to_string()))).collect();
@@ -357,7 +361,7 @@ impl Store {
         Ok(())
     }
 
-    /// Deletes an archive, its manifests first.
+    /// Deletes all objects of an archive, starting with the manifests.
     pub(crate) fn destroy(&self) -> Result<()> {
         self.delete(&self.list()?.names().copied().collect::<Vec<_>>())?;
         self.location
@@ -370,7 +374,8 @@ impl Store {
         Ok(self.read(name)?.starts_with(ENCRYPTED_MAGIC))
     }
 
-    /// Whether an object is encrypted as a new one would be.
+    /// Whether an object is encrypted with the key that a new object would use, or is unencrypted when encryption is
+    /// off.
     pub(crate) fn has_current_key(&self, name: &Name) -> Result<bool> {
         let object = self.read(name)?;
         let used = KeyId::named_in(checked(name, &object)?).filter(|_| object.starts_with(ENCRYPTED_MAGIC));
@@ -397,13 +402,13 @@ impl Store {
         };
         let write = || -> io::Result<()> {
             let folder = root.join(name.kind.folder());
-            // The store would make a root that has gone, and nobody would notice that all else is missing.
+            // The object store library would recreate a missing root directory, hiding the loss of everything else.
             make_directory(&folder)?;
             if matches!(name.kind, Kind::Hold | Kind::Clone) {
                 give_to_owner_of(root, &folder)?;
             }
             check_room(root)?;
-            // The store flushes nothing by itself.
+            // The object store library never flushes.
             let staged = ObjectPath::from(format!("{INCOMING}/{}", path.as_ref().replace('/', "-")));
             self.wait(self.objects.put(&staged, object.into()))?;
             self.flush_file(&root.join(staged.as_ref()))?;
@@ -416,13 +421,14 @@ impl Store {
     fn read(&self, name: &Name) -> Result<Vec<u8>> {
         let path = name.to_string();
         let read = match &self.backend {
-            // A clone's sessions come here, on whose threads the store would hand the work to the server's runtime.
+            // Read the file directly: a clone's session threads call this, and on them the library would hand the work
+            // to the server's runtime.
             Backend::Directory(root) => self.read_file(&root.join(path)),
             Backend::Bucket(client, _) => self.download(client, name).map_err(io::Error::from),
         };
         read.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => damaged(name, "it is missing"),
-            // A bad sector, or a file system's own checksum.
+            // A bad sector, or a file system checksum failure.
             _ if matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN)) => {
                 damaged(name, error)
             }
@@ -451,7 +457,7 @@ impl Store {
         self.retrying(request).map_err(|error| self.location.failed(error))
     }
 
-    /// Makes a request that does no harm when it is repeated.
+    /// Performs an idempotent request, with retries if the store is a bucket.
     fn retrying<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> object_store::Result<T> {
         match &self.backend {
             Backend::Bucket(client, _) => self.wait(client.retrying(|| request())),
@@ -467,7 +473,7 @@ impl Store {
     }
 }
 
-/// What follows the header, if the object is as it was written.
+/// Verifies an object's header and checksum, and returns its payload.
 fn checked<'a>(name: &Name, object: &'a [u8]) -> Result<&'a [u8]> {
     let framed = object
         .strip_prefix(MAGIC)
@@ -480,7 +486,7 @@ fn checked<'a>(name: &Name, object: &'a [u8]) -> Result<&'a [u8]> {
     Ok(packed)
 }
 
-/// The objects are of one kind.
+/// Hard-links objects, which must all be of one kind, into another directory.
 fn link(names: &[Name], from: &Path, to: &Path) -> io::Result<()> {
     let folder = to.join(names[0].kind.folder());
     make_directory(&folder)?;
@@ -500,7 +506,8 @@ fn incoming(root: &Path) -> io::Result<PathBuf> {
     give_to_owner_of(root, &root.join(INCOMING)).map(|()| root.join(INCOMING))
 }
 
-/// A copy that root starts writes to its original's folder, and must not lock that one's user out.
+/// When running as root, gives `path` the same owner as `folder`. A cluster copy started by root writes to the
+/// original's folder, and must not lock out the original's user.
 fn give_to_owner_of(folder: &Path, path: &Path) -> io::Result<()> {
     let folder = folder.metadata()?;
     if rustix::process::geteuid().is_root() && folder.uid() != path.symlink_metadata()?.uid() {
@@ -516,15 +523,16 @@ pub(crate) fn check_room(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// How much must be freed on a directory's file system before `needed_bytes` can be written there, with the reserve left.
+/// Returns how many bytes must be freed on a directory's file system so that `needed_bytes` can be written without
+/// using the reserve.
 ///
 /// # Errors
-/// When the file system cannot be asked.
+/// When the file system's free space cannot be queried.
 pub fn missing_bytes(directory: &Path, needed_bytes: u64) -> io::Result<u64> {
     let space = rustix::fs::statvfs(directory)?;
     let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
     let wanted_bytes = needed_bytes.saturating_add(RESERVE_BYTES.min(bytes(space.f_blocks) / 16));
-    // Some file systems have no size to tell.
+    // Some file systems do not report a size.
     Ok(if space.f_blocks == 0 { 0 } else { wanted_bytes.saturating_sub(bytes(space.f_bavail)) })
 }
 
@@ -532,7 +540,7 @@ fn checksum(path: &str, packed: &[u8]) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(path.as_bytes()), packed).to_le_bytes()
 }
 
-/// Makes a directory durably, for its owner alone, unless it is there.
+/// Durably creates a directory with mode 0700, unless it exists.
 fn make_directory(directory: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(directory) {
         Ok(()) => File::open(directory.join(".."))?.sync_all(),

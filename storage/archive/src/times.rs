@@ -1,4 +1,5 @@
-//! Where a time is in the log, and how old a base backup is. `redoubt_protocol::Stamp` has the terms; README, rule 5.
+//! Maps a time to a position in the log, and computes the age of a base backup. `redoubt_protocol::Stamp` defines the
+//! terms. See README, rule 5.
 
 use std::time::Duration;
 
@@ -12,9 +13,9 @@ use crate::moment::{Position, Time};
 use crate::name::{Kind, Name};
 use crate::restore::{Archive, CommitTime, Target};
 
-/// A commit's time may be so much later than that of its object, by a steady clock.
+/// How much later than its log object's time a commit's time can be, if the clock has not jumped.
 const COMMIT_LEAD: Duration = Duration::from_secs(1);
-/// A time without a writer counts as this part of the retention time at most.
+/// A period without a running writer counts as at most the retention time divided by this.
 const STOPS_PER_RETENTION: u32 = 4;
 
 impl Archive {
@@ -41,17 +42,18 @@ impl Archive {
         }
     }
 
-    /// The stamps of the whole log. Those within a merged object are read only if the clock may have passed `time` there.
+    /// Returns the timestamps of the whole log. Those inside a merged object are read only if the clock may have passed
+    /// `time` within it.
     fn stamps_around(&self, time: Time) -> Result<Vec<Stamp>> {
         let (log, mut stamps): (Vec<_>, _) = (self.catalog.of(Kind::Log).collect(), Vec::new());
         for (at, name) in log.iter().enumerate() {
-            // Format 4 merged across jumps, and gave the result its latest time.
+            // Format 4 merged across clock jumps, and gave the merged object the latest time.
             let may_pass = name.time >= time
                 && (at == 0
                     || log[at - 1].time < time
                     || log.get(at + 1).is_some_and(|next| next.time < name.time));
             let ends = match may_pass.then(|| ends_in(&self.store, name)) {
-                // The times of the commits still decide.
+                // The commit times in the records still determine the exact stopping point.
                 None | Some(Err(ArchiveError::Damaged { .. })) => vec![name.end()],
                 Some(ends) => ends?,
             };
@@ -61,7 +63,7 @@ impl Archive {
                 epoch: name.epoch,
             }));
         }
-        // The window begins with its base backup, also if no earlier stamp is left.
+        // The restore window starts at its base backup, even if no earlier timestamp remains.
         if let Some(base) = self.catalog.of(Kind::Base).next()
             && let Some(first) = stamps.iter().find(|stamp| stamp.time_us != Stamp::MARK_US)
             && first.time_us >= base.time.0
@@ -73,24 +75,27 @@ impl Archive {
 }
 
 impl Catalog {
-    /// How much time is known to have passed since a base backup. The log must have the marks of all jumps before `now`.
+    /// Returns the time known to have passed since a base backup. All clock jumps before `now` must already be marked
+    /// in the log.
     pub(crate) fn age_of(&self, base: &Name, now: Stamp, retention: Duration) -> Duration {
         let mut log = self.of(Kind::Log).filter(|log| log.sequence() > base.sequence()).peekable();
-        // An object of the log is written as a base backup ends. Once that is merged, the manifest stands in for it.
+        // A log object is written when a base backup ends. Once that object has been merged, the manifest's timestamp
+        // is used instead.
         let first = log.peek().filter(|log| log.level() > 0).map(|_| base);
         let stamps = first.into_iter().chain(log).map(Name::stamp).chain([now]);
         Duration::from_micros(elapsed_us(stamps, (retention / STOPS_PER_RETENTION).as_micros() as u64))
     }
 }
 
-/// The time that a mini-transaction marks for the changes without a commit that follow it.
+/// If a mini-transaction is a time mark, returns its time, which applies to the following changes that have no commit
+/// record.
 pub(crate) fn time_mark(mtr: &[RecordRef<'_>], commit_time: CommitTime) -> Option<Time> {
     let [record] = mtr else { return None };
     (record.page_id() == PageId::new(0)).then(|| commit_time(record))?.map(|(_, time)| time)
 }
 
-/// The time of the last commit, after a mini-transaction of the object `log`. Commits may overtake each other, so the latest
-/// time counts, unless the clock has been set back since.
+/// Returns the updated time of the last commit after a mini-transaction in the object `log`. Commit times may be out of
+/// order, so the latest time wins, unless the clock has been set back since.
 pub(crate) fn last_commit(before: Option<Time>, committed: Option<Time>, log: &Name) -> Option<Time> {
     let is_taken_back = |before: &Time| {
         committed.is_some_and(|time| time <= log.time) && before.since(log.time) > COMMIT_LEAD

@@ -1,4 +1,4 @@
-//! Reading a whole archive back.
+//! Verifies a whole archive by reading it back.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,12 +16,12 @@ use crate::replay::records_above;
 use crate::restore::{Archive, NO_FILES, Plan, Progress, Target};
 use crate::store::Store;
 
-/// An archive is sound if both are empty.
+/// The problems found by verification. The archive is valid if both sets are empty.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// What is wrong with it.
+    /// Descriptions of the damage found.
     pub damaged: BTreeSet<String>,
-    /// What could not be read, for want of a key or an answer.
+    /// Descriptions of objects that could not be read, because a key was missing or the store did not respond.
     pub unverified: BTreeSet<String>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn describe_hole((after, upto): (Lsn, Lsn)) -> String {
 }
 
 impl Archive {
-    /// Checks every object, and restores each base backup into nothing with the log up to the next one.
+    /// Checks every object, and test-restores each base backup with the log up to the next one, discarding the result.
     ///
     /// # Errors
     /// When there is nothing to restore, or the store or the temporary file in `scratch` fails.
@@ -59,7 +59,7 @@ impl Archive {
         if bases.is_empty() {
             return Err(self.out_of_reach(&Target::Latest));
         }
-        // Each error with the object in whose name it was found.
+        // Each error, with the object that was being checked when it occurred.
         let mut found = Vec::new();
         let (mut done_bytes, total_bytes) = (0, 2 * catalog.bytes());
         let names: Vec<_> = catalog.names().copied().collect();
@@ -77,7 +77,7 @@ impl Archive {
             });
             found.extend(restored.err().map(|error| (*base, error)));
         }
-        // What has expired meanwhile is not missed.
+        // Objects that expired during verification are not reported as missing.
         let (now, mut findings) = (self.store.list()?, Findings::default());
         let lost_end = self.lost_end().map(|once| (catalog.end(), once));
         findings.damaged.extend(catalog.holes().into_iter().chain(lost_end).map(describe_hole));

@@ -1,5 +1,5 @@
-//! Restored pages into a volume, as records of full images: all of them into a new one, or those that have changed since
-//! into the one that they came from.
+//! Writes restored pages to a volume as full-image records: all pages to a new volume, or, for a backtrack, the changed
+//! pages to the original volume.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,16 +18,17 @@ use crate::parallel::ahead;
 use crate::replay::{Restored, records_above};
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 
-/// So many pages are compressed to estimate all.
+/// The number of pages that are compressed to estimate the compressed size of all pages.
 const SAMPLED_PAGES: u64 = 1024;
-/// How often a backtrack that waits for room tries again, and says so.
+/// How often a backtrack that is waiting for disk space retries.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 const REMINDER: Duration = Duration::from_secs(60);
-/// So many refusals of a bucket are taken for a renewal of keys. More may need other keys, which only a new process gets.
+/// Up to this many rejections by a bucket are retried, in case credentials are being renewed. More may mean that
+/// different credentials are needed, which requires a new process.
 const REFUSALS: u32 = 10;
 
 impl Restored<'_> {
-    /// See [`packed_bytes`].
+    /// See [`estimate_compressed_bytes`].
     ///
     /// # Errors
     /// When the temporary file fails.
@@ -35,8 +36,9 @@ impl Restored<'_> {
         packed_bytes(self.pages.end(), |at| self.pages.copy(PageId::new(at)))
     }
 
-    /// Writes all pages to a volume whose LSNs begin above `self.lsn`, since indexes keep LSNs in their pages and compare them.
-    /// The volume is empty, or holds what an interrupted call for the same moment wrote.
+    /// Writes all pages to a volume. Its LSNs must start above `self.lsn`, because indexes store LSNs in their pages
+    /// and compare them. The volume must be empty, or contain only what an interrupted call for the same point in time
+    /// wrote.
     ///
     /// # Errors
     /// When the volume or the temporary file fails.
@@ -45,19 +47,20 @@ impl Restored<'_> {
     }
 }
 
-/// The old images of the pages that have changed since a moment.
+/// The old images of the pages that have changed since a backtrack's target.
 pub struct Backtrack {
-    /// That moment.
+    /// The volume as of the target.
     pub past: Origin,
     changed: BTreeSet<PageId>,
 }
 
 impl Backtrack {
-    /// Reads them into the new directory `scratch`. The archive must have been opened with all of its volume's log, up to `end`.
-    /// `check_room` is told how many bytes they will take there, and may refuse.
+    /// Reads the old images into the new directory `scratch`. The archive must have been opened with all of the
+    /// volume's log, up to `end`. `check_space` is called with the number of bytes needed in `scratch`, and may return
+    /// an error.
     ///
     /// # Errors
-    /// When the archive lacks something that cannot be done without, or the store fails.
+    /// When a required object is missing from the archive, or the store fails.
     pub fn read(
         archive: &Archive,
         plan: &Plan,
@@ -92,7 +95,7 @@ impl Backtrack {
         }
     }
 
-    /// See [`packed_bytes`].
+    /// See [`estimate_compressed_bytes`].
     ///
     /// # Errors
     /// When the temporary file fails.
@@ -101,13 +104,14 @@ impl Backtrack {
         packed_bytes(changed.len() as u64, |at| self.past.page(*changed[at as usize]))
     }
 
-    /// Makes the archived volume itself what it was. Nobody else may write to it. Page 0 is `meanwhile` from the first step
-    /// on, and `afterwards` with the last. Returns how many other pages had changed.
+    /// Rewinds the archived volume in place by writing the old images. There must be no other writes to it. The first
+    /// step sets page 0 to `meanwhile`, and the last sets it to `afterwards`. Returns the number of other pages that
+    /// had changed.
     ///
-    /// Nobody can use the volume in between, so this waits while a disk is full or the store is away.
+    /// The volume is unusable in between, so this waits and retries while a disk is full or the store is unreachable.
     ///
     /// # Errors
-    /// When the volume fails in another way, or a bucket keeps refusing.
+    /// When the volume fails in another way, or a bucket keeps rejecting requests.
     pub fn put_back(
         &self,
         volume: &Volume,
@@ -117,7 +121,7 @@ impl Backtrack {
         progress: Progress<'_>,
     ) -> Result<usize> {
         let changed: Vec<_> = self.changed.iter().copied().filter(|id| *id != meanwhile.page_id()).collect();
-        // The next attempt needs every record of an interrupted one, so the archive is never left far behind.
+        // Flush the archive after every step, because a retry needs every record of an interrupted attempt.
         let write = |images: &[Page]| {
             overwrite(volume, images)?;
             outlast(|| archiver.wait_for(Request::Flush)).map(|lsn| volume.set_read_floor(lsn))
@@ -132,7 +136,7 @@ impl Backtrack {
     }
 }
 
-/// Repeats an attempt for as long as it fails for want of room, or of the store.
+/// Retries an operation for as long as it fails with a full disk or a store error.
 fn outlast<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let mut logged: Option<Instant> = None;
     let mut refusals = 0;
@@ -155,7 +159,7 @@ fn outlast<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     }
 }
 
-/// About how much `count` pages take when each is compressed, as on a storage node.
+/// Estimates the size of `count` pages when each is compressed separately, as on a storage node.
 ///
 /// # Errors
 /// When `page` fails.
@@ -171,12 +175,12 @@ pub fn packed_bytes(count: u64, page: impl Fn(u64) -> Result<Page>) -> Result<u6
 }
 
 impl Archive {
-    /// What the objects of the full base backup take that a plan begins with.
+    /// Returns the size of the full base backup that a plan starts from.
     pub fn base_bytes(&self, plan: &Plan) -> u64 {
         self.catalog.base_bytes(&plan.base().full())
     }
 
-    /// The pages with records above `last`.
+    /// Returns the pages that have log records above `last`.
     fn changed_between(&self, mut last: Lsn, end: Lsn) -> Result<BTreeSet<PageId>> {
         let (mut changed, store) = (BTreeSet::new(), &self.store);
         let log: Vec<_> = self.catalog.log_from(last).collect();
@@ -196,7 +200,7 @@ impl Archive {
 }
 
 impl Origin {
-    /// As [`Restored::fill`], for its first `page_count` pages.
+    /// Like [`RestoredVolume::fill`], for the origin's first `page_count` pages.
     ///
     /// # Errors
     /// When the volume fails, or a page cannot be read.
@@ -204,8 +208,8 @@ impl Origin {
         fill_volume(volume, page_count, |id| self.page(id), progress)
     }
 
-    /// Makes an empty volume, whose LSNs begin above this origin's, its clone. It gets a copy of page 0, so that nobody takes it
-    /// for empty, and protection groups for `page_count` pages.
+    /// Initialises an empty volume as a clone of this origin. The volume's LSNs must start above the origin's. It gets
+    /// a copy of page 0, so that it is not mistaken for an empty volume, and protection groups for `page_count` pages.
     ///
     /// # Errors
     /// When the volume fails, or the page cannot be read.
@@ -217,7 +221,8 @@ impl Origin {
     }
 }
 
-/// Writes the pages below `end` to a new volume, but for the free ones. They go in order, so those of an interrupted call are the first ones.
+/// Writes the pages below `end`, except free ones, to a new volume. They are written in order, so an interrupted call
+/// leaves a prefix.
 ///
 /// # Errors
 /// When the volume or `page` fails.
@@ -242,18 +247,18 @@ pub fn fill_volume(
                 && volume.read_page(record.page, volume.vdl())?.is_initialised();
         }
         if !is_skipping {
-            // Nothing is read until all is written.
+            // The read floor can advance, because nothing is read until all pages are written.
             volume.set_read_floor(last);
             last = last.max(append(volume, &mut records)?);
         }
         progress(first, end);
     }
-    // Free pages at the end are used again without being reserved.
+    // Reserve up to `end`, because free pages at the end are later reused without being reserved.
     volume.reserve_pages(PageId::new(end.saturating_sub(1)))?;
     Ok(volume.wait_durable_blocking(last)?)
 }
 
-/// Gives pages other contents. None of them may have a record that is not durable.
+/// Overwrites pages with these images. All existing records of those pages must be durable.
 fn overwrite(volume: &Volume, images: &[Page]) -> Result<()> {
     let images: Vec<_> = images.iter().filter(|image| image.is_initialised()).collect();
     for images in images.chunks(MAX_MTR_PAGES) {
@@ -267,7 +272,7 @@ fn overwrite(volume: &Volume, images: &[Page]) -> Result<()> {
     Ok(())
 }
 
-/// No record makes a page absent.
+/// Returns a record that sets a page to `image`, or `None` for an absent page, which no record can produce.
 fn image_record(image: &Page, prev_page_lsn: Lsn) -> Option<PendingRecord> {
     image.is_initialised().then(|| {
         let mut ops = OpsBuf::default();
@@ -281,8 +286,8 @@ fn image_record(image: &Page, prev_page_lsn: Lsn) -> Option<PendingRecord> {
     })
 }
 
-/// Appends records, in the order of their pages, as one mini-transaction. Returns its end, or zero for none. After an
-/// error nothing was appended.
+/// Appends records, sorted by page, as one mini-transaction. Returns its end LSN, or zero if there are no records.
+/// Nothing is appended on error.
 fn append(volume: &Volume, records: &mut [PendingRecord]) -> Result<Lsn> {
     let Some(highest) = records.last() else { return Ok(Lsn::ZERO) };
     volume.reserve_pages(highest.page)?;

@@ -1,42 +1,43 @@
-//! AES-256-GCM with a key of its own for each message, derived from a random salt.
+//! AES-256-GCM with a separate key for each message, derived from a random salt.
 //!
-//! Nothing has to be counted or remembered, so no crash, backtrack or copied directory can make a nonce come twice.
+//! No counter or other state is needed, so a crash, backtrack or copied directory cannot cause nonce reuse.
 
 use std::fmt;
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, Tag, UnboundKey};
 use ring::hmac;
 
-/// Bytes of a key.
+/// The length of a key.
 pub const KEY_BYTES: usize = 32;
 const SALT_BYTES: usize = 16;
-/// What encryption adds behind a message: salt and tag.
+/// The length of the trailer that encryption appends to a message: the salt and the authentication tag.
 pub const TRAILER_BYTES: usize = SALT_BYTES + 16;
 
-/// A key.
+/// An encryption key, from which the key of each message is derived.
 #[derive(Clone, Copy)]
 pub struct Cipher([u8; KEY_BYTES]);
 
-/// The bytes were changed, belong to another place, or were encrypted with another key.
+/// Decryption failed: the data was modified, belongs to a different context, or was encrypted with another key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("encrypted data fails authentication")]
 pub struct NotAuthentic;
 
 impl Cipher {
-    /// The cipher with this key.
+    /// Creates a cipher from a key.
     pub const fn new(key: [u8; KEY_BYTES]) -> Self {
         Self(key)
     }
 
-    /// A new key.
+    /// Creates a cipher with a random key.
     pub fn random() -> Self {
         Self(random())
     }
 
-    /// Encrypts all but the last [`TRAILER_BYTES`] of `bytes`, and writes the trailer there. It decrypts for the same `place` only.
+    /// Encrypts all but the last [`TRAILER_BYTES`] of `bytes` in place, and writes the trailer there. Decryption
+    /// succeeds only with the same `context`, which is the associated data.
     ///
     /// # Panics
-    /// When there is no room for the trailer.
+    /// When `bytes` is shorter than the trailer.
     pub fn encrypt(&self, place: &[u8], bytes: &mut [u8]) {
         let (message, trailer) =
             bytes.split_last_chunk_mut::<TRAILER_BYTES>().expect("there is room for a trailer");
@@ -49,7 +50,7 @@ impl Cipher {
     /// Decrypts in place, and returns the message: `bytes` without the trailer.
     ///
     /// # Errors
-    /// Unless `bytes` are what [`Cipher::encrypt`] made for this place. They are of no use afterwards.
+    /// When `bytes` was not produced by [`Cipher::encrypt`] with this `context`. Its contents are then undefined.
     pub fn decrypt<'a>(&self, place: &[u8], bytes: &'a mut [u8]) -> Result<&'a mut [u8], NotAuthentic> {
         let (message, trailer) = bytes.split_last_chunk_mut::<TRAILER_BYTES>().ok_or(NotAuthentic)?;
         let (salt, tag) = trailer.split_at(SALT_BYTES);
@@ -76,7 +77,7 @@ impl fmt::Debug for Cipher {
     }
 }
 
-/// Each derived key encrypts once.
+/// Returns the all-zero nonce, which is safe because each derived key encrypts only one message.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }

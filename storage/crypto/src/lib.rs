@@ -1,4 +1,5 @@
-//! Encryption at rest: one cipher, the operator's keys, and temporary files. `storage/crypto/README.md` has the formats.
+//! Encryption at rest: the cipher, the operator's master keys, and encrypted temporary files.
+//! `storage/crypto/README.md` describes the formats.
 
 mod cipher;
 mod master;

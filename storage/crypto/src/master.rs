@@ -1,7 +1,8 @@
-//! The operator's keys, from a file or a command. The first encrypts; the others are former ones, and only decrypt.
+//! The operator's master keys, read from a file or a command. The first key encrypts; the others are old keys, used
+//! only to decrypt.
 //!
-//! The environment names their source, so that every command and every member of a cluster finds them alike, and nothing in a
-//! data directory says where they are.
+//! An environment variable names the source, so that every command and cluster member finds the keys in the same way,
+//! and nothing in a data directory reveals where they are.
 
 use std::ffi::OsString;
 use std::process::{Command, Stdio};
@@ -20,33 +21,33 @@ pub fn is_on() -> bool {
     variable(FILE).or_else(|| variable(COMMAND)).is_some()
 }
 
-/// Names a key without giving it away.
+/// Identifies a key without revealing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyId([u8; 8]);
 
-/// Why there is no key for something.
+/// An error in loading or using the master keys.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// No source is named.
+    /// No key source is configured.
     #[error("it is encrypted; set {FILE} or {COMMAND}")]
     NoSource,
-    /// The source gives no keys.
+    /// The keys could not be read from their source.
     #[error("could not read the master keys: {0}")]
     Source(String),
-    /// The source lacks this one.
+    /// The source does not provide the key with this ID.
     #[error("it is encrypted with master key {0}, which is not among the given keys")]
     Unknown(KeyId),
-    /// The key is there, and the data is not what it encrypted.
+    /// The key is available, but the data fails authentication.
     #[error(transparent)]
     Damaged(#[from] NotAuthentic),
 }
 
-/// At least one key.
+/// A non-empty list of master keys, with the current key first.
 #[derive(Debug)]
 pub struct MasterKeys(Vec<Cipher>);
 
 impl MasterKeys {
-    /// The keys of this process. Their source is asked the first time.
+    /// Returns this process's keys, loading them from their source on first use.
     ///
     /// # Errors
     /// As [`MasterKeys::reload`].
@@ -55,17 +56,17 @@ impl MasterKeys {
         loaded.map_or_else(Self::reload, Ok)
     }
 
-    /// Asks the source again.
+    /// Reloads the keys from their source.
     ///
     /// # Errors
-    /// When there is none, or it fails. The process keeps the keys that it had.
+    /// When no source is configured, or it fails. The process then keeps its previous keys.
     pub fn reload() -> Result<Arc<Self>, KeyError> {
         let keys = Arc::new(Self::read()?);
         *LOADED.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&keys));
         Ok(keys)
     }
 
-    /// The first key that the source gives now, without the former ones. The process keeps the keys that it has.
+    /// Reads only the current key from the source, without the old keys. Does not change the process's loaded keys.
     ///
     /// # Errors
     /// As [`MasterKeys::reload`].
@@ -83,10 +84,10 @@ impl MasterKeys {
         Self::parse(&String::from_utf8_lossy(&text.map_err(KeyError::Source)?))
     }
 
-    /// One key a line, in hexadecimal; empty lines and those that begin with `#` do not count.
+    /// Parses one hexadecimal key per line, ignoring empty lines and lines that start with `#`.
     ///
     /// # Errors
-    /// Names the line that is no key, and never shows it.
+    /// When a line is not a valid key. The error gives the line number, never the line's content.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         let lines = (1..)
             .zip(text.lines().map(str::trim))
@@ -98,12 +99,12 @@ impl MasterKeys {
         if keys.is_empty() { Err(KeyError::Source("there is no key".into())) } else { Ok(Self(keys)) }
     }
 
-    /// The key that encrypts.
+    /// Returns the ID of the key used for encryption.
     pub fn current(&self) -> KeyId {
         KeyId::of(&self.0[0])
     }
 
-    /// The current key's id, then the message encrypted for `place`.
+    /// Encrypts a message with the current key, bound to `context`. The result starts with the key's ID.
     pub fn encrypt(&self, place: &[u8], message: &[u8]) -> Vec<u8> {
         let id = self.current().0;
         let mut bytes = [&id, message, &[0; TRAILER_BYTES]].concat();
@@ -111,7 +112,7 @@ impl MasterKeys {
         bytes
     }
 
-    /// The message that any of the keys has encrypted for `place`.
+    /// Decrypts a message that was encrypted with any of the keys and bound to `context`.
     ///
     /// # Errors
     /// `Unknown` or `Damaged`.
@@ -126,12 +127,12 @@ impl MasterKeys {
 }
 
 impl KeyId {
-    /// The key that a result of [`MasterKeys::encrypt`] needs.
+    /// Returns the ID of the key that a result of [`MasterKeys::encrypt`] was encrypted with.
     pub fn named_in(encrypted: &[u8]) -> Option<Self> {
         encrypted.first_chunk().copied().map(Self)
     }
 
-    /// The label is shorter than a salt, so this is a part of no message's key.
+    /// Derives a key's ID. The label is shorter than a salt, so the ID cannot be part of any message's key.
     fn of(key: &Cipher) -> Self {
         Self::named_in(key.derive(b"key id").as_ref()).expect("SHA-256 is longer than an id")
     }

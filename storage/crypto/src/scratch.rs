@@ -1,4 +1,5 @@
-//! Files that end with the process. When encryption is on, each has a key of its own that is stored nowhere.
+//! Temporary files that last only as long as the process. When encryption is enabled, each has its own key, which is
+//! never stored.
 
 use std::fs::File;
 use std::io;
@@ -16,12 +17,12 @@ pub struct ScratchFile {
 }
 
 impl ScratchFile {
-    /// Takes a file for blocks of up to `block_bytes`.
+    /// Wraps a file for storing blocks of up to `block_bytes`.
     pub fn new(file: File, block_bytes: usize) -> Self {
         Self::with_cipher(file, block_bytes, is_on().then(Cipher::random))
     }
 
-    /// The same, whatever the environment says.
+    /// Like `new`, but with an explicit cipher instead of one chosen from the environment.
     pub fn with_cipher(file: File, block_bytes: usize, cipher: Option<Cipher>) -> Self {
         Self { file, cipher, stride_bytes: (block_bytes + cipher.map_or(0, |_| TRAILER_BYTES)) as u64 }
     }
@@ -29,7 +30,7 @@ impl ScratchFile {
     /// Writes a block.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// When the file cannot be written.
     pub fn write(&self, block: u64, bytes: &[u8]) -> io::Result<()> {
         let offset = block * self.stride_bytes;
         let Some(cipher) = &self.cipher else { return self.file.write_all_at(bytes, offset) };
@@ -41,12 +42,12 @@ impl ScratchFile {
     /// Reads a block.
     ///
     /// # Errors
-    /// Those of the file system; `InvalidData` when an encrypted block is damaged.
+    /// When the file cannot be read; `InvalidData` when an encrypted block is damaged.
     pub fn read(&self, block: u64, bytes: &mut [u8]) -> io::Result<()> {
         self.read_by(block, bytes, File::read_exact_at)
     }
 
-    /// Reads a block by a function that fills a buffer from an offset.
+    /// Reads a block using `read`, a function that fills a buffer from a file offset.
     ///
     /// # Errors
     /// As [`ScratchFile::read`].
@@ -69,10 +70,10 @@ impl ScratchFile {
         Ok(())
     }
 
-    /// Gives all space back.
+    /// Truncates the file, releasing all its space.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// When the file cannot be truncated.
     pub fn clear(&self) -> io::Result<()> {
         self.file.set_len(0)
     }

@@ -1,4 +1,4 @@
-//! The cipher, the keys' text, and temporary files.
+//! Tests of the cipher, key parsing, and encrypted temporary files.
 
 use redoubt_crypto::{Cipher, KeyError, MasterKeys, NotAuthentic, ScratchFile};
 use std::os::unix::fs::FileExt;
@@ -8,7 +8,7 @@ fn keys(digits: &str) -> MasterKeys {
     MasterKeys::parse(&lines.join("\n")).expect("keys")
 }
 
-/// Made by OpenSSL from the description in the manual.
+/// The test vector was produced with OpenSSL from the description in the manual.
 #[test]
 fn the_format_stays() {
     let text = "997d11a8c321c9e39376b3e660000102030405060708090a0b0c0d0e0f1541a8508e4e0c954fe824e4dcbfe144";

@@ -1,8 +1,8 @@
-//! How long a log's write and flush take by each device, and how much processor time.
+//! Measures the latency and CPU time of a log write and flush with each I/O backend.
 //!
 //! `cargo run --release -p redoubt-io --example flush_latency -- [directory] [bytes] [rounds]`
 //!
-//! The devices take turns, so that all meet what else the machine is doing.
+//! The backends run alternately, so that background load affects them equally.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -12,7 +12,7 @@ use redoubt_io::{Device, DiskStorage, IoBuf, IoMethod, LogDevice, Storage};
 use rustix::time::{ClockId, clock_gettime};
 
 const LOG_BYTES: u64 = 16 << 20;
-/// Writes of one device before the other has its turn.
+/// The number of writes with one backend before switching to the next.
 const TURN: u64 = 200;
 
 fn main() {
@@ -60,7 +60,7 @@ fn main() {
     std::fs::remove_dir_all(&root).expect("removed");
 }
 
-/// Processor time of this process, all threads together.
+/// Returns the CPU time used by all threads of this process.
 fn processor_us() -> u64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000

@@ -4,39 +4,41 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The alignment in memory that direct I/O asks for, in bytes; also the block size of log files.
+/// The memory alignment that direct I/O requires, in bytes. Also the block size of log files.
 pub const IO_ALIGNMENT: usize = 4096;
 
-/// Bytes that start at a multiple of [`IO_ALIGNMENT`] in memory. Moves into an operation and out of it, because
-/// an operation outlives the future that waits for it. What a read returns from the page cache may start anywhere.
+/// A byte buffer aligned to [`IO_ALIGNMENT`]. It is passed to and returned from I/O operations by value, because an
+/// operation can outlive the future that waits for it. A buffer returned by a read from the page cache may be
+/// unaligned.
 #[derive(Default)]
 pub struct IoBuf {
-    /// Longer than the bytes by up to the alignment. Never grown in place, or the bytes would move.
+    /// The allocation, which has extra space for alignment. Never grown in place, because reallocation would break the
+    /// alignment.
     backing: Vec<u8>,
     /// Where the bytes start in `backing`.
     start: usize,
     len: usize,
-    /// Where the memory goes when nobody needs the bytes any more, if not back to the allocator.
+    /// The pool that the allocation returns to when the buffer is dropped, if any.
     home: Option<SpareBuffers>,
 }
 
-/// The most memory that waits to be used again, and the least and most of one buffer, in bytes. What is longer is rare, and
-/// what is shorter would not fit the next time.
+/// The maximum number of pooled buffers. The next two constants bound the size of one: larger buffers are rare, and
+/// smaller ones would not fit the next request.
 const SPARE_COUNT: usize = 4;
 const SPARE_MIN_BYTES: usize = 64 << 10;
 const SPARE_MAX_BYTES: usize = 512 << 10;
-/// Longer buffers, up to [`HUGE_BYTES`], lie in huge pages. A direct write then reaches the device in a few segments
-/// instead of hundreds. One such buffer is kept.
+/// Larger buffers, up to [`HUGE_BYTES`], are backed by huge pages, so that a direct write reaches the device in a few
+/// segments instead of hundreds. One such buffer is pooled.
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 const HUGE_BYTES: usize = 2 * HUGE_PAGE_BYTES;
 const HUGE_BACKING_BYTES: usize = HUGE_BYTES + HUGE_PAGE_BYTES;
 
-/// Memory of buffers that are used again and again: a commit's flush neither allocates nor clears any. Clones share it.
+/// A pool of reusable I/O buffers, so that a commit's flush does not allocate or zero memory. Clones share the pool.
 #[derive(Clone, Default)]
 pub struct SpareBuffers(Arc<Mutex<Vec<Vec<u8>>>>);
 
 impl SpareBuffers {
-    /// `len` bytes, which are whatever was there before. The memory comes back when the buffer is dropped.
+    /// Returns a buffer of `len` bytes with arbitrary contents. Its memory returns to the pool when it is dropped.
     pub fn take(&self, len: usize) -> IoBuf {
         let needed = len + IO_ALIGNMENT - 1;
         let is_huge = needed > SPARE_MAX_BYTES && len <= HUGE_BYTES;
@@ -67,18 +69,19 @@ impl SpareBuffers {
     }
 
     fn spare(&self) -> MutexGuard<'_, Vec<Vec<u8>>> {
-        // Nothing can panic with the list half changed.
+        // Poisoning can be ignored: nothing panics while the list is partly modified.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Zeroes whose aligned part the kernel is asked to keep in huge pages. They serve as well if it does not.
+/// Allocates zeroed memory and advises the kernel to back its aligned part with huge pages. The memory is usable even
+/// if the advice is ignored.
 #[expect(unsafe_code, reason = "advice on memory has no safe interface")]
 fn huge_backing() -> Vec<u8> {
     let mut backing = vec![0_u8; HUGE_BACKING_BYTES];
     let start = backing.as_ptr().align_offset(HUGE_PAGE_BYTES);
     let aligned = &mut backing[start..start + HUGE_BYTES];
-    // Pages that the allocator has used before must be dropped, or they would stay small.
+    // Pages that the allocator has used before must be dropped, or they would not become huge pages.
     for advice in [libc::MADV_HUGEPAGE, libc::MADV_DONTNEED] {
         // SAFETY: the range is whole pages of private, anonymous memory that is borrowed exclusively. It stays mapped, and
         // reads as zeroes after either advice, as it did before.
@@ -102,24 +105,25 @@ impl Drop for IoBuf {
 }
 
 impl IoBuf {
-    /// `len` zeroes.
+    /// Creates a buffer of `len` zero bytes.
     pub fn zeroed(len: usize) -> Self {
         let mut buffer = Self::with_capacity(len);
         buffer.len = len;
         buffer
     }
 
-    /// `len` zeroes at any address, for a read through the page cache: aligning a short buffer costs more than the read.
+    /// Creates an unaligned buffer of `len` zero bytes, for reads through the page cache, where aligning a short buffer
+    /// costs more than the read.
     pub(crate) fn unaligned(len: usize) -> Self {
         Self { backing: vec![0; len], start: 0, len, home: None }
     }
 
-    /// The bytes, without a copy where they are the whole allocation.
+    /// Converts the buffer to a `Vec`, without copying if the bytes fill the whole allocation.
     pub fn into_vec(mut self) -> Vec<u8> {
         if self.len == self.backing.len() { std::mem::take(&mut self.backing) } else { self.to_vec() }
     }
 
-    /// No bytes yet, and room for `capacity`.
+    /// Creates an empty buffer with the given capacity.
     pub fn with_capacity(capacity: usize) -> Self {
         Self::over(vec![0; capacity + IO_ALIGNMENT - 1])
     }
@@ -130,7 +134,7 @@ impl IoBuf {
         Self { backing, start, len: 0, home: None }
     }
 
-    /// A copy of `bytes`.
+    /// Creates a buffer with a copy of `bytes`.
     pub fn from_slice(bytes: &[u8]) -> Self {
         let mut buffer = Self::with_capacity(bytes.len());
         buffer.extend_from_slice(bytes);
@@ -150,7 +154,7 @@ impl IoBuf {
         self.len += bytes.len();
     }
 
-    /// Makes room for `additional` more bytes.
+    /// Reserves capacity for `additional` more bytes.
     pub fn reserve(&mut self, additional: usize) {
         let needed = self.len + additional;
         if needed > self.capacity() {
@@ -168,7 +172,7 @@ impl IoBuf {
         self.resize(self.len.next_multiple_of(alignment));
     }
 
-    /// Cuts, or appends zeroes, to `len` bytes.
+    /// Truncates or zero-extends the buffer to `len` bytes.
     pub fn resize(&mut self, len: usize) {
         if len > self.len {
             self.reserve(len - self.len);
@@ -178,7 +182,7 @@ impl IoBuf {
         self.len = len;
     }
 
-    /// Forgets the bytes and keeps the allocation.
+    /// Empties the buffer, keeping its allocation.
     pub fn clear(&mut self) {
         self.len = 0;
     }

@@ -1,7 +1,7 @@
-//! The traits between a storage node and its disk.
+//! The traits through which a storage node accesses its disk.
 //!
-//! Their futures need not be `Send`: a shard runs on one thread, and an implementation on a ring of that
-//! thread keeps its futures there. Rules and guarantees are those in the crate's documentation.
+//! Their futures need not be `Send`: a shard runs on one thread, and an io_uring implementation keeps its futures on
+//! that thread. The rules and guarantees are in the crate's documentation.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use crate::buffer::IoBuf;
 use crate::event_loop::drive_by_poll;
 use crate::shipping::{Stretch, check_size};
 
-/// Whether a read failed for the place that it was of: the medium, or the file system's checksum.
+/// Whether a read error is specific to the location read: a media error, or a file system checksum failure.
 pub fn is_bad_sector(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::NODATA | Errno::BADMSG | Errno::ILSEQ))
 }
@@ -22,24 +22,24 @@ pub fn is_bad_sector(error: &io::Error) -> bool {
 /// possible; others work, and are slower.
 #[expect(async_fn_in_trait, reason = "the futures stay on the shard's thread and need not be Send")]
 pub trait LogDevice {
-    /// Writes all of `bytes` at `offset`. Not durable before a later flush.
+    /// Writes all of `bytes` at `offset`. The write is not durable until a later flush.
     ///
     /// # Errors
-    /// `InvalidInput` when the end of the write lies beyond the end of the file; whatever the device reports, after
-    /// which the range holds anything; always, once a flush has failed.
+    /// `InvalidInput` when the write extends beyond the end of the file. Any device error, after which the range's
+    /// contents are undefined. Always fails once a flush has failed.
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()>;
 
     /// Makes durable every write that completed before this call.
     ///
     /// # Errors
-    /// Whatever the device reports. The device is then dead; the caller does not write to or flush it again.
+    /// Any device error. The device is then unusable, and the caller must not write to or flush it again.
     async fn flush(&self) -> io::Result<()>;
 
-    /// [`LogDevice::write_at`], then [`LogDevice::flush`], without a trip back to the caller between them. What
-    /// a commit waits for.
+    /// Performs [`LogDevice::write_at`] and then [`LogDevice::flush`], without returning to the caller in between.
+    /// Commits wait for this operation.
     ///
     /// # Errors
-    /// As those two.
+    /// As those two methods.
     async fn write_at_and_flush(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
         self.write_at(offset, bytes).await?;
         self.flush().await
@@ -48,16 +48,16 @@ pub trait LogDevice {
     /// Reads `len` bytes at `offset`.
     ///
     /// # Errors
-    /// `UnexpectedEof` when they are not all within the file; whatever the device reports.
+    /// `UnexpectedEof` when the range extends beyond the end of the file, or any device error.
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf>;
 
-    /// Reads stretches of the file for a peer that is catching up, at most [`crate::SHIPMENT_BYTES`] altogether, in the
-    /// order in which they are given. Commits do not wait behind it where the device has another thread for it. What
-    /// was written before the call is read; what is written meanwhile may be, in part.
+    /// Reads several byte ranges, in the order given, for a peer that is catching up. Their total size is limited to
+    /// [`crate::MAX_BULK_READ_BYTES`]. If the device has a separate thread for this, commits do not wait behind it.
+    /// Writes completed before the call are visible; concurrent writes may be partly visible.
     ///
     /// # Errors
-    /// `InvalidInput` for too many bytes; `UnexpectedEof` when they are not all within the file; whatever the device
-    /// reports.
+    /// `InvalidInput` for too many bytes, `UnexpectedEof` when a range extends beyond the end of the file, or any
+    /// device error.
     async fn read_stretches(&self, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
         check_size(stretches)?;
         let mut all = Vec::with_capacity(stretches.len());
@@ -67,20 +67,20 @@ pub trait LogDevice {
         Ok(all)
     }
 
-    /// Says that nothing in the file will be read again before it is overwritten: a cache may drop it.
+    /// Hints that nothing in the file will be read again before it is overwritten, so that caches may drop it.
     fn discard(&self) {}
 
     /// The file's length, fixed when it was created.
     fn len_bytes(&self) -> u64;
 }
 
-/// A file of pages that grows, written and read anywhere.
+/// A growable file of pages, with random reads and writes.
 #[expect(async_fn_in_trait, reason = "the futures stay on the shard's thread and need not be Send")]
 pub trait PageDevice {
-    /// Writes all of `bytes` at `offset`. Not durable before a later flush.
+    /// Writes all of `bytes` at `offset`. The write is not durable until a later flush.
     ///
     /// # Errors
-    /// As [`LogDevice::write_at`]; the file must have been grown before.
+    /// As [`LogDevice::write_at`]. The file must already have been grown to cover the range.
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()>;
 
     /// Makes durable every write and growth that completed before this call.
@@ -95,13 +95,13 @@ pub trait PageDevice {
     /// As [`LogDevice::read_at`].
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf>;
 
-    /// Reads stretches of the file for a peer that is catching up, at most [`crate::SHIPMENT_BYTES`] altogether, in the
-    /// order in which they are given. Commits do not wait behind it where the device has another thread for it. What
-    /// was written before the call is read; what is written meanwhile may be, in part.
+    /// Reads several byte ranges, in the order given, for a peer that is catching up. Their total size is limited to
+    /// [`crate::MAX_BULK_READ_BYTES`]. If the device has a separate thread for this, commits do not wait behind it.
+    /// Writes completed before the call are visible; concurrent writes may be partly visible.
     ///
     /// # Errors
-    /// `InvalidInput` for too many bytes; `UnexpectedEof` when they are not all within the file; whatever the device
-    /// reports.
+    /// `InvalidInput` for too many bytes, `UnexpectedEof` when a range extends beyond the end of the file, or any
+    /// device error.
     async fn read_stretches(&self, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
         check_size(stretches)?;
         let mut all = Vec::with_capacity(stretches.len());
@@ -111,21 +111,21 @@ pub trait PageDevice {
         Ok(all)
     }
 
-    /// Makes the file at least `len_bytes` long and reserves the space, so that a full disk is met here and not
-    /// by a write. What is added reads as zeroes. Durable with the next flush.
+    /// Extends the file to at least `len_bytes` and allocates the space, so that a full disk is reported here and not
+    /// by a write. The new range reads as zeroes. Durable after the next flush.
     ///
     /// # Errors
-    /// `StorageFull`, the file then being as before; whatever the device reports.
+    /// `StorageFull`, which leaves the file unchanged, or any device error.
     async fn grow(&self, len_bytes: u64) -> io::Result<()>;
 
-    /// Gives the space of a range within the file back; its contents are lost. Returns false, and changes nothing, where
-    /// files cannot have holes.
+    /// Deallocates a range of the file, discarding its contents. Returns false, and changes nothing, if the file system
+    /// does not support holes.
     ///
     /// # Errors
-    /// Whatever the device reports.
+    /// Any device error.
     async fn punch_hole(&self, offset: u64, len: u64) -> io::Result<bool>;
 
-    /// Reserves the space of the holes in a range again. What else is there stays.
+    /// Allocates space again for the holes in a range. Existing data in the range is preserved.
     ///
     /// # Errors
     /// As [`PageDevice::grow`].
@@ -135,77 +135,77 @@ pub trait PageDevice {
     fn len_bytes(&self) -> u64;
 }
 
-/// Opens devices and keeps control files, all by name.
+/// Opens log and page files, and stores control files, all by name.
 ///
-/// A name consists of components separated by `/`, each of ASCII letters, digits, `-`, `_` and `.`, none
-/// beginning with a dot. One name is used for one kind of file only. Anything else is `InvalidInput`.
+/// A name consists of components separated by `/`, each of ASCII letters, digits, `-`, `_` and `.`, and none beginning
+/// with a dot. A name is used for only one kind of file. Anything else is `InvalidInput`.
 #[expect(async_fn_in_trait, reason = "the futures stay on the shard's thread and need not be Send")]
 pub trait Storage {
-    /// What [`Storage::open_log`] opens.
+    /// The device type that [`Storage::open_log`] returns.
     type Log: LogDevice + 'static;
-    /// What [`Storage::open_pages`] opens.
+    /// The device type that [`Storage::open_pages`] returns.
     type Pages: PageDevice;
 
-    /// The space that its files leave free, if they leave any.
+    /// Returns the reserve of disk space that this storage keeps free, if any.
     fn reserve(&self) -> Option<crate::DiskReserve> {
         None
     }
 
-    /// Opens a log. When there is none of this name, creates one of `len_bytes`, allocated and filled with
-    /// zeroes; a crash during creation leaves none. One that exists keeps the length it was made with.
+    /// Opens a log, or creates a preallocated, zero-filled one of `len_bytes` if it does not exist. A crash during
+    /// creation leaves no file. An existing log keeps its original length.
     ///
     /// # Errors
-    /// `StorageFull` when there is no room to create it; whatever the device reports.
+    /// `StorageFull` when there is no space to create it, or any device error.
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<Self::Log>;
 
-    /// Spares [`Storage::open_log`] the filling, where that costs anything: creates the log, which reads as zeroes all the
-    /// same. The first flush of each part of it takes longer.
+    /// Creates a log without writing zeroes to it, so that [`Storage::open_log`] can skip that cost. The log still
+    /// reads as zeroes, but the first flush of each part of it is slower.
     ///
     /// # Errors
-    /// As there.
+    /// As [`Storage::open_log`].
     async fn allocate_log(&self, _name: &str, _len_bytes: u64) -> io::Result<()> {
         Ok(())
     }
 
-    /// Opens a page file, creating an empty one when there is none of this name.
+    /// Opens a page file, creating an empty one if it does not exist.
     ///
     /// # Errors
-    /// Whatever the device reports.
+    /// Any device error.
     async fn open_pages(&self, name: &str) -> io::Result<Self::Pages>;
 
-    /// Replaces a control file: after a crash at any point it has the old contents or the new, and the new once this
-    /// has returned. Works on a full disk, from reserved space, while all control files together have up
-    /// to 128 KiB.
+    /// Atomically replaces a control file: after a crash it has either the old or the new contents, and the new
+    /// contents once this has returned. Works on a full disk, using reserved space, as long as all control files total
+    /// at most 128 KiB.
     ///
     /// # Errors
-    /// Whatever the device reports; the contents are then the old or the new.
+    /// Any device error. The file then has either the old or the new contents.
     async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
 
-    /// Reads a control file; nothing when it was never written.
+    /// Reads a control file. Returns `None` if it was never written.
     ///
     /// # Errors
-    /// `InvalidData` when the file is damaged, which is not the same as absent; whatever the device reports.
+    /// `InvalidData` when the file exists but is damaged, or any device error.
     async fn read_control(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
 
-    /// Removes a file of any kind, durably; a name without a file is no error. Devices still open on it stay
-    /// usable, and their space is freed when they are dropped.
+    /// Durably removes a file of any kind. A missing file is not an error. Devices that are still open on it stay
+    /// usable, and the space is freed when they are dropped.
     ///
     /// # Errors
-    /// Whatever the device reports.
+    /// Any device error.
     async fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// The names of all files, sorted.
+    /// Returns the sorted names of all files.
     ///
     /// # Errors
-    /// Whatever the device reports.
+    /// Any device error.
     async fn names(&self) -> io::Result<Vec<String>>;
 
-    /// Runs a future to its end on this thread, by the executor that the devices need. Logs and page files are
-    /// opened and used by what runs here; control files, names and removal work under any executor.
-    /// The future must share nothing with thread-locals, as [`crate::lend_thread`] may poll it elsewhere.
+    /// Runs a future to completion on this thread, using the executor that the devices require. Logs and page files
+    /// must be opened and used from that future; control files, listing and removal work under any executor. The future
+    /// must not share state with thread-locals, because [`crate::lend_thread`] may poll it on another thread.
     ///
     /// # Errors
-    /// When the system refuses what the executor needs.
+    /// When the operating system cannot provide the executor's resources.
     fn drive<F>(&self, future: F) -> io::Result<F::Output>
     where
         F: Future + 'static,

@@ -1,4 +1,4 @@
-//! Storage in a directory, by the best device that this machine lets us have.
+//! Storage in a directory, using the best I/O backend available on this machine.
 
 use std::fmt;
 use std::io;
@@ -12,22 +12,22 @@ use crate::ring::{self, RingFile};
 use crate::shipping::{Shipping, Stretch, check_size};
 use crate::uring::{self, Ring, UringFile};
 
-/// Which device is wanted.
+/// The requested I/O backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IoMethod {
-    /// io_uring where the kernel lets us have it, and blocking calls elsewhere.
+    /// io_uring if the kernel permits it, and blocking calls otherwise.
     #[default]
     Auto,
-    /// io_uring, or nothing.
+    /// io_uring, with no fallback.
     IoUring,
-    /// io_uring by glommio, or nothing.
+    /// io_uring through glommio, with no fallback.
     Glommio,
     /// Blocking calls on a few threads.
     Portable,
 }
 
 impl IoMethod {
-    /// The method of this name: `auto`, `io_uring`, `glommio` or `portable`.
+    /// Parses a method name: `auto`, `io_uring`, `glommio` or `portable`.
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "auto" => Some(Self::Auto),
@@ -38,10 +38,10 @@ impl IoMethod {
         }
     }
 
-    /// Chooses a device: asks the kernel for a ring where one is wanted, and touches nothing.
+    /// Chooses an I/O backend, probing the kernel for io_uring support if needed. Has no side effects.
     ///
     /// # Errors
-    /// `Unsupported`, saying why, when a ring is demanded and cannot be had.
+    /// `Unsupported`, with the reason, when io_uring is required but unavailable.
     pub fn choose(self) -> io::Result<Choice> {
         let (device, refusal) = match self {
             Self::Auto | Self::IoUring => (Device::IoUring, uring::refusal()),
@@ -58,23 +58,23 @@ impl IoMethod {
     }
 }
 
-/// A device.
+/// An I/O backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Device {
-    /// io_uring: one ring for files, sockets and sleep.
+    /// io_uring, with a single ring for file I/O, socket events and timeouts.
     IoUring,
-    /// io_uring, by glommio.
+    /// io_uring through glommio.
     Glommio,
     /// Blocking calls on a few threads.
     Portable,
 }
 
-/// The device that was chosen.
+/// The result of choosing an I/O backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
-    /// The device.
+    /// The chosen backend.
     pub device: Device,
-    /// Why it is not the one that would have been preferred.
+    /// Why the preferred backend could not be used, if this is a fallback.
     pub instead_because: Option<String>,
 }
 
@@ -89,7 +89,8 @@ impl fmt::Display for Choice {
     }
 }
 
-/// Storage in a directory. Clones share it, and may go to other threads; what is opened stays on its own.
+/// Storage in a directory. Clones share it and may be sent to other threads, but an open file stays on the thread that
+/// opened it.
 #[derive(Clone, Debug)]
 pub struct DiskStorage {
     portable: PortableStorage,
@@ -112,7 +113,7 @@ enum AnyFile<P> {
     Uring(UringFile),
 }
 
-/// The same call on a file of any device.
+/// Dispatches a call to the file of whichever backend is in use.
 macro_rules! any {
     ($any:expr, $file:ident => $call:expr) => {
         match &$any {
@@ -124,18 +125,19 @@ macro_rules! any {
 }
 
 impl DiskStorage {
-    /// Opens a directory as [`PortableStorage::open`] does, for use by a device that [`IoMethod::choose`] found to be
-    /// there. Blocks.
+    /// Opens a directory like [`PortableStorage::open`], with a backend that [`IoMethod::choose`] found to be
+    /// available. Blocks.
     ///
     /// # Errors
-    /// As there.
+    /// As [`PortableStorage::open`].
     pub fn open(root: &Path, device: Device, options: PortableOptions) -> io::Result<Self> {
         let portable = PortableStorage::open(root, options)?;
         let shipping = Shipping::new(ring::bare_ring_refusal(), portable.page_threads());
         Ok(Self { portable, device, shipping })
     }
 
-    /// What reads for peers that are catching up, and why it is not tokio-uring if it is not, in words for the log.
+    /// Describes, for the server log, the backend that serves bulk reads for peers that are catching up, and why if it
+    /// is not tokio-uring.
     pub fn reader_for_peers(&self) -> String {
         self.shipping.to_string()
     }

@@ -1,6 +1,6 @@
-//! One future on the calling thread, woken by other threads, sockets and deadlines.
+//! An event loop that runs one future on the calling thread, woken by other threads, sockets and deadlines.
 //!
-//! The loop is the same with a ring and without one; only the call that it sleeps in differs.
+//! The loop is the same with and without io_uring; only the system call in which it sleeps differs.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -19,25 +19,25 @@ use crate::lending::{self, PollSlot};
 use crate::uring::Ring;
 use crate::watch::{self, Watched};
 
-/// Polls of a future that wakes itself before the kernel is asked for events.
+/// How many times in a row a self-waking future is polled before the loop checks the kernel for events.
 const POLLS_IN_A_ROW: usize = 2;
 
 const RUNNING: u8 = 0;
 const WOKEN: u8 = 1;
 const ASLEEP: u8 = 2;
 
-/// Runs a future to its end on this thread, sleeping in `poll(2)`. Unlike under [`crate::block_on`], it may use a
-/// [`crate::Watch`].
+/// Runs a future to completion on this thread, sleeping in `poll(2)`. Unlike with [`crate::block_on`], the future may
+/// use a [`crate::SocketWatch`].
 ///
 /// # Errors
-/// When the system has no descriptor or memory left.
+/// When the system is out of file descriptors or memory.
 pub fn drive_by_poll<F: Future>(future: F) -> io::Result<F::Output> {
     run(future, &mut ByPoll)
 }
 
-/// How a loop waits for events.
+/// The mechanism with which an event loop waits for events.
 pub(crate) trait Sleep {
-    /// Waits for the doorbell, one of the sockets or the timeout, and marks the sockets that are readable.
+    /// Waits for the wake-up eventfd, one of the sockets or the timeout, and marks the sockets that are readable.
     fn sleep(
         &mut self,
         doorbell: BorrowedFd<'_>,
@@ -45,16 +45,16 @@ pub(crate) trait Sleep {
         timeout: Option<Duration>,
     ) -> io::Result<()>;
 
-    /// Wakes those whose operations have completed.
+    /// Wakes the tasks whose I/O operations have completed.
     fn complete(&mut self) {}
 
-    /// The ring that it sleeps on, if no operation is under way there.
+    /// Returns the io_uring that the loop sleeps on, if it has no operations in flight.
     fn idle_ring(&self) -> Option<Ring> {
         None
     }
 }
 
-/// Runs a future to its end.
+/// Runs a future to completion.
 pub(crate) fn run<F: Future>(future: F, sleep: &mut impl Sleep) -> io::Result<F::Output> {
     let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
     let doorbell = Arc::new(Doorbell { state: AtomicU8::new(WOKEN), event, poll: PollSlot::default() });
@@ -84,14 +84,15 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl Sleep) -> io::Result<F:
             }
             None => sleep.sleep(doorbell.event.as_fd(), &sockets, timeout)?,
         }
-        // Before anybody is woken from here: that then takes no system call.
+        // Mark the loop as running before waking any task, so that those wake-ups need no system call.
         doorbell.change(ASLEEP, RUNNING);
         sleep.complete();
         sockets.drain(..).for_each(|socket| socket.wake_if_due());
     }
 }
 
-/// Sleeps on an idle ring. Meanwhile threads that are lent may poll the future; its output or panic comes out here.
+/// Sleeps on an idle ring. Meanwhile, other threads may poll the future through `lend_thread`; its output or panic is
+/// then returned or resumed here.
 #[expect(unsafe_code, reason = "see the module `lending`")]
 fn sleep_shared<F: Future>(
     mut ring: Ring,
@@ -100,7 +101,7 @@ fn sleep_shared<F: Future>(
     context: &mut Context<'_>,
 ) -> io::Result<Poll<F::Output>> {
     let (mut polled, for_files) = (Ok(Poll::Pending), ring.clone());
-    // Returns whether the loop may sleep on.
+    // Returns whether the loop may keep sleeping.
     let mut poll = || {
         (0..POLLS_IN_A_ROW).any(|_| {
             if matches!(polled, Ok(Poll::Pending)) {
@@ -125,7 +126,7 @@ pub(crate) struct Doorbell {
 }
 
 impl Doorbell {
-    /// Polls the woken future on this thread, and wakes its own for whatever is left.
+    /// Polls the woken future on the calling thread, and wakes the loop's thread if work remains.
     pub(crate) fn answer_here(&self) {
         if std::thread::panicking() || !self.poll.call() {
             self.ring();

@@ -25,7 +25,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Runs a future to its end; the thread sleeps while the future waits.
+/// Runs a future to completion, parking the thread while the future is pending.
 pub fn block_on<F: Future>(future: F) -> F::Output {
     let unpark = Arc::new(Unpark { thread: thread::current(), is_woken: AtomicBool::new(false) });
     let waker = Waker::from(Arc::clone(&unpark));

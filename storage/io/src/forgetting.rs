@@ -1,15 +1,16 @@
-//! Storage in memory that forgets: what was not flushed when the machine is killed may be lost, kept or torn.
+//! In-memory storage that simulates crashes: data that was not flushed when the machine is killed may be lost, kept or
+//! torn.
 //!
-//! It models the kernel and the device below it, not a careful wrapper around them, and where they promise
-//! nothing it keeps nothing:
+//! It models the kernel and the device itself, not a defensive wrapper around them, and guarantees no more than they
+//! do:
 //!
 //! - A flush covers the writes that completed before it began, even if it takes long (see
-//!   [`ForgettingStorage::hold_flushes`]).
-//! - A kill picks, by its seed, for every unflushed 512-byte sector any of the versions written since the last
-//!   flush, the one before, or a mixture of two neighbours torn inside the sector.
-//! - After a failed flush the next one succeeds, reads still show what was written, and the data are gone at the
-//!   next kill (Rebello and others, "Can Applications Recover from fsync Failures?", USENIX ATC 2020). A
-//!   portable file would refuse; here whoever goes on loses acknowledged data, and a test sees it.
+//!   [`CrashSimStorage::hold_flushes`]).
+//! - For every unflushed 512-byte sector, a kill uses its seed to pick any version written since the last flush, the
+//!   previously flushed version, or a mixture of two consecutive versions torn inside the sector.
+//! - After a failed flush, the next flush succeeds and reads still return the written data, but that data is lost at
+//!   the next kill (Rebello and others, "Can Applications Recover from fsync Failures?", USENIX ATC 2020). A portable
+//!   file would reject further operations; here, code that continues loses acknowledged data, which a test can detect.
 
 mod image;
 
@@ -25,41 +26,41 @@ use crate::names::check_name;
 use image::Image;
 use image::Seeded;
 
-/// What the next operation on a file fails with, once, as EIO; see [`ForgettingStorage::inject`].
+/// The kind of file operation to fail once with EIO. See [`CrashSimStorage::inject`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
-    /// A write, which leaves the first half of its bytes; of a control file, none.
+    /// A write. The first half of its bytes is still written, except to a control file, which is unchanged.
     Write,
-    /// A flush, whose data are lost although everything looks clean afterwards.
+    /// A flush. Its data is lost, although the file appears clean afterwards.
     Flush,
     /// A read.
     Read,
 }
 
-/// The storage of one simulated machine. Clones share it; it survives [`ForgettingStorage::kill`], its open
-/// devices do not.
+/// The storage of one simulated machine. Clones share it. It survives [`CrashSimStorage::kill`], but its open devices
+/// do not.
 #[derive(Clone, Debug, Default)]
 pub struct ForgettingStorage {
     disk: Arc<Mutex<Disk>>,
 }
 
-/// An open log of a [`ForgettingStorage`]; clones share it.
+/// An open log of a [`CrashSimStorage`]. Clones share it.
 #[derive(Clone, Debug)]
 pub struct ForgettingLog(Handle);
 
-/// An open page file of a [`ForgettingStorage`]; clones share it.
+/// An open page file of a [`CrashSimStorage`]. Clones share it.
 #[derive(Clone, Debug)]
 pub struct ForgettingPages(Handle);
 
 impl ForgettingStorage {
-    /// An empty storage without limit.
+    /// Creates an empty storage with unlimited capacity.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Stops the machine at this instant. Open devices fail from now on and operations in progress never succeed;
-    /// what was not flushed is decided by `seed`, as is whether a control file being replaced is the
-    /// old or the new. Injected faults and held flushes are forgotten, the capacity stays.
+    /// Simulates a crash. Open devices fail from now on, and operations in progress never succeed. `seed` determines
+    /// what remains of unflushed data, and whether a control file being replaced has its old or new contents. Injected
+    /// faults and held flushes are cleared; the capacity limit stays.
     pub fn kill(&self, seed: u64) {
         self.disk().kill(seed);
     }
@@ -69,52 +70,54 @@ impl ForgettingStorage {
         self.disk().faults.insert((name.to_owned(), fault));
     }
 
-    /// Makes every read fail with EIO that includes this byte, until it is written again. A kill changes nothing.
+    /// Simulates a bad sector: every read that includes this byte fails with EIO until it is rewritten. Persists across
+    /// a kill.
     pub fn spoil(&self, name: &str, offset: u64) {
         self.disk().spoilt.push((name.to_owned(), offset));
     }
 
-    /// Limits the space of logs and page files; control files have reserved space. Nothing is
-    /// taken away: a limit below what is used only prevents growth.
+    /// Limits the total size of logs and page files; control files use reserved space. A limit below the current usage
+    /// only prevents growth.
     pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
         self.disk().capacity_bytes = capacity_bytes;
     }
 
-    /// Lets flushes and control file writes start but not finish.
+    /// Pauses flushes and control file writes: they start, but do not complete until they are released.
     pub fn hold_flushes(&self) {
         self.disk().is_holding = true;
     }
 
-    /// How many flushes and control file writes have started and wait.
+    /// Returns the number of flushes and control file writes that are paused.
     pub fn held_flushes(&self) -> usize {
         self.disk().held.len()
     }
 
-    /// Finishes what waits, in the order it began, and lets later ones finish at once.
+    /// Completes the paused operations in the order in which they started, and stops pausing new ones.
     pub fn release_flushes(&self) {
         let mut disk = self.disk();
         disk.is_holding = false;
         let held = std::mem::take(&mut disk.held);
         let done: Vec<_> =
             held.into_iter().map(|(change, sender)| (disk.make_durable(change), sender)).collect();
-        // Sending wakes tasks, which may come back here on this thread.
+        // Sending wakes tasks, which may re-enter this storage on the same thread.
         drop(disk);
         for (result, sender) in done {
             let _ = sender.send(result);
         }
     }
 
-    /// Overwrites stored bytes behind everyone's back: rot, or another write gone astray.
+    /// Silently overwrites stored bytes, to simulate bit rot or a misdirected write.
     ///
     /// # Panics
-    /// When there is no such log or page file, or the bytes do not lie within it.
+    /// When there is no such log or page file, or the range lies outside it.
     pub fn damage(&self, name: &str, offset: u64, bytes: &[u8]) {
         let mut disk = self.disk();
         let Some(&Entry::File(id)) = disk.names.get(name) else { panic!("no file {name:?} to damage") };
         disk.images.get_mut(&id).expect("a named file has an image").damage(offset, bytes);
     }
 
-    /// What a kill that loses everything unflushed would leave of a log or page file; nothing when there is none.
+    /// Returns the contents that a log or page file would have after losing all unflushed data, or `None` if the file
+    /// does not exist.
     pub fn durable(&self, name: &str) -> Option<Vec<u8>> {
         let disk = self.disk();
         match disk.names.get(name) {
@@ -128,7 +131,7 @@ impl ForgettingStorage {
         self.disk().flush_count
     }
 
-    /// The lengths of logs and page files, without their holes.
+    /// Returns the total length of logs and page files, excluding holes.
     pub fn used_bytes(&self) -> u64 {
         self.disk().used_bytes()
     }
@@ -144,7 +147,7 @@ impl ForgettingStorage {
     }
 
     fn disk(&self) -> MutexGuard<'_, Disk> {
-        // A test that panics while it holds the lock fails anyway.
+        // Poisoning can be ignored: a test that panics while holding the lock fails anyway.
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -159,7 +162,7 @@ impl ForgettingStorage {
         Ok(Handle { storage: self.clone(), image, boot: disk.boot })
     }
 
-    /// Begins a change, and waits for its end if flushes are held.
+    /// Starts a flush or control file write, and waits for its release if flushes are held.
     async fn change(&self, begin: impl FnOnce(&mut Disk) -> io::Result<Change>) -> io::Result<()> {
         let receiver = {
             let mut disk = self.disk();
@@ -269,7 +272,7 @@ impl PageDevice for ForgettingPages {
     }
 }
 
-/// An open file: valid for the boot it was opened in.
+/// An open file, valid only until the next simulated crash.
 #[derive(Clone, Debug)]
 struct Handle {
     storage: ForgettingStorage,
@@ -352,7 +355,7 @@ impl Handle {
         self.storage.disk().images.get(&self.image).map_or(0, Image::len_bytes)
     }
 
-    /// Runs an operation on this file's image, with the fault meant for it.
+    /// Runs an operation on this file, passing it the injected fault of this kind, if there is one.
     fn with<T>(
         &self,
         fault: Fault,
@@ -372,7 +375,7 @@ enum Entry {
     Control(Vec<u8>),
 }
 
-/// Something on its way to being durable.
+/// A flush or control file write that has started but is not durable yet.
 #[derive(Debug)]
 enum Change {
     Flush { image: u64, up_to: u64 },
@@ -382,12 +385,13 @@ enum Change {
 #[derive(Debug, Default)]
 struct Disk {
     names: BTreeMap<String, Entry>,
-    /// By number and not by name: a removed file stays usable for those who have it open, until the kill.
+    /// File contents by number rather than by name, because a removed file stays usable through open handles until the
+    /// next kill.
     images: BTreeMap<u64, Image>,
     next_image: u64,
     /// How often the machine was killed.
     boot: u64,
-    /// Orders writes and flushes.
+    /// A logical clock that orders writes and flushes.
     time: u64,
     capacity_bytes: Option<u64>,
     faults: BTreeSet<(String, Fault)>,

@@ -1,9 +1,11 @@
-//! A thread that wakes a sleeping event loop, only to wait for it, may poll the loop's future itself.
+//! Inline polling: a thread that wakes a sleeping event loop only to wait for it can poll the loop's future itself. The
+//! thread is then said to be lent to the loop.
 //!
-//! A lone commit is then written, flushed and acknowledged on its session's thread. The future is not `Send`, because its
-//! parts share `Rc`s and `Cell`s. They are still used by one thread at a time: the loop's own thread is between two
-//! operations on a mutex meanwhile, and touches only its ring, which the lender does not. The future must leave nothing
-//! that it shares in a thread-local; this crate's two are the ring, which is put back, and sockets, which rule lending out.
+//! A single commit is then written, flushed and acknowledged on its session's thread. The future is not `Send`, because
+//! its parts share `Rc`s and `Cell`s. They are still used by only one thread at a time: meanwhile the loop's own thread
+//! is between two operations on a mutex, and touches only its io_uring, which the lent thread does not use. The future
+//! must not leave shared state in a thread-local. This crate has two such thread-locals: the current ring, which is
+//! restored after polling, and watched sockets, which disable lending.
 
 use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
@@ -14,9 +16,9 @@ use crate::event_loop::Doorbell;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     None,
-    /// The thread waits to learn whom it wakes.
+    /// The thread is inside `lend_thread`, and available to the event loop that it wakes.
     Offered,
-    /// It polls another thread's future.
+    /// The thread is polling another thread's future.
     Lent {
         may_write: bool,
     },
@@ -27,10 +29,10 @@ thread_local! {
     static BORROWER: RefCell<Option<Arc<Doorbell>>> = const { RefCell::new(None) };
 }
 
-/// Calls `wake`. If that wakes a future that sleeps on an idle io_uring, the future runs on this thread, for at most one
-/// write with its flush. The caller holds no lock, and `wake` does not wait.
+/// Calls `wake`. If that wakes a future that is sleeping on an idle io_uring, the future is polled on this thread, for
+/// at most one write and flush. The caller must hold no locks, and `wake` must not block.
 pub fn lend_thread(wake: impl FnOnce()) {
-    /// Also after a panic, the loop has to learn that it was woken.
+    /// A drop guard that delivers the wake-up to the event loop, even after a panic.
     struct Finish;
     impl Drop for Finish {
         fn drop(&mut self) {
@@ -47,7 +49,8 @@ pub fn lend_thread(wake: impl FnOnce()) {
     wake();
 }
 
-/// Takes this thread for a loop, if it is on offer.
+/// Reserves this thread to poll an event loop's future, if the thread is inside `lend_thread`. Returns whether it was
+/// reserved.
 pub(crate) fn borrow_thread(doorbell: &Arc<Doorbell>) -> bool {
     PHASE.get() == Phase::Offered
         && BORROWER.with_borrow_mut(|borrower| {
@@ -55,32 +58,35 @@ pub(crate) fn borrow_thread(doorbell: &Arc<Doorbell>) -> bool {
         })
 }
 
-/// Whether this thread polls another's future.
+/// Whether this thread is polling another thread's future.
 pub(crate) fn is_lent() -> bool {
     matches!(PHASE.get(), Phase::Lent { .. })
 }
 
-/// Whether this thread is lent and has not made its one write yet.
+/// Uses up the one write that a lent thread may perform. Returns false if the thread is not lent or has already
+/// written.
 pub(crate) fn take_write() -> bool {
     is_lent() && PHASE.replace(Phase::Lent { may_write: false }) == Phase::Lent { may_write: true }
 }
 
-/// Where a sleeping loop leaves the function that polls its future.
+/// The slot in which a sleeping event loop publishes the function that polls its future.
 #[derive(Default)]
 pub(crate) struct PollSlot(Mutex<Option<PollPointer>>);
 
 struct PollPointer(NonNull<dyn FnMut() -> bool>);
 
-// SAFETY: see the module. The slot's mutex orders every use after what the owner did before, and before what it does next.
+// SAFETY: see the module documentation. The slot's mutex orders every use after the owner's earlier accesses and before
+// its later ones.
 #[expect(unsafe_code, reason = "a future changes threads as a whole")]
 unsafe impl Send for PollPointer {}
 
 #[expect(unsafe_code, reason = "another thread calls a function on this one's stack")]
 impl PollSlot {
-    /// Lets other threads call `poll` while `sleep` runs. Returns when none does any more.
+    /// Lets other threads call `poll` while `sleep` runs. Returns only after any such call has finished.
     ///
     /// # Safety
-    /// `sleep` must touch nothing that `poll` does, and `poll` nothing that is bound to a thread.
+    /// `sleep` must not access anything that `poll` accesses, and `poll` must not access anything that is bound to a
+    /// thread.
     pub(crate) unsafe fn share<T>(&self, poll: &mut dyn FnMut() -> bool, sleep: impl FnOnce() -> T) -> T {
         struct Withdraw<'a>(&'a PollSlot);
         impl Drop for Withdraw<'_> {
@@ -99,7 +105,7 @@ impl PollSlot {
         sleep()
     }
 
-    /// Calls the function that is shared; false if there is none.
+    /// Calls the published poll function. Returns false if there is none.
     pub(crate) fn call(&self) -> bool {
         // SAFETY: while the pointer is in the slot, `share` has the function borrowed; the lock makes this the only call.
         self.lock().as_mut().is_some_and(|pointer| unsafe { pointer.0.as_mut()() })

@@ -1,21 +1,22 @@
-//! Where bytes become durable: log files, page files and control files behind narrow traits.
+//! Durable storage for log files, page files and control files, behind narrow traits.
 //!
-//! Two implementations: [`DiskStorage`] on a file system, by io_uring where the
-//! kernel lets us have it and by blocking calls on a few threads ([`portable`]) where not; and [`forgetting`] in
-//! memory, which loses on [`forgetting::ForgettingStorage::kill`] what a power cut could lose. Whoever uses one
-//! lets [`Storage::drive`] run its futures: those of a ring need the executor that has it, the others any.
+//! There are two implementations. [`DiskStorage`] uses a file system, through io_uring if the kernel permits it and
+//! otherwise through blocking calls on a few threads ([`portable`]). [`crash_sim`] is in memory, and on
+//! [`crash_sim::CrashSimStorage::kill`] loses whatever a power cut could lose. Callers run their futures with
+//! [`Storage::drive`]: io_uring futures need the executor that owns the ring, and the others run on any executor.
 //!
-//! The rules, which all implementations keep and all callers rely on:
+//! All implementations follow these rules, and all callers rely on them:
 //!
-//! 1. What a completed `flush` covers is durable: every write that had completed before the flush began.
-//!    A write still in progress then may or may not be.
-//! 2. A flush that fails is never retried. Its device is dead: what it holds is known only from media, after
-//!    opening it anew. Portable files refuse to go on; the forgetting ones do what a kernel does, and lose data.
-//!    A page file beyond its first MiB may still show the writes of that flush, so nothing may point to them before it is done.
-//! 3. After a crash an unflushed write may be there, be absent, or be there in part, in any 512-byte sectors.
-//!    Writes are not ordered against each other except through a flush.
-//! 4. A name appears, disappears and changes what it stands for durably: directories are flushed as well.
-//! 5. Dropping a future does not take its operation back for certain: it may happen, or not.
+//! 1. A completed `flush` makes durable every write that had completed before the flush began. A write that was still
+//!    in progress may or may not be durable.
+//! 2. A failed flush is never retried. The device is then unusable, and its contents can be known only by reopening it
+//!    and reading the medium. Portable files reject further operations; simulated files behave like a kernel and lose
+//!    data. Beyond its first MiB, a page file may still show the writes of the failed flush, so nothing may refer to
+//!    written data before its flush has completed.
+//! 3. After a crash, an unflushed write may be present, absent, or partly present, in any of its 512-byte sectors. Only
+//!    a flush orders writes.
+//! 4. Creating, removing and replacing a file are durable, because directories are flushed too.
+//! 5. Dropping a future does not reliably cancel its operation, which may or may not take effect.
 
 mod buffer;
 mod device;

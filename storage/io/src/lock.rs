@@ -1,11 +1,13 @@
-//! Locks that keep processes from using one directory at the same time.
+//! Locks that prevent two processes from using one directory at the same time.
 //!
-//! A lock has two parts. One is an exclusive `flock` on a lock file. Releases up to 0.5.0 know only that, and only that reaches
-//! other machines on a network file system. But the file can be deleted, so the other part is on the directory itself.
+//! A lock has two parts. The first is an exclusive `flock` on a lock file. Releases up to 0.5.0 use only this part, and
+//! only this part works across machines on a network file system. But the file can be deleted, so the second part locks
+//! the directory itself.
 //!
-//! That part cannot be a `flock`: a directory has only one, and 0.5.0 waits for it at every start. It is a byte-range lock on the
-//! open file description. A directory cannot be opened for writing, so it takes only read locks. A process therefore sets its own
-//! first, and then looks for another's. Of two that do so at once, at least one sees the other.
+//! The second part cannot be a `flock`, because a directory has only one and 0.5.0 waits for it at every start. It is a
+//! byte-range lock on the open file description. A directory cannot be opened for writing, so only read locks are
+//! possible. A process therefore sets its own lock first, and then checks for another's. If two processes do this at
+//! the same time, at least one sees the other.
 
 use nix::fcntl::{FcntlArg, fcntl};
 use std::fs::{File, OpenOptions, TryLockError};
@@ -15,16 +17,16 @@ use std::sync::Once;
 use std::time::Duration;
 
 const FILE_NAME: &str = ".lock";
-/// Each lock file's name has a range of this many bytes in the directory. A holder locks the byte at its process id, which Linux
-/// keeps below this number.
+/// Each lock name maps to a byte range of this size in the directory. A holder locks the byte at the offset of its
+/// process ID, which Linux keeps below this number.
 const RANGE_BYTES: i64 = 1 << 22;
-/// The directory's part of a lock cannot be waited for, so it is polled.
+/// The byte-range lock on the directory cannot be waited for, so it is polled at this interval.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Why a directory could not be locked.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another process, or another opening in this one, has it.
+    /// The lock is held by another process, or by another handle in this process.
     #[error("{} is in use by another process{}", directory.display(), holder.as_ref().map(|pid| format!(" (PID {pid})")).unwrap_or_default())]
     Held {
         /// The directory.
@@ -37,16 +39,16 @@ pub enum LockError {
     Io {
         /// The directory.
         directory: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
 }
 
-/// Holds a directory. The lock goes with the value, or with the process, however it ends; a file left behind
-/// locks nothing. So whoever holds it knows that the former holder is gone.
+/// An exclusive lock on a directory. It is released when this value is dropped or the process ends in any way, and a
+/// leftover lock file has no effect. Acquiring the lock therefore proves that the previous holder is gone.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    // Released first, so that whoever gets the file next finds the directory free.
+    // Dropped first, so that the next holder of the file lock finds the directory unlocked.
     _directory: File,
     file: File,
 }
@@ -58,12 +60,13 @@ impl DirectoryLock {
     /// [`LockError`].
     pub fn acquire(directory: &Path) -> Result<Self, LockError> {
         let mut lock = Self::acquire_named(directory, FILE_NAME)?;
-        // The number is for the message alone, so that a failure to write it, on a full disk say, is no matter.
+        // The PID is only used in error messages, so a failure to write it, for example on a full disk, is ignored.
         let _ = lock.file.set_len(0).and_then(|()| writeln!(lock.file, "{}", std::process::id()));
         Ok(lock)
     }
 
-    /// Takes another lock in a directory, without waiting. `name` is that of its file. Locks with different names are independent.
+    /// Takes the lock with the file name `name` in a directory, without waiting. Locks with different names are
+    /// independent.
     ///
     /// # Errors
     /// [`LockError`].
@@ -108,7 +111,8 @@ fn open_lock_file(directory: &Path, name: &str) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).create(true).truncate(false).open(directory.join(name))
 }
 
-/// Sets this process's lock in the range of `name`, until `directory` is closed. Returns the process id of another holder.
+/// Locks this process's byte in the range for `name`, until `directory` is closed. Returns the process ID of another
+/// holder, if there is one.
 fn lock_range(directory: &File, name: &str) -> Option<u32> {
     let range = |kind: libc::c_int, l_start, l_len| libc::flock {
         l_type: kind as libc::c_short,

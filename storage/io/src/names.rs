@@ -1,4 +1,4 @@
-//! Which names storage takes. A name never leads out of the directory, nor to the files kept beside.
+//! Validation of file names. A valid name cannot escape the storage's directory or refer to its internal files.
 
 use std::io;
 

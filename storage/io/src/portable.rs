@@ -1,8 +1,8 @@
-//! Storage in a directory of any file system, with blocking calls on a few threads.
+//! Storage in a directory on any file system, using blocking calls on a few threads.
 //!
-//! Log writes bypass the page cache where the file system allows it; page writes go through it, because a
-//! page that is read again soon is found there for less than a trip through a ring. Flushes are
-//! `fdatasync`. Two groups of threads keep a commit from queueing behind page reads.
+//! Log writes bypass the page cache if the file system allows it. Page writes go through the cache, because rereading a
+//! recent page from there is cheaper than an io_uring round trip. Flushes use `fdatasync`. Two separate thread pools
+//! keep commits from queueing behind page reads.
 
 mod control;
 mod file;
@@ -21,17 +21,17 @@ pub(crate) use file::FileCore;
 pub use file::{LogFile, PageFile};
 pub(crate) use threads::Threads;
 
-/// Begins the names of files in the making. No name given by a caller begins with a dot.
+/// The name prefix of files that are still being created. No name given by a caller starts with a dot.
 const UNFINISHED: &str = ".tmp-";
 
-/// How a [`PortableStorage`] works.
+/// Options for a [`PortableStorage`].
 #[derive(Clone, Copy, Debug)]
 pub struct PortableOptions {
     /// Whether log files bypass the page cache where they can.
     pub direct_log: bool,
     /// Threads for writes and flushes of logs. Two let a write proceed while an earlier one is flushed.
     pub log_threads: usize,
-    /// Threads for everything else.
+    /// The number of threads for all I/O other than log writes and flushes.
     pub page_threads: usize,
 }
 
@@ -42,7 +42,7 @@ impl Default for PortableOptions {
 }
 
 impl PortableOptions {
-    /// With threads enough that none of so many shards waits for another's flush.
+    /// Returns options with enough log threads that none of `shards` shards waits for another's flush.
     pub fn for_shards(shards: usize) -> Self {
         Self { log_threads: shards + 1, ..Self::default() }
     }
@@ -59,12 +59,12 @@ pub struct PortableStorage {
 }
 
 impl PortableStorage {
-    /// Opens a directory, creating it when it is missing, and clears away what a crash left unfinished. Blocks.
+    /// Opens a directory, creating it if it is missing, and removes temporary files left by a crash. Blocks.
     ///
-    /// Nothing here keeps another process out: see [`crate::DirectoryLock`].
+    /// This does not exclude other processes: see [`crate::DirectoryLock`].
     ///
     /// # Errors
-    /// Whatever the system reports. A full disk is no error as such.
+    /// Any operating system error. A full disk alone is not an error.
     pub fn open(root: &Path, options: PortableOptions) -> io::Result<Self> {
         create_directories(root)?;
         sync_parent(root)?;
@@ -78,7 +78,8 @@ impl PortableStorage {
         })
     }
 
-    /// Opens a log for someone who makes the transfers himself: its path, the file, and threads for what blocks.
+    /// Opens a log for a backend that performs the I/O itself. Returns the path, the file, and the thread pool for
+    /// blocking calls.
     pub(crate) async fn open_log_core(
         &self,
         name: &str,
@@ -90,7 +91,7 @@ impl PortableStorage {
         Ok((path, core, Arc::clone(&self.log_threads)))
     }
 
-    /// The same for a page file.
+    /// Like `open_log_core`, for a page file.
     pub(crate) async fn open_pages_core(&self, name: &str) -> io::Result<(PathBuf, FileCore, Arc<Threads>)> {
         let path = self.path(name)?;
         let opened = path.clone();
@@ -98,7 +99,7 @@ impl PortableStorage {
         Ok((path, core, Arc::clone(&self.page_threads)))
     }
 
-    /// The threads for everything that no commit waits for.
+    /// Returns the thread pool for I/O that commits do not wait for.
     pub(crate) fn page_threads(&self) -> Arc<Threads> {
         Arc::clone(&self.page_threads)
     }
@@ -176,7 +177,7 @@ fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(parent)?.sync_all()
 }
 
-/// Creates a directory and those above it, each entry durable before anything is put below it.
+/// Creates a directory and its ancestors, making each entry durable before anything is created inside it.
 fn create_directories(path: &Path) -> io::Result<()> {
     if path.as_os_str().is_empty() || path.is_dir() {
         return Ok(());
@@ -192,16 +193,16 @@ fn create_directories(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The name under which a file is made before it gets its own.
+/// Returns the temporary path under which a file is created before it is renamed.
 fn unfinished(path: &Path) -> PathBuf {
     let mut name = std::ffi::OsString::from(UNFINISHED);
     name.push(path.file_name().expect("checked names end in a file name"));
     path.with_file_name(name)
 }
 
-/// Makes a file so that it is under its name either complete and durable, or not at all.
+/// Creates a file atomically: under its final name it is either complete and durable, or absent.
 ///
-/// A flush that fails is not tried again: the unfinished file is given up, and with it what it held.
+/// A failed flush is not retried. The temporary file and its contents are discarded.
 fn create_atomically(path: &Path, fill: impl FnOnce(&File, &Path) -> io::Result<()>) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         create_directories(parent)?;
@@ -214,15 +215,15 @@ fn create_atomically(path: &Path, fill: impl FnOnce(&File, &Path) -> io::Result<
         fs::rename(&temporary, path)
     };
     if let Err(error) = create() {
-        // Leaving it would only take space, until the next opening removes it.
+        // Errors are ignored: a leftover file only takes space until the storage is next opened.
         let _ = fs::remove_file(&temporary);
         return Err(error);
     }
     sync_parent(path)
 }
 
-/// Removes what a crash left unfinished, and makes durable the directories that the last process had
-/// created and may not have come to flush; what is flushed below one must not hang on its entry.
+/// Removes temporary files left by a crash, and flushes all directories. The previous process may have created some
+/// without flushing them, and the durability of files inside must not depend on an unflushed entry.
 fn tidy_up(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -251,7 +252,8 @@ fn visit_files(directory: &Path, visit: &mut impl FnMut(&Path) -> io::Result<()>
     Ok(())
 }
 
-/// Leaves alone what else may be in the directory: a file system's `lost+found` cannot even be listed.
+/// Whether an entry has a valid storage name. Other entries are skipped: a file system's `lost+found` cannot even be
+/// listed.
 fn is_named_by_us(entry: &fs::DirEntry) -> bool {
     entry.file_name().to_str().is_some_and(|name| check_name(name).is_ok())
 }

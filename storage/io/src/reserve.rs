@@ -1,5 +1,5 @@
-//! The part of a file system that logs and page files leave free: for temporary files, for overwriting on one that copies
-//! on write, and for the records that free space on a full disk.
+//! The disk reserve: space that logs and page files leave free. It is for temporary files, for overwrites on a
+//! copy-on-write file system, and for the log records needed to free space on a full disk.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -8,47 +8,48 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{StatVfs, fstatvfs, statvfs};
 
-/// The reserve, or a sixteenth of a small file system.
+/// The size of the reserve. Capped at a sixteenth of a small file system.
 const RESERVE_BYTES: u64 = 128 << 20;
-/// With less free space, a bulk load can fill a disk within seconds.
+/// Free space is considered low below this, because a bulk load could then fill the disk within seconds.
 const LOW_BYTES: u64 = 1 << 30;
 
-/// For the whole process, whose shards share a directory.
+/// The time until which files may grow into the reserve. Process-wide, because the shards share a directory.
 static OPEN_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 
-/// The reserve of the file system that a directory is on.
+/// The reserve of free disk space on the file system that contains a directory.
 #[derive(Debug)]
 pub struct DiskReserve(pub(crate) PathBuf);
 
 impl DiskReserve {
-    /// Whether files may soon be refused more space.
+    /// Whether free space is low, so that files may soon be unable to grow.
     pub fn is_near(&self) -> bool {
         statvfs(&self.0).is_ok_and(|space| has_less(&space, LOW_BYTES))
     }
 
-    /// Whether some of it is taken although it is not open.
+    /// Whether part of the reserve is in use although the reserve is not unlocked.
     pub fn is_overdrawn(&self) -> bool {
         !is_open() && statvfs(&self.0).is_ok_and(|space| has_less(&space, reserve_bytes(&space)))
     }
 
-    /// The free space of the file system, if it has a size.
+    /// Returns the free space of the file system, or `None` if it does not report a size.
     pub fn free_bytes(&self) -> Option<u64> {
         let space = statvfs(&self.0).ok().filter(|space| space.f_blocks > 0)?;
         Some(space.f_bavail.saturating_mul(space.f_frsize))
     }
 
-    /// Lets files grow into it for some time.
+    /// Allows files to grow into the reserve for the given time.
     pub fn open_for(&self, time: Duration) {
         let mut until = OPEN_UNTIL.lock().unwrap_or_else(PoisonError::into_inner);
         *until = (*until).max(Some(Instant::now() + time));
     }
 }
 
-/// What a file is for.
+/// The purpose of a file, which determines how much of the reserve it may use.
 #[derive(Clone, Copy)]
 pub(crate) enum FileKind {
     Log,
-    /// May take half of the reserve: a log can shrink only after its records are in the page files.
+    /// A page file. It may use half of the reserve, because a log can shrink only after its records are in the page
+    /// files.
     Pages,
 }
 
@@ -73,6 +74,6 @@ fn is_open() -> bool {
 }
 
 fn has_less(space: &StatVfs, bytes: u64) -> bool {
-    // Some file systems have no size to tell.
+    // Some file systems do not report a size.
     space.f_blocks > 0 && space.f_bavail.saturating_mul(space.f_frsize) < bytes
 }

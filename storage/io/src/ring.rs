@@ -1,12 +1,11 @@
-//! Files over io_uring, by glommio: `redoubt.io_method=glommio`.
+//! The glommio backend for file I/O over io_uring: `redoubt.io_method=glommio`.
 //!
-//! A log's aligned writes and reads go past the page cache straight from the shard's thread; the flush that follows a
-//! write is a separate `fdatasync` in the same ring. Nothing else stands between a batch and the device: no queue,
-//! no second thread, no lock. Page files, and log reads that are not aligned, go through the page cache: a page
-//! that is there already is read without the ring, which would lose to `preadv2`.
+//! A log's aligned writes and reads use direct I/O from the shard's thread, and the flush after a write is a separate
+//! `fdatasync` on the same ring. There is no queue, second thread or lock between a batch and the device. Page files
+//! and unaligned log reads use the page cache. A cached page is read with `preadv2`, which is faster than the ring.
 //!
-//! Creating, growing and control files are left to the portable storage: they are rare, and glommio's own ways
-//! of growing a file per write cost milliseconds.
+//! Creating and growing files, and control files, are left to the portable storage: they are rare, and glommio's own
+//! way of growing a file on each write costs milliseconds.
 
 mod bell;
 mod file;
@@ -23,15 +22,15 @@ pub(crate) use file::RingFile;
 pub(crate) use probe::{bare_ring_refusal, refusal};
 pub(crate) use watch::GlommioWatch;
 
-/// Registered memory of one executor, in bytes, which the kernel pins; glommio's default is ten times 1 MiB for each
-/// of three rings. A batch that is longer goes through memory of the process.
+/// The registered (pinned) memory of one executor, in bytes. glommio's default is 10 MiB for each of three rings. A
+/// larger batch uses ordinary memory.
 const IO_MEMORY_BYTES: usize = 512 << 10;
-/// Operations in flight that a ring has room for. A shard has one write and a handful of page reads.
+/// The number of in-flight operations that a ring can hold. A shard has one write and a few page reads.
 const RING_DEPTH: usize = 64;
-/// The executor's preemption timer, which is never to fire. One that does, after the reactor has made the task ready
-/// and before the task is run, lets glommio 0.9 find no task run, forget that one is ready, and go to sleep
-/// (`LocalExecutor::run` and `run_task_queues`): the wake is lost, whoever it came from, until something else happens.
-/// There is one task; it has nobody to be preempted for.
+/// The executor's preemption interval, chosen so that the timer never fires. If it fires after the reactor has made the
+/// task ready but before the task runs, glommio 0.9 runs no task, loses track of the ready one, and sleeps
+/// (`LocalExecutor::run` and `run_task_queues`). The wake-up, whatever its source, is then lost until another event
+/// occurs. With only one task, preemption is not needed.
 const NEVER: Duration = Duration::from_secs(1 << 30);
 
 thread_local! {
@@ -39,15 +38,15 @@ thread_local! {
     static IN_RING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether ring files can be opened on this thread at this moment.
+/// Whether this thread is running a glommio executor, so that glommio files can be opened.
 pub(crate) fn is_driven() -> bool {
     IN_RING.get()
 }
 
-/// Runs a future to its end on a ring of this thread.
+/// Runs a future to completion on a glommio executor on this thread.
 ///
 /// # Errors
-/// When the kernel refuses the ring.
+/// When the kernel denies the io_uring.
 pub(crate) fn drive<F>(future: F) -> io::Result<F::Output>
 where
     F: Future + 'static,
@@ -56,8 +55,8 @@ where
     let executor = executor()?;
     let _inside = Inside::enter();
     executor.run(async move {
-        // To a queue with a latency bound, and only to such a one, glommio passes a wake of another thread on by an
-        // event in the ring, whatever it believes about who sleeps.
+        // Only for a task queue with a latency bound does glommio always deliver a wake-up from another thread as a
+        // ring event, even if the executor appears to be awake.
         let latency = Latency::Matters(NEVER);
         let queue = glommio::executor().create_task_queue(Shares::default(), latency, "shard");
         let output = glommio::spawn_local_into(bell::run(future), queue).map_err(io::Error::from)?.await;
@@ -72,7 +71,7 @@ fn executor() -> io::Result<LocalExecutor> {
     builder.make().map_err(io::Error::from)
 }
 
-/// Marks the thread while it lives, a panic that leaves it included.
+/// A guard that marks this thread as running an executor until it is dropped, including by a panic.
 struct Inside;
 
 impl Inside {

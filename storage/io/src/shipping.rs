@@ -1,12 +1,12 @@
-//! Reads for peers that are catching up: many stretches of a file at a time, by a thread that does nothing else.
+//! Bulk reads for peers that are catching up: many ranges of a file per request, on a dedicated thread.
 //!
-//! A shard commits between two looks at its ring; reading a segment's worth of pages for a peer there would make
-//! commits wait behind it. So such reads have a thread of their own, with a runtime on tokio-uring, which has all of a
-//! request's reads in the kernel at once. It is started by the first request. Where the kernel refuses rings, blocking
-//! calls on the storage's threads for pages take its place. What shards themselves use has no influence on this.
+//! Reading a segment's worth of pages on the shard's own ring would make commits wait behind those reads. They
+//! therefore run on a separate thread with a tokio-uring runtime, which submits a request's reads to the kernel
+//! concurrently. The first request starts the thread. If io_uring is unavailable, blocking calls on the storage's page
+//! threads are used instead. This is independent of the backend that shards use.
 //!
-//! The peer's end, quinn, needs nothing of this runtime: bytes come back to whoever asked, in memory that a message
-//! can take over.
+//! The network side, quinn, does not depend on this runtime: the bytes are returned to the caller in buffers that a
+//! message can take ownership of.
 
 use std::fmt;
 use std::fs::File;
@@ -22,21 +22,21 @@ use tokio_uring::buf::BoundedBuf;
 
 use crate::portable::Threads;
 
-/// The most bytes that one request may ask for: what is read is in memory at once.
+/// The maximum size of one bulk read, all of which is held in memory at once.
 pub const SHIPMENT_BYTES: usize = 4 << 20;
-/// Reads of one request that are in the kernel at once, and entries of the ring.
+/// The maximum number of concurrent reads for one request, and the size of the ring.
 const IN_FLIGHT: usize = 64;
 
-/// A part of a file.
+/// A byte range of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stretch {
-    /// Its first byte.
+    /// The offset of the first byte.
     pub offset: u64,
-    /// Its length in bytes.
+    /// The length in bytes.
     pub len: usize,
 }
 
-/// Refuses a request for more than [`SHIPMENT_BYTES`].
+/// Rejects a request for more than [`MAX_BULK_READ_BYTES`].
 pub(crate) fn check_size(stretches: &[Stretch]) -> io::Result<()> {
     let bytes = stretches.iter().fold(0_usize, |sum, stretch| sum.saturating_add(stretch.len));
     if bytes <= SHIPMENT_BYTES {
@@ -46,14 +46,14 @@ pub(crate) fn check_size(stretches: &[Stretch]) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::InvalidInput, text))
 }
 
-/// Who reads. Clones share it.
+/// Performs bulk reads. Clones share the same thread.
 #[derive(Clone)]
 pub(crate) struct Shipping(Arc<Reader>);
 
 struct Reader {
-    /// Why there is no ring, as far as the kernel says so when it is asked.
+    /// Why io_uring is unavailable, if the initial probe failed.
     refusal: Option<String>,
-    /// The way to the thread, once there was a request; why there is no thread, if it could not be started.
+    /// The channel to the reader thread, set on the first request, or the reason why the thread could not be started.
     ring: OnceLock<Result<UnboundedSender<Request>, String>>,
     threads: Arc<Threads>,
 }
@@ -65,17 +65,17 @@ struct Request {
 }
 
 impl Shipping {
-    /// Asks the kernel for a ring, and gives it back.
+    /// Creates a reader. `unavailable_reason` is the result of probing for io_uring. No thread is started yet.
     pub(crate) fn new(refusal: Option<String>, threads: Arc<Threads>) -> Self {
         Self(Arc::new(Reader { refusal, ring: OnceLock::new(), threads }))
     }
 
-    /// The threads for calls that no commit waits for.
+    /// Returns the thread pool for I/O that commits do not wait for.
     pub(crate) fn threads(&self) -> &Threads {
         &self.0.threads
     }
 
-    /// Reads every stretch of a file, in the order in which they are given. The file is a handle of the request's own.
+    /// Reads the ranges of a file, in the order given. `file` is a descriptor owned by this request.
     pub(crate) async fn read(&self, file: File, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
         let stretches = stretches.to_vec();
         let Some(ring) = self.0.ring() else {
@@ -83,7 +83,7 @@ impl Shipping {
         };
         let (answer, answered) = oneshot::channel();
         let ended = |_| io::Error::other("the thread that reads for peers has ended");
-        // An answer that is dropped with the request says the same.
+        // If the send fails, the reply channel is dropped with the request, which reports the same error.
         let _ = ring.send(Request { file, stretches, answer });
         answered.await.map_err(ended)?
     }
@@ -106,7 +106,8 @@ impl fmt::Debug for Shipping {
 }
 
 impl Reader {
-    /// The thread with the ring, which the first caller starts; nothing where there cannot be one.
+    /// Returns the channel to the io_uring thread, starting the thread on first use. Returns `None` if io_uring is
+    /// unavailable.
     fn ring(&self) -> Option<&UnboundedSender<Request>> {
         if self.refusal.is_some() {
             return None;
@@ -118,7 +119,7 @@ impl Reader {
     }
 }
 
-/// Starts the thread. It ends with the last storage and the last file that can ask it.
+/// Starts the reader thread. It exits when the last storage and file that use it are dropped.
 fn start() -> io::Result<UnboundedSender<Request>> {
     let (ask, requests) = unbounded_channel();
     let (started, wait_started) = mpsc::channel();
@@ -140,7 +141,7 @@ fn serve(mut requests: UnboundedReceiver<Request>, started: &mpsc::Sender<io::Re
         while let Some(request) = requests.recv().await {
             tokio_uring::spawn(async move {
                 let read = read_by_ring(request.file, &request.stretches).await;
-                // Nobody may be waiting any more, which is their decision.
+                // The caller may have dropped the future.
                 let _ = request.answer.send(read);
             });
         }

@@ -1,11 +1,11 @@
-//! The kernel may write fewer bytes than it was given, without an error.
+//! Handles short writes, in which the kernel writes fewer bytes than requested without an error.
 
 use std::io;
 
 use crate::buffer::IoBuf;
 
-/// Calls `write` with the rest until none is left. It returns how many bytes it wrote, and the buffer. If something is wrong,
-/// such as a full disk, the call after a short write fails with the cause.
+/// Calls `write` with the remaining bytes until all are written. `write` returns the number of bytes written and the
+/// buffer. If a short write was caused by an error such as a full disk, the next call reports it.
 pub(crate) async fn write_all<F: Future<Output = io::Result<(usize, IoBuf)>>>(
     name: &str,
     mut offset: u64,

@@ -1,4 +1,5 @@
-//! One io_uring for a thread's files, sockets and sleep: a turn of the event loop is one system call.
+//! One io_uring for a thread's file I/O, socket events and sleeping, so that each iteration of the event loop is one
+//! system call.
 //!
 //! The ring owns an operation's buffer and file from submission to completion, so a future may be dropped at any time.
 
@@ -29,7 +30,7 @@ pub(crate) use file::UringFile;
 
 /// Entries of the submission queue. More operations than that take more system calls.
 const ENTRIES: u32 = 256;
-/// Marks completions of the request that polls the doorbell.
+/// The `user_data` of the request that polls the wake-up eventfd.
 const DOORBELL: u64 = u64::MAX;
 const READABLE: u32 = PollFlags::IN.bits() as u32;
 
@@ -37,13 +38,13 @@ thread_local! {
     static CURRENT: RefCell<Option<Ring>> = const { RefCell::new(None) };
 }
 
-/// Why a shard cannot have such a ring here, in words for the log; nothing when it can.
+/// Returns a log message explaining why this backend cannot be used, or `None` if it can.
 pub(crate) fn refusal() -> Option<String> {
     crate::ring::bare_ring_refusal()
         .or_else(|| Ring::new().err().map(|error| format!("io_uring is refused: {error}")))
 }
 
-/// Runs a future to its end on a ring of this thread.
+/// Runs a future to completion on this thread, with a new io_uring.
 pub(crate) fn drive<F: Future>(future: F) -> io::Result<F::Output> {
     let mut ring = Ring::new()?;
     assert!(CURRENT.replace(Some(ring.clone())).is_none(), "one executor runs on a thread at a time");
@@ -62,10 +63,10 @@ struct Queues {
     polls_doorbell: bool,
 }
 
-/// What is done to a file.
+/// A file I/O operation.
 #[derive(Clone, Copy)]
 enum Operation {
-    /// Fills the buffer from `filled` on with what lies at `offset + filled`.
+    /// Reads the data at `offset + filled` into the buffer, starting at index `filled`.
     Read {
         offset: u64,
         filled: usize,
@@ -79,7 +80,7 @@ enum Operation {
 
 enum Request {
     Socket(Rc<Watched>),
-    /// In the kernel. It has no waker once its future is dropped.
+    /// Submitted to the kernel. `waker` is `None` once the future has been dropped.
     Running {
         buffer: IoBuf,
         _file: Arc<FileCore>,
@@ -93,26 +94,28 @@ enum Request {
 
 impl Ring {
     fn new() -> io::Result<Self> {
-        // Since Linux 6.1 completions can wait until the thread asks for them, instead of interrupting it.
+        // Since Linux 6.1, completion work can be deferred until the thread requests it, instead of interrupting the
+        // thread.
         let deferring = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
             .setup_taskrun_flag()
             .build(ENTRIES);
         let uring = deferring.or_else(|_| IoUring::new(ENTRIES))?;
-        // This feature came in the release that brought multishot polls, which have no flag of their own.
+        // Multishot polls have no feature flag, so test for a feature that was added in the same release.
         if !uring.params().is_feature_resource_tagging() {
             return Err(io::Error::new(io::ErrorKind::Unsupported, "Linux 5.13 or later is needed"));
         }
         Ok(Self(Rc::new(RefCell::new(Queues { uring, requests: Slab::new(), polls_doorbell: false }))))
     }
 
-    /// The ring that drives this thread.
+    /// Returns the ring that this thread's event loop uses, if any.
     pub(crate) fn current() -> Option<Self> {
         CURRENT.with_borrow(Clone::clone)
     }
 
-    /// Files that `poll` opens on a thread that is lent belong to this ring. It must not panic.
+    /// Runs `poll` with this as the thread's current ring, so that files opened on a lent thread belong to it. `poll`
+    /// must not panic.
     pub(crate) fn as_current<T>(&self, poll: impl FnOnce() -> T) -> T {
         let outer = CURRENT.replace(Some(self.clone()));
         let polled = poll();
@@ -153,7 +156,8 @@ impl Ring {
     }
 }
 
-/// Only the ring's own thread may use its queues.
+/// On a lent thread, yields so that the ring's own thread resumes the operation. Only that thread may use the ring's
+/// queues.
 fn on_own_thread(context: &mut Context<'_>) -> Poll<()> {
     if !lending::is_lent() {
         return Poll::Ready(());
@@ -162,7 +166,7 @@ fn on_own_thread(context: &mut Context<'_>) -> Poll<()> {
     Poll::Pending
 }
 
-/// A future's interest in a request.
+/// A guard for a future's request. Dropping it detaches a running request, or frees a completed one.
 struct Claim<'a> {
     ring: &'a Ring,
     key: usize,
@@ -205,16 +209,16 @@ impl Queues {
     }
 
     fn start_poll(&mut self, poll: opcode::PollAdd, key: u64) -> io::Result<()> {
-        // SAFETY: a poll names no memory.
+        // SAFETY: a poll request refers to no memory.
         unsafe { self.push(&poll.build().user_data(key)) }
     }
 
-    /// Queues an entry. After an error it is not queued.
+    /// Adds an entry to the submission queue. On error it is not queued.
     ///
     /// # Safety
-    /// The memory that the entry names must stay valid, and untouched, until its completion.
+    /// The memory that the entry refers to must stay valid and untouched until the operation completes.
     unsafe fn push(&mut self, entry: &squeue::Entry) -> io::Result<()> {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         while unsafe { self.uring.submission().push(entry) }.is_err() {
             self.uring.submit()?;
         }
@@ -277,7 +281,7 @@ impl Queues {
 
 impl Drop for Queues {
     fn drop(&mut self) {
-        // Waiting also keeps a late write from landing after the next opening has looked.
+        // Waiting also prevents a late write from landing after the file has been reopened and read.
         while self.requests.iter().any(|(_, request)| matches!(request, Request::Running { .. })) {
             if self.enter(None).is_err() {
                 return std::mem::forget(std::mem::take(&mut self.requests));
@@ -295,7 +299,7 @@ impl Sleep for Ring {
         timeout: Option<Duration>,
     ) -> io::Result<()> {
         let mut queues = self.0.borrow_mut();
-        // A multishot poll completes at every write, so the doorbell's count is never read.
+        // A multishot poll completes on every write to the eventfd, so its counter never needs to be read.
         if !std::mem::replace(&mut queues.polls_doorbell, true) {
             queues
                 .start_poll(opcode::PollAdd::new(Fd(doorbell.as_raw_fd()), READABLE).multi(true), DOORBELL)?;

@@ -1,4 +1,4 @@
-//! A socket and a deadline that wake a task, under any of this crate's executors.
+//! Wakes a task when a socket is readable or a deadline passes, under any of this crate's executors.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -13,8 +13,8 @@ thread_local! {
     static WATCHED: RefCell<Vec<Weak<Watched>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Wakes a task when a socket has a datagram or a deadline has passed. For futures that [`crate::Storage::drive`] or
-/// [`crate::drive_by_poll`] runs.
+/// Wakes a task when a socket has a datagram or a deadline has passed. For futures run by [`crate::Storage::drive`] or
+/// [`crate::drive_with_poll`].
 pub struct Watch(Executor);
 
 enum Executor {
@@ -22,11 +22,11 @@ enum Executor {
     Glommio(GlommioWatch),
 }
 
-/// A socket as the event loop knows it.
+/// The event loop's state for a watched socket.
 pub(crate) struct Watched {
     pub(crate) socket: UdpSocket,
     pub(crate) is_readable: Cell<bool>,
-    /// A ring holds a request to poll it.
+    /// Whether a poll request for this socket is pending in an io_uring.
     pub(crate) is_in_ring: Cell<bool>,
     armed: RefCell<Option<(Waker, Instant)>>,
 }
@@ -55,7 +55,8 @@ impl Watch {
         Ok(Self(Executor::EventLoop(watched)))
     }
 
-    /// Whether the socket was found readable since the last call. It is found so again while a datagram is left.
+    /// Whether the socket was found readable since the last call. It is reported again for as long as a datagram
+    /// remains.
     pub fn take_readable(&mut self, context: &mut Context<'_>) -> bool {
         match &mut self.0 {
             Executor::EventLoop(watched) => watched.is_readable.take(),
@@ -63,7 +64,7 @@ impl Watch {
         }
     }
 
-    /// Has the task woken once: when the socket is readable, or at the deadline.
+    /// Arranges for the task to be woken once, when the socket is readable or at the deadline.
     pub fn arm(&mut self, context: &mut Context<'_>, deadline: Instant) {
         match &mut self.0 {
             Executor::EventLoop(watched) => {
@@ -89,7 +90,7 @@ pub(crate) fn is_used() -> bool {
     WATCHED.with_borrow(|all| !all.is_empty())
 }
 
-/// Collects this thread's armed sockets, and returns the first of their deadlines.
+/// Collects this thread's armed sockets, and returns the earliest of their deadlines.
 pub(crate) fn armed(sockets: &mut Vec<Rc<Watched>>) -> Option<Instant> {
     WATCHED.with_borrow(|all| {
         sockets

@@ -1,10 +1,10 @@
-//! A directory of a storage as a storage of its own.
+//! Presents a subdirectory of a storage as a separate storage.
 
 use std::io;
 
 use crate::device::Storage;
 
-/// The files of a storage whose names begin alike.
+/// A view of the files in a storage whose names start with a given prefix.
 #[derive(Clone, Debug)]
 pub struct Within<S> {
     storage: S,
@@ -12,7 +12,8 @@ pub struct Within<S> {
 }
 
 impl<S> Within<S> {
-    /// The files whose names begin with `prefix`: a directory with its slash, or nothing for all.
+    /// Creates a view of the files whose names start with `prefix`: a directory with a trailing slash, or an empty
+    /// string for all files.
     pub fn new(storage: S, prefix: String) -> Self {
         Self { storage, prefix }
     }

@@ -1,6 +1,8 @@
-//! The states of all segments of a shard, in a control file. A lap then begins with only those that differ from it.
+//! A checkpoint of the states of all segments of a shard, stored in a control file. A new log generation then needs to
+//! start with only the states that differ from it.
 //!
-//! A checkpoint is durable before a lap names it. A later one serves as well: it has only what the log had before.
+//! A checkpoint is durable before a generation refers to it. A later checkpoint works equally well, because it contains
+//! only state that was already in the log.
 
 use std::io;
 
@@ -12,22 +14,22 @@ use crate::log::bytes::u64_at;
 use crate::state::{NodeState, encode_state};
 
 const NAME: &str = "segments";
-/// The log's identity and the checkpoint's number.
+/// The size of the header: the log's ID and the checkpoint's number.
 const HEAD_BYTES: usize = 16;
 
-/// See the module.
+/// A checkpoint of the states of all segments of a shard.
 #[derive(Default)]
 pub(crate) struct Checkpoint {
-    /// They are counted from one. Zero is none.
+    /// The checkpoint's number, counted from one. Zero means that there is no checkpoint.
     pub(crate) number: u64,
-    /// By the nodes' places.
+    /// The state of each node, indexed by node slot.
     pub(crate) nodes: Vec<NodeState>,
-    /// States of segments that laps have begun with since.
+    /// The number of segment states written at the start of log generations since this checkpoint.
     pub(crate) repeated: usize,
 }
 
 impl Checkpoint {
-    /// An empty one if the file is missing, malformed or another log's.
+    /// Reads the checkpoint. Returns an empty one if the file is missing, malformed or from another log.
     pub(crate) async fn read<S: Storage>(
         storage: &S,
         log_id: u64,

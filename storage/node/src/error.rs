@@ -1,4 +1,4 @@
-//! What can go wrong with a shard.
+//! Shard errors.
 
 use std::io;
 
@@ -6,25 +6,25 @@ use crate::log::error::LogError;
 use crate::pages::error::StoreError;
 use crate::state::StateError;
 
-/// Why a shard could not be made or opened, or had to stop.
+/// The reason why a shard could not be created or opened, or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum ShardError {
-    /// The log.
+    /// An error in the log.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// A page store.
+    /// An error in a page store.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The storage below both.
+    /// An I/O error in the underlying storage.
     #[error("storage: {0}")]
     Storage(#[from] io::Error),
-    /// There is no shard here.
+    /// The storage contains no shard.
     #[error("no shard has been made here")]
     Absent,
-    /// There is one already.
+    /// The storage already contains a shard.
     #[error("a shard exists here already")]
     Exists,
-    /// What identifies the shard, or the memory of its nodes, is damaged or of another version.
+    /// The shard's identity or its nodes' persisted state is damaged or has an unsupported version.
     #[error("the shard cannot be opened: {0}")]
     Unusable(String),
 }

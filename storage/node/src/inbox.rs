@@ -1,8 +1,8 @@
-//! The way into a shard from other threads.
+//! The interface through which other threads send messages to a shard.
 //!
-//! Two queues, because a read must not wait for a flush: what changes something, in order, and what only
-//! asks. A writer does not queue its batches at all. It rings, and the shard fetches what has gathered when it
-//! is about to write: a batch fills until it really leaves.
+//! There are two queues, so that a read never waits for a flush: one for state-changing messages, in order, and one for
+//! reads. A writer does not queue its batches at all. It notifies the shard, which pulls the accumulated records when
+//! it is about to write, so a batch keeps growing until it is actually sent.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -19,62 +19,63 @@ use crate::page_work::PageWork;
 use crate::signal::register_waker;
 use crate::slice::Slicing;
 
-/// The interval of nudges.
+/// The interval between periodic ticks.
 const NUDGE_MS: u64 = 1_000;
-/// Fewer bytes of records between two nudges are quiet.
+/// The interval between two periodic ticks counts as idle only if fewer bytes of records than this arrive.
 const QUIET_BYTES: u64 = 64 << 10;
-/// So many quiet nudges in a row say that it will stay quiet for a while.
+/// After this many consecutive idle periodic ticks, the shard is expected to stay idle for a while.
 const QUIET_NUDGES: u32 = 20;
-/// Whoever reads more pages than that between two nudges is not to be disturbed.
+/// The shard is not idle if this many pages are read between two periodic ticks.
 const BUSY_PAGES: u64 = 500;
-/// Whoever takes more processor time than that between two nudges, a second apart, has all he needs in memory and
-/// works.
+/// The shard is not idle if the rest of the process uses this much CPU time between two periodic ticks, a second apart.
+/// That indicates an engine working on pages that are all in memory.
 const BUSY_TIME: Duration = Duration::from_millis(100);
 
-/// Where batches are fetched from at the moment they can be written.
+/// A writer's pending batches, which the shard pulls when it is ready to write them.
 pub trait Cargo: Send + Sync {
-    /// Appends what has gathered, up to about `max_bytes` of records, every copy counted; with zero, only what
-    /// carries no records. Returns whether something is left. Called on the shard's thread.
+    /// Appends the pending messages, with up to about `max_bytes` of records, counting every copy. If `max_bytes` is
+    /// zero, appends only messages without records. Returns whether more is pending. Called on the shard's thread.
     fn load(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool;
 
-    /// The lowest read point that the writer, and whoever reads through it, may still ask for.
+    /// Returns the lowest read point that the writer or its readers may still use.
     fn read_floor(&self) -> Lsn;
 
-    /// The shard cannot free space before it knows that VDL and read floor have reached `lsn`: it is to be told
-    /// once that is so, although no record may follow. Called on the shard's thread.
+    /// Requests a position update once VDL and the read floor have reached `lsn`, even if no more records follow. The
+    /// shard cannot free space until it receives that. Called on the shard's thread.
     fn positions_wanted(&self, lsn: Lsn);
 }
 
-/// Where a shard's answers go.
+/// The transport for a shard's outgoing messages.
 pub trait Outbound {
-    /// Takes the answers to one origin, in order, and leaves the vector empty. Called on the shard's thread;
-    /// must not block.
+    /// Delivers messages to one connection, in order, and leaves the vector empty. Called on the shard's thread; must
+    /// not block.
     fn deliver(&self, to: Origin, messages: &mut Vec<Message>);
 
-    /// Whether there is a network to nodes in other shards. Without one the shard never gossips.
+    /// Whether nodes in other shards are reachable over a network. If not, the shard never gossips.
     fn has_remote_peers(&self) -> bool {
         false
     }
 
-    /// The origin under which a node of another shard can be asked for what is missing here; nothing when there
-    /// is no connection to it at the moment.
+    /// Returns the connection on which to request missing records from a node in another shard, or `None` if there is
+    /// currently no connection to it.
     fn peer(&self, _node: NodeId, _pg: PgId) -> Option<Origin> {
         None
     }
 
-    /// Whether an origin understands [`redoubt_protocol::PageParts`]. Releases up to 0.4.0 do not.
+    /// Whether the receiver supports [`redoubt_protocol::PageParts`]. Releases up to 0.4.0 do not.
     fn reads_page_parts(&self, _to: Origin) -> bool {
         true
     }
 
-    /// The shard is about to work: a network that runs on its thread hands in what has come.
+    /// Called before the shard is polled, so that a transport on the same thread can deliver incoming messages.
     fn before_turn(&self, _context: &mut Context<'_>) {}
 
-    /// The shard is about to wait: such a network sends, and sees to it that the shard is woken when more comes.
+    /// Called after the shard is polled, so that a transport on the same thread can send, and can arrange to wake the
+    /// shard when more messages arrive.
     fn after_turn(&self, _context: &mut Context<'_>) {}
 }
 
-/// The way in. Clones share it.
+/// A handle through which other threads communicate with a shard. Clones share it.
 #[derive(Clone, Default)]
 pub struct ShardHandle {
     inbox: Arc<Mutex<Inbox>>,
@@ -86,70 +87,70 @@ pub struct ShardHandle {
     pub(crate) scheduler: Option<Arc<dyn crate::Scheduler>>,
 }
 
-/// The shard's clock. The write loop reads it in every turn, without a lock.
+/// The shard's clock. The write loop reads it in every iteration, without a lock.
 #[derive(Default)]
 struct Ticks {
     nudges: AtomicU64,
     /// The time of the last tick.
     now_ms: AtomicU64,
-    /// When `CatchUp` needs the write loop next.
+    /// The time at which `CatchUp` next needs the write loop to run.
     deadline_ms: AtomicU64,
     is_quiet: AtomicBool,
 }
 
-/// What other threads see of the segments.
+/// The segment status that the shard publishes to other threads.
 #[derive(Clone, Debug, Default)]
 struct Published {
     statuses: Vec<Status>,
     taking: Vec<(SegmentId, ImageProgress)>,
 }
 
-/// What a shard has done since it was opened.
+/// Statistics of a shard since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Writes of the log, each with one flush.
+    /// Log writes, each with one flush.
     pub log_writes: u64,
     /// Pages served.
     pub pages_served: u64,
-    /// Those of them that went as they are stored.
+    /// Pages that were served in their stored form, for the reader to assemble.
     pub pages_served_in_parts: u64,
-    /// The answers that they went in.
+    /// Read responses sent.
     pub reads_served: u64,
-    /// Their bytes, after row filters and without compression.
+    /// Bytes in read responses, after row filters and before compression.
     pub bytes_served: u64,
-    /// Records applied to images to make pages that were asked for, here or by their readers.
+    /// Records applied to images to produce requested pages, either here or by the reader.
     pub records_applied: u64,
-    /// Index entries read to find the records that peers and recoveries asked for.
+    /// Index entries read to find the records requested by peers and by recovery.
     pub records_listed: u64,
-    /// Page images written, each store's counted.
+    /// Page images written, counted once per page store.
     pub images_written: u64,
-    /// Deltas written in the place of images, each store's counted.
+    /// Deltas written instead of images, counted once per page store.
     pub deltas_written: u64,
     /// Pages of retired segments that were removed.
     pub pages_removed: u64,
     /// Chunks of the log in use, the one being written included.
     pub chunks_in_use: u64,
-    /// Chunks given back.
+    /// Log chunks freed for reuse.
     pub chunks_recycled: u64,
     /// Damaged blocks and images that were found.
     pub damage_found: u64,
     /// Damaged blocks and images that were replaced from a peer.
     pub damage_repaired: u64,
-    /// Page stores that are lost at the moment, and are being made anew from others.
+    /// Page stores that are currently lost and being rebuilt from other stores.
     pub stores_lost: u64,
-    /// How often a page could not be made from any node's copies.
+    /// How many times a page could not be materialised from any node's copies.
     pub damage_unrepairable: u64,
     /// Bytes of records that writers sent.
     pub writer_record_bytes: u64,
-    /// What compression by the writer saved of them.
+    /// Bytes of those records that the writer's compression saved.
     pub writer_saved_bytes: u64,
-    /// Bytes of records that peers filled in.
+    /// Bytes of records received from peers during catch-up.
     pub peer_record_bytes: u64,
-    /// Page images that peers gave in the place of records.
+    /// Page images received from peers instead of records.
     pub peer_images: u64,
-    /// Page images that were read only to be checked.
+    /// Page images read by the scrub.
     pub images_scrubbed: u64,
-    /// Jobs on pages that its thread did for the shards of other threads.
+    /// Page jobs that this shard's thread ran for shards on other threads.
     pub page_jobs_stolen: u64,
 }
 
@@ -188,9 +189,9 @@ struct Inbox {
     questions: VecDeque<(Origin, Message)>,
     cargo: Vec<(Origin, Arc<dyn Cargo>)>,
     rung: Vec<Origin>,
-    /// Origins whose records were left where they are because there was no space for them.
+    /// Senders whose records were not fetched because the log had no space for them.
     held_back: Vec<Origin>,
-    /// The write loop has to take a turn, even without messages.
+    /// Whether the write loop must run, even if there are no messages.
     is_turn_due: bool,
     quiet: Quiet,
     closed: bool,
@@ -198,18 +199,18 @@ struct Inbox {
     question_waiter: Option<Waker>,
 }
 
-/// Whether there is time for what can wait.
+/// Detects when the shard is idle enough for deferrable work.
 #[derive(Default)]
 struct Quiet {
-    /// Bytes of records that had come by the last nudge.
+    /// Bytes of records received as of the last periodic tick.
     record_bytes: u64,
-    /// Pages that had been read by then.
+    /// Pages served as of the last periodic tick.
     pages_served: u64,
-    /// Processor time that the shard's company had taken by then.
+    /// CPU time used by the rest of the process as of the last periodic tick.
     company_time: Duration,
-    /// How many nudges in a row found hardly more of any.
+    /// The number of consecutive periodic ticks with almost no writes, reads or CPU use.
     nudges: u32,
-    /// The last nudge found more than a few new records.
+    /// Whether more than a few records arrived before the last periodic tick.
     is_written: bool,
 }
 
@@ -230,58 +231,59 @@ impl Quiet {
     }
 }
 
-/// What a shard is to do next.
+/// The result of waiting for read requests.
 pub(crate) enum Work {
-    /// These messages, in order.
+    /// Messages to handle, in order.
     Messages(Vec<(Origin, Message)>),
-    /// Nothing, ever again.
+    /// The shard has been closed.
     Closed,
 }
 
-/// The messages of one turn of the write loop. The vectors are used again.
+/// The messages for one iteration of the write loop. The vectors are reused.
 #[derive(Default)]
 pub(crate) struct Changes {
     pub(crate) messages: Vec<Message>,
-    /// One for each message.
+    /// The sender of each message.
     pub(crate) origins: Vec<Origin>,
     to_fetch: Vec<(Origin, Arc<dyn Cargo>)>,
 }
 
 impl ShardHandle {
-    /// A way into a shard that is not running yet.
+    /// Creates a handle for a shard that is not running yet.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The same for a shard that shares its work on pages with other threads.
+    /// Like `new`, for a shard that shares its page jobs with other threads.
     pub fn sharing(work: PageWork) -> Self {
         Self { work, ..Self::default() }
     }
 
-    /// Has the shard divide its thread by the clock. Otherwise it counts steps, as a simulation needs.
+    /// Makes the shard measure its time slices with the clock. Otherwise it counts steps, as a simulation requires.
     #[must_use]
     pub fn with_clock(self) -> Self {
         Self { slicing: Slicing::Time, ..self }
     }
 
-    /// Has the shard slow its coalescing down while other threads need the processors.
+    /// Makes the shard slow down coalescing while other threads need the CPUs.
     #[must_use]
     pub fn with_scheduler(self, scheduler: Arc<dyn crate::Scheduler>) -> Self {
         Self { scheduler: Some(scheduler), ..self }
     }
 
-    /// Does work on pages for all shards of the node. One for each thread must run while its shards open or run.
+    /// Runs page jobs for all shards of the node. Each thread must run one such future while its shards are opening or
+    /// running.
     pub async fn serve_page_work(&self) -> Infallible {
         self.work.serve(|jobs| self.count(|counters| counters.page_jobs_stolen += jobs)).await
     }
 
     #[inline]
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
-        // Nothing panics while holding it with the queues half changed.
+        // Poisoning can be ignored: nothing panics while the queues are partly modified.
         self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What the shard has done so far.
+    /// Returns the shard's statistics.
     pub fn counters(&self) -> Counters {
         *self.counters.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -290,7 +292,7 @@ impl ShardHandle {
         change(&mut self.counters.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Sends a message to the shard. After `close` it goes nowhere.
+    /// Sends a message to the shard. After `close`, it is not processed.
     pub fn send(&self, from: Origin, message: Message) {
         if matches!(message, Message::ReadPage(read) if read.read_point != Lsn::MAX)
             || matches!(message, Message::ReadRange(_))
@@ -313,19 +315,19 @@ impl ShardHandle {
         waiter.into_iter().for_each(Waker::wake);
     }
 
-    /// Names the place where an origin's batches are fetched from.
+    /// Registers the source from which a sender's batches are fetched.
     pub fn set_cargo(&self, from: Origin, cargo: Arc<dyn Cargo>) {
         let mut inbox = self.inbox();
         inbox.cargo.retain(|(origin, _)| *origin != from);
         inbox.cargo.push((from, cargo));
     }
 
-    /// Who is connected.
+    /// Returns the senders that have registered a batch source.
     pub(crate) fn origins(&self) -> Vec<Origin> {
         self.inbox().cargo.iter().map(|(origin, _)| *origin).collect()
     }
 
-    /// Forgets an origin that will send nothing more. What it sent before and was not fetched is dropped.
+    /// Removes a sender that will send nothing more. Its batches that have not been fetched are dropped.
     pub fn forget(&self, from: Origin) {
         let mut inbox = self.inbox();
         inbox.cargo.retain(|(origin, _)| *origin != from);
@@ -333,8 +335,9 @@ impl ShardHandle {
         inbox.held_back.retain(|origin| *origin != from);
     }
 
-    /// Tells the shard the time since its start, by a monotonic clock, and returns when to call again. This is the shard's
-    /// only timer, in every layout and in the simulator. `company_time` is asked once a second, for `nudge`.
+    /// Advances the shard's clock to `now`, the monotonic time since its start, and returns when to call again. This is
+    /// the shard's only timer, in every deployment and in the simulator. `other_cpu_time` is called once a second, for
+    /// `periodic_tick`.
     pub fn tick(&self, now: Duration, company_time: impl FnOnce() -> Duration) -> Duration {
         // Rounding keeps a late tick from shifting the timers that it starts.
         let now_ms = now.as_millis() as u64 / CATCH_UP_TICK_MS * CATCH_UP_TICK_MS;
@@ -349,7 +352,8 @@ impl ShardHandle {
             drop(inbox);
             waiter.into_iter().for_each(Waker::wake);
         }
-        // A deadline that has passed is replaced in the turn that begins now, so the next one is not known yet.
+        // An expired deadline is replaced in the write loop iteration that starts now, so the next deadline is not
+        // known yet.
         Duration::from_millis(
             deadline_ms.clamp(now_ms + CATCH_UP_TICK_MS, (now_ms / NUDGE_MS + 1) * NUDGE_MS),
         )
@@ -361,24 +365,24 @@ impl ShardHandle {
         self.ticks.now_ms.load(Ordering::Acquire)
     }
 
-    /// Asks for a turn of the write loop at this time. It comes with the next nudge at the latest.
+    /// Requests that the write loop run at this time. It runs at the next periodic tick at the latest.
     #[inline]
     pub(crate) fn set_deadline(&self, deadline_ms: Option<u64>) {
         self.ticks.deadline_ms.store(deadline_ms.unwrap_or(u64::MAX), Ordering::Release);
     }
 
-    /// How often it was nudged.
+    /// Returns the number of periodic ticks so far.
     #[inline]
     pub(crate) fn nudges(&self) -> u64 {
         self.ticks.nudges.load(Ordering::Acquire)
     }
 
-    /// Where the segments stood in the last round of gossip, or when they were opened.
+    /// Returns the segments' statuses as of the last gossip round, or as of startup.
     pub fn statuses(&self) -> Vec<Status> {
         self.published().statuses.clone()
     }
 
-    /// The segments that are being given images in the place of records, as of the same round.
+    /// Returns the segments that are receiving page images instead of records, as of the last gossip round.
     pub fn taking(&self) -> Vec<(SegmentId, ImageProgress)> {
         self.published().taking.clone()
     }
@@ -391,7 +395,7 @@ impl ShardHandle {
         *self.published() = Published { statuses, taking };
     }
 
-    /// Says that there is something to fetch. Ringing again before it is fetched changes nothing.
+    /// Notifies the shard that a sender has batches to fetch. Repeated calls before the fetch have no further effect.
     pub fn ring(&self, from: Origin) {
         let mut inbox = self.inbox();
         if !inbox.rung.contains(&from) {
@@ -402,24 +406,23 @@ impl ShardHandle {
         waiter.into_iter().for_each(Waker::wake);
     }
 
-    /// The highest of the writers' read floors: newer writers read no lower than older ones.
+    /// Returns the highest read floor among the writers. A newer writer never reads below an older one's floor.
     pub(crate) fn read_floor(&self) -> Lsn {
         let cargo: Vec<Arc<dyn Cargo>> =
             self.inbox().cargo.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
         cargo.iter().map(|cargo| cargo.read_floor()).max().unwrap_or(Lsn::ZERO)
     }
 
-    /// Asks every writer to say so when VDL and read floor have reached `lsn`.
+    /// Requests a position update from every writer once VDL and the read floor have reached `lsn`.
     pub(crate) fn want_positions(&self, lsn: Lsn) {
         let cargo: Vec<Arc<dyn Cargo>> =
             self.inbox().cargo.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
         cargo.iter().for_each(|cargo| cargo.positions_wanted(lsn));
     }
 
-    /// Lets the shard try again what it had no space for: the device may have some now. It learns from it as well whether
-    /// there is time for what can wait. `tick` calls it every second, with the processor time that has been taken so far by
-    /// whoever shares the process with the shard: an engine whose pages are all in memory neither writes nor reads
-    /// here, and is not to be disturbed either.
+    /// The periodic tick, which `tick` calls every second. It lets the shard retry work that failed for lack of space,
+    /// and updates idle detection. `other_cpu_time` is the CPU time used so far by the rest of the process: an engine
+    /// whose pages are all in memory sends no reads or writes, but must not be slowed down either.
     pub fn nudge(&self, company_time: Duration) {
         let counters = self.counters();
         let mut inbox = self.inbox();
@@ -432,18 +435,18 @@ impl ShardHandle {
         waiter.into_iter().for_each(Waker::wake);
     }
 
-    /// Whether hardly anything has been written, read or computed for a while.
+    /// Whether there have been almost no writes, reads or CPU use for a while.
     #[inline]
     pub(crate) fn is_quiet(&self) -> bool {
         self.ticks.is_quiet.load(Ordering::Acquire)
     }
 
-    /// Whether more than a few records came between the last two nudges.
+    /// Whether more than a few records arrived between the last two periodic ticks.
     pub(crate) fn is_written(&self) -> bool {
         self.inbox().quiet.is_written
     }
 
-    /// Ends the shard once it has done what was asked before.
+    /// Stops the shard once it has handled the messages already sent.
     pub fn close(&self) {
         let mut inbox = self.inbox();
         inbox.closed = true;
@@ -452,9 +455,9 @@ impl ShardHandle {
         waiters.into_iter().flatten().for_each(Waker::wake);
     }
 
-    /// Waits for what changes something and adds it to `changes`; false once the shard is closed. Of records, not more than
-    /// about `max_bytes`: what is fetched carries the positions of now, and the less of it there is, the
-    /// sooner come positions that say that it is durable. With zero, no records at all.
+    /// Waits for state-changing messages and adds them to `changes`. Returns false once the shard is closed. Fetches at
+    /// most about `max_bytes` of records, and none if that is zero. A batch carries the current positions, so the
+    /// smaller it is, the sooner the positions that mark it durable arrive.
     pub(crate) fn poll_changes(
         &self,
         context: &Context<'_>,
@@ -484,7 +487,7 @@ impl ShardHandle {
             .extend(inbox.cargo.iter().filter(|(origin, _)| inbox.rung.contains(origin)).cloned());
         inbox.rung.clear();
         drop(guard);
-        // Fetched without the lock: whoever fills it may be ringing at this moment.
+        // Fetch without holding the lock, because the writer may be notifying the shard at the same time.
         for (origin, cargo) in changes.to_fetch.drain(..) {
             if cargo.load(max_bytes, &mut changes.messages) {
                 let mut inbox = self.inbox();
@@ -496,7 +499,7 @@ impl ShardHandle {
         Poll::Ready(true)
     }
 
-    /// Waits for questions.
+    /// Waits for read requests.
     pub(crate) async fn questions(&self) -> Work {
         poll_fn(|context| {
             let mut inbox = self.inbox();
@@ -520,7 +523,8 @@ mod tests {
     #[test]
     fn a_tick_wakes_the_write_loop_for_deadlines_and_nudges() {
         let handle = ShardHandle::new();
-        // The deadline and the time; then whether a turn is due, the nudges so far and the next tick.
+        // Each case has the deadline and the time, then the expected results: whether a poll is due, the periodic tick
+        // count, and the next tick.
         for (deadline_ms, now_ms, expected) in [
             (Some(200), 230, (true, 0, 400)),
             (Some(800), 400, (false, 0, 800)),

@@ -1,7 +1,7 @@
-//! Reading what a node has stored, for people: nothing is written, nothing is repaired, and what is damaged is said to be.
+//! Describes a node's stored data in human-readable form. Nothing is written or repaired, and damage is reported.
 //!
-//! The storage must not be in use: a shard that runs recycles chunks and slots under a reader that it does not
-//! know of.
+//! The storage must not be in use, because a running shard would recycle chunks and slots while they are being
+//! inspected.
 
 use std::fmt::Write;
 use std::rc::Rc;
@@ -22,7 +22,7 @@ use crate::pages::store::{PageStore, StoreOptions};
 use crate::shard::{Remembered, ShardIdentity, ShardOptions, remember};
 use crate::state::SegmentState;
 
-/// A shard's files, opened to be read.
+/// A shard's files, opened read-only for inspection.
 pub struct Inspector<S: Storage> {
     storage: Rc<S>,
     identity: ShardIdentity,
@@ -32,10 +32,11 @@ pub struct Inspector<S: Storage> {
     checkpoint: Checkpoint,
 }
 
-/// The pages of an unencrypted page file, each with the offset of its image: which pages a bad sector has hit.
+/// Returns each page in an unencrypted page file with the offset of its image, to find the pages affected by a bad
+/// sector.
 ///
 /// # Errors
-/// When the file is no page store, or its index is damaged.
+/// When the file is not a page store, or its index is damaged.
 pub async fn image_offsets(storage: &impl Storage, file: &str) -> Result<Vec<(PageId, u64)>, ShardError> {
     let store_id = file.rsplit('-').next().and_then(|id| u64::from_str_radix(id, 16).ok());
     let store_id = store_id.ok_or_else(|| ShardError::Unusable(format!("{file} is no page store")))?;
@@ -48,7 +49,7 @@ pub async fn image_offsets(storage: &impl Storage, file: &str) -> Result<Vec<(Pa
 }
 
 impl<S: Storage> Inspector<S> {
-    /// Opens the shard in a storage, as far as its log can be read.
+    /// Opens the shard in a storage, reading as much of its log as is readable.
     ///
     /// # Errors
     /// `Absent`, or when the storage fails.
@@ -60,12 +61,12 @@ impl<S: Storage> Inspector<S> {
         Ok(Self { storage, identity, cipher, log, scanned, checkpoint })
     }
 
-    /// The nodes whose files these are.
+    /// Returns the nodes that this shard hosts.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.identity.nodes.iter().map(|(node, _)| *node)
     }
 
-    /// Whether this node's segment of a page's group is in this shard.
+    /// Whether this shard contains the node's segment for the page's protection group.
     ///
     /// # Errors
     /// When there is no such node, or the storage fails.
@@ -75,11 +76,11 @@ impl<S: Storage> Inspector<S> {
             .is_ok())
     }
 
-    /// A page as this node has it: its durable image, every record above that up to `upto`, and what comes of them.
-    /// Without `upto`, as far as the node knows that all is durable.
+    /// Describes a page as stored on this node: its durable image, every later record up to `upto`, and the resulting
+    /// page. `upto` defaults to the highest VDL that the node has persisted.
     ///
     /// # Errors
-    /// `Unusable` when the node holds nothing of the page's group, or its state or image cannot be read; when the
+    /// `Unusable` when the node has no segment of the page's group, or its state or image cannot be read. Also when the
     /// storage fails.
     pub async fn page(
         &mut self,
@@ -124,7 +125,7 @@ impl<S: Storage> Inspector<S> {
         Ok(text)
     }
 
-    /// Applies a page's records above its image and describes each, and the page in the end.
+    /// Applies the records above a page's image, describing each record and the resulting page.
     async fn bring_on(
         &self,
         text: &mut String,
@@ -168,7 +169,7 @@ impl<S: Storage> Inspector<S> {
         Ok(())
     }
 
-    /// The highest VDL that the node has persisted: with its promises, or with records since.
+    /// Returns the highest VDL that the node has persisted, either in its segment state or with later records.
     fn known_durable(&self, node: NodeId, slot: usize, memory: &Remembered, segment: &SegmentState) -> Lsn {
         let mut vdl = segment.point.persisted_vdl;
         let recent = self.scanned.iter().filter(|chunk| memory.since.is_none_or(|since| chunk.lap >= since));
@@ -182,8 +183,8 @@ impl<S: Storage> Inspector<S> {
         vdl
     }
 
-    /// The blocks of a node's log that hold records with numbers in `from..=upto`, and these records. Where a stretch
-    /// of a chunk can be read as no block, it is said.
+    /// Describes the records with LSNs in `from..=upto` in a node's log, and the blocks that hold them. Ranges of a
+    /// chunk that contain no readable block are reported.
     ///
     /// # Errors
     /// When the storage fails.
@@ -209,7 +210,7 @@ impl<S: Storage> Inspector<S> {
     }
 }
 
-/// The group of a page, and the node's segment of it.
+/// Returns a page's protection group, and the node's segment of that group.
 fn segment_of(memory: &Remembered, page: PageId) -> Result<(PgId, &SegmentState), ShardError> {
     let segments = &memory.state.segments;
     let Some(any) = segments.values().next() else {
@@ -222,7 +223,7 @@ fn segment_of(memory: &Remembered, page: PageId) -> Result<(PgId, &SegmentState)
     })
 }
 
-/// Whose page it is: node, segment and group.
+/// Describes a segment: its node, protection group, page range and peers.
 fn describe_segment(node: NodeId, segment: &SegmentState) -> String {
     let control = &segment.control;
     let pages = control.geometry.pages_of(control.address.pg);
@@ -239,7 +240,7 @@ fn describe_segment(node: NodeId, segment: &SegmentState) -> String {
     )
 }
 
-/// The blocks of one node in a chunk, as far as they hold records of the stretch.
+/// Describes one node's blocks in a chunk that hold records in `from..=upto`.
 fn describe_chunk(
     text: &mut String,
     chunk: &Chunk,

@@ -1,8 +1,9 @@
-//! A storage node: it keeps the records of its segments in a log, turns them into page images in the
-//! background, and answers reads from both.
+//! A storage node. It stores the records of its segments in a log, coalesces them into page images in the background,
+//! and serves reads from both.
 //!
-//! The machines of `redoubt-protocol` decide; this crate stores. Several nodes may share one log and one
-//! thread: a shard. What is on disk, and the rules for changing it, are in this crate's README.
+//! The state machines in `redoubt-protocol` make the decisions, and this crate does the I/O. Several nodes may share
+//! one log and one thread; that unit is a shard. This crate's README describes the on-disk formats and the rules for
+//! changing them.
 
 mod checkpoint;
 mod error;

@@ -1,9 +1,9 @@
-//! A map that forgets what was used least recently.
+//! A map that evicts its least recently used entry.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// No neighbour: an end of the list.
+/// Marks either end of the linked list.
 const NONE: usize = usize::MAX;
 
 struct Entry<K, V> {
@@ -23,7 +23,7 @@ pub struct Lru<K, V> {
 }
 
 impl<K: Copy + Eq + Hash, V> Lru<K, V> {
-    /// An empty map that will hold up to `capacity` entries; with zero it remembers nothing.
+    /// Creates an empty map for up to `capacity` entries. With zero, it stores nothing.
     pub fn new(capacity: usize) -> Self {
         Self { capacity, places: HashMap::new(), entries: Vec::new(), newest: NONE, oldest: NONE }
     }
@@ -36,7 +36,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         Some(&self.entries[place].value)
     }
 
-    /// Sets the value of `key`, which becomes the most recently used; the least recent one may go.
+    /// Sets the value of `key`, which becomes the most recently used. The least recently used entry may be evicted.
     pub fn insert(&mut self, key: K, value: V) {
         if self.capacity == 0 {
             return;
@@ -60,7 +60,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         self.link_newest(place);
     }
 
-    /// Forgets the value of `key`.
+    /// Removes the entry for `key`.
     pub fn remove(&mut self, key: K) {
         let Some(place) = self.places.remove(&key) else { return };
         self.unlink(place);
@@ -69,7 +69,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         if place == last {
             return;
         }
-        // The last entry took the removed one's place: its neighbours and its key must know.
+        // The last entry moved into the removed one's position, so update its neighbours and the key map.
         let (newer, older) = (self.entries[place].newer, self.entries[place].older);
         self.places.insert(self.entries[place].key, place);
         match newer {
@@ -82,7 +82,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         }
     }
 
-    /// Forgets every entry for which `keep` is false.
+    /// Removes every entry for which `keep` is false.
     pub fn retain(&mut self, mut keep: impl FnMut(&K, &V) -> bool) {
         let entries = std::mem::take(&mut self.entries);
         let mut by_age: Vec<usize> = Vec::with_capacity(entries.len());

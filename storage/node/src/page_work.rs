@@ -1,7 +1,7 @@
-//! Work on pages that any thread of a node may do: decompressing, applying records, filtering, compressing.
+//! CPU work on pages that any thread of a node can run: decompressing, applying records, filtering and compressing.
 //!
-//! A job owns its input and touches no shard's state, so the log and the stores of a group stay with one thread
-//! (decision 62). Each thread has a queue. It serves that first, and calls other threads when jobs pile up.
+//! A job owns its input and touches no shard state, so a protection group's log and stores stay on one thread (decision
+//! 62). Each thread has a queue that it serves first, and wakes other threads when jobs pile up.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -16,12 +16,12 @@ use futures_util::task::AtomicWaker;
 use crate::pages::store::READS_AT_ONCE;
 use crate::signal::step_back;
 
-/// Jobs that a thread does before its log has a turn. Fewer are not worth waking another thread.
+/// How many jobs a thread runs before yielding to its log. A smaller backlog is not worth waking another thread for.
 const JOBS_PER_TURN: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// One thread's end of a node's queues. The default has none, and does each job at once.
+/// One thread's handle to a node's page job queues. The default has no queues, and runs each job inline.
 #[derive(Clone, Default)]
 pub struct PageWork {
     queues: Option<Arc<[Queue]>>,
@@ -32,29 +32,30 @@ pub struct PageWork {
 #[repr(align(128))]
 struct Queue {
     jobs: Mutex<VecDeque<Job>>,
-    /// How often its thread has called another: they take turns.
+    /// How many times this queue's thread has woken another, used to choose the next one round-robin.
     calls: AtomicUsize,
     is_called: AtomicBool,
     waker: AtomicWaker,
 }
 
 impl PageWork {
-    /// Does each job at once, on the caller's thread.
+    /// Runs each job immediately on the caller's thread.
     pub const INLINE: &'static Self = &Self { queues: None, thread: 0 };
 
-    /// The ends for so many threads. Each must run [`crate::ShardHandle::serve_page_work`] beside its shards.
+    /// Creates a handle for each of `count` threads. Each thread must run [`crate::ShardHandle::serve_page_work`]
+    /// concurrently with its shards.
     pub fn for_threads(count: usize) -> Vec<Self> {
         let queues: Option<Arc<[Queue]>> =
             (count > 1).then(|| (0..count).map(|_| Queue::default()).collect());
         (0..count).map(|thread| Self { queues: queues.clone(), thread }).collect()
     }
 
-    /// How many of this thread's jobs nobody has begun.
+    /// Returns the number of this thread's jobs that have not started.
     pub fn waiting_jobs(&self) -> usize {
         self.queues.as_ref().map_or(0, |queues| queues[self.thread].jobs().len())
     }
 
-    /// Does one job, if there is any. Returns whether it was another thread's.
+    /// Runs one job, if there is any. Returns whether it was stolen from another thread.
     pub fn run_next(&self) -> Option<bool> {
         let queues = self.queues.as_ref()?;
         let take =
@@ -68,12 +69,12 @@ impl PageWork {
         self.queues.is_some()
     }
 
-    /// How many jobs a caller should have under way.
+    /// Returns how many jobs a caller should keep in flight.
     pub(crate) fn width(&self) -> usize {
         if self.is_shared() { READS_AT_ONCE } else { 1 }
     }
 
-    /// Has some thread do a job.
+    /// Runs a job on any of the node's threads, and returns its result.
     pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let Some(queues) = &self.queues else { return job() };
         let (own, (done, result)) = (&queues[self.thread], oneshot::channel());
@@ -82,7 +83,7 @@ impl PageWork {
             jobs.push_back(Box::new(move || drop(done.send(job()))));
             jobs.len()
         };
-        // No job depends on another thread, which may be busy or have ended.
+        // Always wake this thread too, because the others may be busy or may have exited.
         own.call();
         if waiting > JOBS_PER_TURN && waiting % JOBS_PER_TURN == 1 {
             let step = 1 + own.calls.fetch_add(1, Ordering::Relaxed) % (queues.len() - 1);
@@ -91,7 +92,7 @@ impl PageWork {
         result.await.expect("a job on a page does not panic")
     }
 
-    /// Does jobs whenever this thread is called, and tells how many were those of others.
+    /// Runs jobs whenever this thread is notified, and reports the number of stolen jobs to `on_stolen`.
     pub(crate) async fn serve(&self, on_stolen: impl Fn(u64)) -> Infallible {
         let Some(queues) = &self.queues else { return std::future::pending().await };
         loop {

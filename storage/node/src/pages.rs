@@ -1,4 +1,4 @@
-//! The pages of a node, as images and deltas. Format and rules are in this crate's README.
+//! The page store, which holds a node's pages as images and deltas. This crate's README describes the format and rules.
 
 pub mod blob;
 mod cleaner;

@@ -1,7 +1,7 @@
-//! Which of a node's shards holds which protection group.
+//! The assignment of protection groups to a node's shards.
 //!
-//! A segment stays in the shard that it was made in, so nothing about this is stored: it follows at every start from
-//! what the shards hold and how many take new segments.
+//! A segment stays in the shard in which it was created, so the assignment is not stored. It is derived at every start
+//! from the segments that the shards hold, and from the number of shards that accept new segments.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,27 +9,27 @@ use std::fmt;
 use redoubt_page::PgId;
 use redoubt_protocol::Address;
 
-/// The most shards of one node.
+/// The maximum number of shards in one node.
 pub const MAX_SHARDS: usize = 64;
 
-/// See the module.
+/// Maps each protection group to one of a node's shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
-    /// Groups go round so many shards,
+    /// Protection groups are assigned round-robin to this many shards.
     spread: usize,
-    /// but for those that were placed under another count.
+    /// The exceptions: protection groups that were assigned when the shard count was different.
     elsewhere: BTreeMap<PgId, usize>,
 }
 
 impl Placement {
-    /// New groups go round `spread` shards; the segments that shards hold already stay where they are.
+    /// Assigns new protection groups round-robin to `shard_count` shards. Existing segments stay where they are.
     ///
     /// # Panics
-    /// When `spread` is zero.
+    /// When `shard_count` is zero.
     pub fn new(spread: usize, held: impl Iterator<Item = (usize, Address)>) -> Self {
         assert!(spread > 0, "a node has a shard");
         let mut held: Vec<(usize, Address)> = held.collect();
-        // Of two segments of a group the later one counts: it has replaced the other.
+        // If a group has two segments, the later one counts, because it has replaced the other.
         held.sort_by_key(|(_, address)| address.segment);
         let mut elsewhere = BTreeMap::new();
         elsewhere.extend(held.iter().map(|(shard, address)| (address.pg, *shard)));
@@ -37,12 +37,12 @@ impl Placement {
         Self { spread, elsewhere }
     }
 
-    /// The shard that holds a group, or will.
+    /// Returns the shard that holds, or will hold, a protection group.
     pub fn shard_of(&self, pg: PgId) -> usize {
         self.elsewhere.get(&pg).copied().unwrap_or(pg.get() as usize % self.spread)
     }
 
-    /// Reads what `Display` wrote; nothing when it is something else, or names more than so many shards.
+    /// Parses the output of `Display`. Returns `None` if the text is malformed or needs more than `shards` shards.
     pub fn parse(text: &str, shards: usize) -> Option<Self> {
         let mut words = text.split(',');
         let spread = words.next()?.parse().ok().filter(|spread| (1..=shards).contains(spread))?;

@@ -1,9 +1,9 @@
-//! A shard: one thread's worth of nodes over one log.
+//! A shard: the storage nodes that share one thread and one log.
 //!
-//! Three loops share it, and nothing else does, so that there are no locks: the *write loop* takes messages,
-//! lets the segments' machines decide, persists and answers; the *read loop* makes pages as of a read
-//! point; the *background loop* writes indexes and page images and recycles chunks. An executor with priorities
-//! may put them into queues of their own; `run` simply joins them.
+//! Only three loops on that thread access it, so it needs no locks. The *write loop* receives messages, passes them to
+//! the segments' state machines, persists the results and responds. The *read loop* materialises pages as of a read
+//! point. The *background loop* writes indexes and page images, and recycles chunks. An executor with priorities may
+//! put them in separate queues; `run` simply joins them.
 
 mod catch_up;
 mod chains;
@@ -64,30 +64,31 @@ pub(crate) use open::{Remembered, remember};
 pub use pacing::Scheduler;
 pub use salvage::{Remains, Salvage, SalvageError};
 
-/// How a shard works. What is fixed when it is made is in its identity.
+/// Options for a shard. The parameters that are fixed at creation are stored in its `ShardIdentity`.
 #[derive(Clone, Copy, Debug)]
 pub struct ShardOptions {
-    /// The most bytes its log may grow to.
+    /// The maximum size of the shard's log.
     pub log_bytes: u64,
     /// Bytes of a chunk of the log; fixed when the shard is made.
     pub chunk_bytes: usize,
-    /// How many chunks may fill up before images are made of the oldest while records come in. When the shard has
-    /// nothing to do for a while, images are made of all but one.
+    /// How many chunks may fill up before the oldest is coalesced into page images, while records are arriving. When
+    /// the shard has been idle for a while, all chunks but one are coalesced.
     pub lazy_chunks: usize,
     /// How many page images are kept in memory.
     pub cached_pages: usize,
-    /// How many blocks of the log, of up to 16 KiB of records, are kept in memory once they were read, and four times as
-    /// many of its index, of 4 KiB.
+    /// How many log blocks, of up to 16 KiB of records each, are cached after being read. Four times as many 4 KiB
+    /// index blocks are cached.
     pub cached_blocks: usize,
-    /// How many bytes of the records that were appended last are kept in memory.
+    /// The size of the cache of recently appended records.
     pub fresh_bytes: usize,
-    /// Coalescing may take this much memory, or `fresh_bytes` if that is more, to read scattered records in one pass.
+    /// Coalescing may use this much memory, or `tail_cache_bytes` if that is more, to read scattered records in one
+    /// pass.
     pub prefetch_bytes: usize,
     /// How many nodes of its page index, of 3 KiB for 64 pages, each storage node keeps in memory.
     pub cached_index_nodes: usize,
-    /// Within how many nudges every page image is read and checked; zero is never.
+    /// The number of periodic ticks within which the scrub verifies every page image. Zero disables the scrub.
     pub scrub_nudges: u64,
-    /// What log and page stores are encrypted with; fixed when the shard is made.
+    /// The cipher for the log and page stores, if they are encrypted. Fixed when the shard is created.
     pub cipher: Option<Cipher>,
 }
 
@@ -118,49 +119,49 @@ impl ShardOptions {
     }
 }
 
-/// Chunks that records must leave free: what a restart and its recovery need to write before anything can
-/// be freed.
+/// The number of chunks that records must leave free, for what a restart and its recovery have to write before any
+/// space can be freed.
 const RESERVED_CHUNKS: usize = 2;
 
-/// Where messages between the nodes of the shard come from, and go to.
+/// The sender and destination address for messages between nodes of the same shard.
 const PEERS: Origin = Origin::new(u64::MAX);
 
 /// One storage node of a shard.
 struct Node<S: Storage> {
     id: NodeId,
-    /// The place of the first node that uses the same page store, and changes it for all that do.
+    /// The slot of the first node that uses the same page store. That node updates the store for all that share it.
     keeper: usize,
     store: Rc<RefCell<Rc<PageStore<S::Pages>>>>,
     segments: RefCell<BTreeMap<SegmentId, SegmentCore>>,
-    /// The segment that holds each group here.
+    /// This node's segment for each protection group.
     by_group: RefCell<BTreeMap<PgId, SegmentId>>,
-    /// Histories that are stored in the current lap.
+    /// The histories that have already been written in the current log generation.
     known_histories: RefCell<BTreeMap<VolumeEpoch, Arc<History>>>,
     /// Whether the page store was lost and everything must be fetched from peers.
     needs_rebuild: Rc<Cell<bool>>,
-    /// Whether the page store knows which of its space is free, and so can be changed.
+    /// Whether the page store's free space has been determined, which is required before changing it.
     knows_space: Rc<Cell<bool>>,
 }
 
-/// A page in memory: what it was as of a record number.
+/// A cached page, as of a given LSN.
 struct CachedPage {
     page: Page,
-    /// Every record of the page up to here is in.
+    /// All of the page's records up to this LSN have been applied.
     complete_to: Lsn,
 }
 
-/// See the module.
+/// The storage nodes that share one thread and one log, with their page stores.
 pub struct Shard<S: Storage> {
     storage: Rc<S>,
     log: Log<S>,
     nodes: Vec<Node<S>>,
-    /// By the low bits of a segment's number, the place of the node that such a segment was last found on.
+    /// A lookup hint: for the low byte of a segment ID, the node slot on which such a segment was last found.
     slot_hints: [Cell<u8>; 256],
     options: ShardOptions,
     identity: RefCell<ShardIdentity>,
     checkpoint: RefCell<crate::checkpoint::Checkpoint>,
     is_running: Cell<bool>,
-    /// The indexes of the page stores have been walked, and those found lost dealt with.
+    /// Whether the page stores' indexes have been walked since startup, and any lost stores handled.
     are_stores_settled: Cell<bool>,
     handle: ShardHandle,
     outbound: Box<dyn Outbound>,
@@ -174,47 +175,50 @@ pub struct Shard<S: Storage> {
     damage: RefCell<repair::Damage>,
     mending: RefCell<mending::Mending>,
     sound_peers: RefCell<starting_over::SoundPeers>,
-    /// The page store is lost, and every group can do without this shard.
+    /// Set when the page store is lost and every protection group has a write quorum without this shard.
     start_over_wanted: Signal,
     reclaim: reclaim::Reclaim,
     scrub: Cell<scrub::Scrub>,
-    /// Pages with many records above their images.
+    /// Tracks the pages that have many records above their images.
     chains: RefCell<chains::Chains>,
-    /// There are reads to serve.
+    /// Set when there are reads to serve.
     reads_waiting: Signal,
-    /// A chunk filled up, positions moved, space is short, or something is damaged.
+    /// Wakes the background loop: a chunk has filled up, positions have advanced, space is low, or damage was found.
     background_wanted: Signal,
-    /// The background loop had more to compute at the end of its last slice.
+    /// Whether the background loop still had work to do at the end of its last time slice.
     has_background_yielded: Cell<bool>,
-    /// A chunk became free, or a repair is to be written.
+    /// Wakes the write loop: a chunk has become free, or a repair has to be written.
     write_wanted: Signal,
-    /// The write loop waits for space.
+    /// Whether the write loop is waiting for log space.
     starved: Cell<bool>,
-    /// This lap and later ones may hold the beginning of a batch whose end is not written yet.
+    /// This generation and later ones may hold the start of a batch whose end has not been written yet.
     unfinished_from: Cell<Option<Lap>>,
-    /// The last attempt to make images of a chunk found no room for them.
+    /// Whether the last attempt to coalesce a chunk ran out of space in a page store.
     is_store_full: Cell<bool>,
-    /// The nudge at which writers were last told that the disk is full.
+    /// The periodic tick at which writers were last notified that the disk is full.
     disk_full_told_at: Cell<Option<u64>>,
-    /// Records of the pages that are being made.
+    /// Prefetched records of the pages that are being coalesced.
     prefetched: RefCell<prefetch::Prefetched>,
     pacing: RefCell<pacing::Pacing>,
     fill_report: Cell<pressure::FillReport>,
-    /// The nudge at which the free space was last looked at.
+    /// The periodic tick at which free disk space was last checked.
     disk_checked_at: Cell<Option<u64>>,
-    /// Records that wait for a gap were given up for want of space, and none are taken for now.
+    /// Whether records waiting for a gap to be filled were dropped for lack of space. While set, no more such records
+    /// are accepted.
     is_cramped: Cell<bool>,
-    /// It is in the log that the page stores have switched.
+    /// Set once the page stores' latest commits have been recorded in the log.
     switch_noted: Signal,
-    /// The background loop waits for positions to be persisted, or for a segment to get what it lacks.
+    /// Whether the background loop is waiting for positions to be persisted, or for a segment to receive missing
+    /// records.
     awaits_progress: Cell<bool>,
-    /// A tail may have become worth shedding since all were last looked at.
+    /// Whether a tail segment may have become worth trimming since the last check.
     is_shed_due: Cell<bool>,
-    /// No segment waits to count again after damage.
+    /// Whether no segment is waiting to be marked clean again after damage.
     is_all_trusted: Cell<bool>,
-    /// The nudge after which images were last made only because there was time, and how many more may be.
+    /// The periodic tick after which idle coalescing last ran, and how many more images it may write before the next
+    /// tick.
     idle_work_left: Cell<(u64, usize)>,
-    /// The record of a load for which the writer was last asked to announce its positions.
+    /// The LSN of the bulk load record for which a position update was last requested from the writer.
     load_awaits: Cell<Lsn>,
     closed: Cell<bool>,
     #[cfg(feature = "planted-bugs")]
@@ -222,12 +226,12 @@ pub struct Shard<S: Storage> {
 }
 
 impl<S: Storage> Shard<S> {
-    /// The way in for other threads.
+    /// Returns the handle through which other threads send messages to the shard.
     pub fn handle(&self) -> ShardHandle {
         self.handle.clone()
     }
 
-    /// Plants a wrong variant into every segment, for the tests that must notice it.
+    /// Injects a bug into every segment, for tests that must detect it.
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&self, planted: redoubt_protocol::Planted) {
         self.planted.set(planted);
@@ -237,10 +241,10 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Runs until the handle is closed, or until something fails that this process must not outlive.
+    /// Runs until the handle is closed, or until a failure occurs that the process must not survive.
     ///
     /// # Errors
-    /// When the log or a page store failed: what is durable is known only from media from then on.
+    /// When the log or a page store fails. What is durable can then be known only by rereading the disk.
     pub async fn run(mut self) -> Result<(), ShardError> {
         loop {
             if let Either::Left((ended, _)) =
@@ -274,7 +278,7 @@ impl<S: Storage> Shard<S> {
         poll_fn(turn).await.map(|_| ())
     }
 
-    /// The nodes that use the same page store as the one in this place, that one included.
+    /// Returns the nodes that use the same page store as the node in `slot`, including that node.
     fn sharing(&self, slot: usize) -> impl Iterator<Item = (usize, &Node<S>)> {
         self.nodes.iter().enumerate().filter(move |(_, node)| node.keeper == self.nodes[slot].keeper)
     }
@@ -283,12 +287,13 @@ impl<S: Storage> Shard<S> {
         self.handle.count(change);
     }
 
-    /// The place of the node that holds a segment.
+    /// Returns the slot of the node that holds a segment.
     fn slot_of_segment(&self, segment: SegmentId) -> Option<usize> {
         self.nodes.iter().position(|node| node.segments.borrow().contains_key(&segment))
     }
 
-    /// A segment's machine, and the place of its node. No node's segments may be borrowed.
+    /// Returns the slot of a segment's node, and the segment's state machine. No node's `segments` may be borrowed when
+    /// this is called.
     #[inline]
     fn segment_mut(&self, segment: SegmentId) -> Option<(usize, RefMut<'_, SegmentCore>)> {
         let on_node = |slot: usize| {
@@ -300,7 +305,7 @@ impl<S: Storage> Shard<S> {
             .or_else(|| on_node(self.slot_of_segment(segment).inspect(|slot| hint.set(*slot as u8))?))
     }
 
-    /// Begins a new lap of the log, in which every node's memory comes first.
+    /// Starts a new log generation, which begins with every node's state.
     async fn begin_lap(&self) -> Result<(), ShardError> {
         let mut states = self.states().await?;
         self.carry_histories(&mut states);

@@ -1,10 +1,10 @@
-//! Telling another task of the same thread that there is something to look at.
+//! Notifications between tasks on the same thread.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
-/// Set any number of times, taken once. One task waits.
+/// A flag that one task waits on. Setting it several times before a wait has the same effect as setting it once.
 #[derive(Debug, Default)]
 pub struct Signal {
     set: Cell<bool>,
@@ -12,7 +12,7 @@ pub struct Signal {
 }
 
 impl Signal {
-    /// Sets the signal, and wakes who waits for it.
+    /// Sets the signal, and wakes the waiting task.
     pub fn set(&self) {
         self.set.set(true);
         if let Some(waker) = self.waiting.borrow_mut().take() {
@@ -20,7 +20,7 @@ impl Signal {
         }
     }
 
-    /// Waits until the signal is set, and takes it.
+    /// Waits until the signal is set, and clears it.
     pub async fn wait(&self) {
         poll_fn(|context| self.poll_wait(context)).await;
     }
@@ -36,7 +36,8 @@ impl Signal {
     }
 }
 
-/// Stores a waker, unless it is there already: a shard's loops are all polled when one of them is woken.
+/// Stores a waker unless an equivalent one is already stored. That is common, because all of a shard's loops are polled
+/// whenever one of them is woken.
 #[inline]
 pub(crate) fn register_waker(stored: &mut Option<Waker>, waker: &Waker) {
     if !stored.as_ref().is_some_and(|stored| stored.will_wake(waker)) {
@@ -44,7 +45,7 @@ pub(crate) fn register_waker(stored: &mut Option<Waker>, waker: &Waker) {
     }
 }
 
-/// Lets every other task that can run do so first.
+/// Yields once, so that all other runnable tasks can run first.
 pub async fn step_back() {
     let mut stepped = false;
     poll_fn(|context| {

@@ -1,7 +1,8 @@
-//! Time slices for what shares a shard's thread with the write loop.
+//! Time slices for the tasks that share a shard's thread with the write loop.
 //!
-//! The read loop and the background loop each get one slice in a turn. Long computations call [`yield_if_due`] between
-//! small steps. Outside a slice, as when a shard is opened or inspected, that does nothing.
+//! The read loop and the background loop each get one slice per poll of the shard. Long computations call
+//! [`yield_if_due`] between small steps. That does nothing outside a slice, for example while a shard is being opened
+//! or inspected.
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -10,15 +11,17 @@ use std::time::{Duration, Instant};
 
 use crate::signal::step_back;
 
-/// The event loop looks for completed I/O after every second turn, so a flush is noticed within two slices.
+/// The length of a time slice. The event loop checks for completed I/O after every second poll, so a flush is noticed
+/// within two slices.
 const SLICE: Duration = Duration::from_micros(250);
-/// The length of a slice without a clock.
+/// The length of a slice when steps are counted instead of time.
 const STEPS_PER_SLICE: u32 = 64;
-/// Elements that are sorted or merged in one step.
+/// The number of elements sorted or merged between two yield points.
 const SORT_STEP: usize = 2048;
 
 thread_local! {
-    /// These are valid only within one poll, so a shard may move to another thread between polls.
+    /// The state of the current slice. It is valid only within one poll, so a shard may move to another thread between
+    /// polls.
     static REMAINING: Cell<Remaining> = const { Cell::new(Remaining::Unlimited) };
     static HAS_YIELDED: Cell<bool> = const { Cell::new(false) };
 }
@@ -37,13 +40,13 @@ pub enum Slicing {
 enum Remaining {
     Unlimited,
     Steps(u32),
-    /// The clock is first read at the first step, so that idle turns cost nothing.
+    /// The slice has not started. The clock is first read at the first step, so that idle polls cost nothing.
     Whole,
     Until(Instant),
 }
 
 impl Slicing {
-    /// Polls a future for one slice. Also returns whether it has yielded, and so has more to compute.
+    /// Polls a future for one slice. Also returns whether it yielded, which means that it has more work to do.
     pub(crate) fn poll<F: Future>(
         self,
         future: Pin<&mut F>,
@@ -59,7 +62,7 @@ impl Slicing {
     }
 }
 
-/// Yields if the slice is used up. It does so only once, so that one read cannot starve another by using up every slice.
+/// Yields if the slice is used up. It yields only once, so that one read cannot starve another by using up every slice.
 pub(crate) async fn yield_if_due() {
     if !take_step() {
         step_back().await;
@@ -67,7 +70,7 @@ pub(crate) async fn yield_if_due() {
     }
 }
 
-/// Notes that the future which is being polled has more to compute.
+/// Records that the future being polled has yielded, and has more work to do.
 pub(crate) fn note_yield() {
     HAS_YIELDED.set(true);
 }
@@ -139,7 +142,7 @@ fn merge_step<'a, T: Copy, K: Ord>(
     }
 }
 
-/// Whether the slice has room for another step.
+/// Uses one step of the slice. Returns false if the slice is used up.
 fn take_step() -> bool {
     match REMAINING.get() {
         Remaining::Unlimited => {}
@@ -151,7 +154,7 @@ fn take_step() -> bool {
     true
 }
 
-/// Ends the slice after a panic too.
+/// A guard that ends the slice, even after a panic.
 struct EndOfSlice;
 
 impl Drop for EndOfSlice {

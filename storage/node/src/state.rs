@@ -1,9 +1,9 @@
-//! What a node remembers besides records: the promises and positions of its segments, as items in the blocks
-//! of the log.
+//! A node's persistent state apart from records: its segments' control state and positions, stored as items in log
+//! blocks.
 //!
-//! Every lap begins with all that is not in the checkpoint, so that opening need not look behind the newest lap; what changes
-//! later in the lap is written whole as it changes. A history is one value per volume epoch, so it is
-//! stored once per node and lap, and segments name it by its epoch.
+//! Every log generation starts with all state that is not in the checkpoint, so startup needs to read only the newest
+//! generation. An item that changes later in the generation is rewritten in full. There is one history per volume
+//! epoch, so it is stored once per node and generation, and segments refer to it by its epoch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,41 +17,41 @@ const HISTORY: u8 = 1;
 const SEGMENT: u8 = 2;
 const STORE: u8 = 3;
 const CHECKPOINT: u8 = 4;
-/// Bytes of an item before its contents: what it is, and how long.
+/// The size of an item's header: its tag and length.
 const ITEM_HEADER_BYTES: usize = 5;
-/// Bytes of a segment's item before its control state.
+/// The size of the fields that precede the control state in a segment item.
 const SEGMENT_HEADER_BYTES: usize = 56;
-/// The most bytes of items in one part of a state, unless one item is longer.
+/// The maximum size of one part of a node's state, unless a single item is longer.
 const PART_BYTES: usize = 16 * 1024;
 
-/// A segment as its node remembers it.
+/// A segment's persistent state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentState {
-    /// Identity and promises.
+    /// The segment's identity, membership and epochs.
     pub control: ControlState,
-    /// Positions. Of no meaning in a block that was written because a promise changed.
+    /// The segment's LSN positions. Ignored in an item that was written because the control state changed.
     pub point: RestorePoint,
 }
 
-/// A node's memory, as read back from the log.
+/// A node's state, as recovered from the log.
 #[derive(Clone, Debug, Default)]
 pub struct NodeState {
-    /// Its segments.
+    /// The node's segments.
     pub segments: BTreeMap<SegmentId, SegmentState>,
-    /// The identity of its page store, and the last switch that is known to have become durable. A store that
-    /// stands at an older one is a lost one.
+    /// The ID of the node's page store, and the sequence number of its last commit known to be durable. A store found
+    /// at an older commit is treated as lost.
     pub store: (u64, u64),
-    /// The checkpoint that has the other segments, or zero.
+    /// The number of the checkpoint that holds the remaining segments, or zero.
     pub checkpoint: u64,
     pub(crate) histories: BTreeMap<VolumeEpoch, Arc<History>>,
 }
 
-/// Why items could not be read although their block is undamaged: they were written by another version.
+/// An error in decoding the items of an undamaged block, which means that another version wrote them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the state of a node cannot be read: {0}")]
 pub struct StateError(&'static str);
 
-/// The one error that a lost or torn block can cause.
+/// The only state error that a lost or torn block can cause.
 pub const MISSING_HISTORY: StateError = StateError("a segment's history is missing");
 
 /// Appends the item of a history.
@@ -66,7 +66,7 @@ pub fn put_history(out: &mut Vec<u8>, history: &History) {
     put_item(out, HISTORY, &item);
 }
 
-/// Appends the item of a segment. Its history must be written before it in the same lap.
+/// Appends a segment item. The segment's history must be written before it in the same generation.
 pub fn put_segment(out: &mut Vec<u8>, control: &ControlState, point: &RestorePoint) {
     let epoch = control.history.epoch();
     let mut item = Vec::with_capacity(512);
@@ -85,7 +85,7 @@ pub fn put_segment(out: &mut Vec<u8>, control: &ControlState, point: &RestorePoi
     put_item(out, SEGMENT, &item);
 }
 
-/// Appends the item of a page store: its identity and the number of its last switch.
+/// Appends a page store item: the store's ID and the sequence number of its last commit.
 pub fn put_store(out: &mut Vec<u8>, store: (u64, u64)) {
     let mut item = store.0.to_le_bytes().to_vec();
     item.extend_from_slice(&store.1.to_le_bytes());
@@ -98,7 +98,8 @@ fn put_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
     out.extend_from_slice(item);
 }
 
-/// A node's memory, in parts of moderate size. A segment without a point is in the checkpoint, and gives only its history.
+/// Encodes a node's state in parts of moderate size. A segment without a restore point is in the checkpoint, so only
+/// its history is encoded.
 pub fn encode_state<'a>(
     store: (u64, u64),
     checkpoint: u64,
@@ -122,10 +123,10 @@ pub fn encode_state<'a>(
 }
 
 impl NodeState {
-    /// Takes in the items of one block.
+    /// Applies the items of one block to this state.
     ///
     /// # Errors
-    /// When they cannot be read.
+    /// When they cannot be decoded.
     pub fn take(&mut self, mut items: &[u8]) -> Result<(), StateError> {
         while !items.is_empty() {
             let (header, rest) =
@@ -176,7 +177,8 @@ impl NodeState {
         let history = self.histories.get(&VolumeEpoch::new(u64_at(head, 0)));
         let history = Arc::clone(history.ok_or(MISSING_HISTORY)?);
         let control = ControlState { history, ..bare };
-        // A later block in the lap has the newer promises, and the lap's beginning the newer positions.
+        // A later block in the generation has the newer control state, but the positions come from the generation's
+        // start.
         let point = self.segments.get(&control.address.segment).map_or(point, |known| known.point);
         self.segments.insert(control.address.segment, SegmentState { control, point });
         Ok(())

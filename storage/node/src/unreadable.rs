@@ -1,11 +1,11 @@
-//! A sector that the device cannot read is rot: it is given contents that no checksum accepts.
+//! Treats unreadable sectors as corruption, by substituting contents that fail every checksum.
 
 use std::io;
 
 use redoubt_io::{IO_ALIGNMENT, IoBuf, is_bad_sector};
 
-/// Reads a stretch by `read`, and again block by block if the medium fails. Says as well where the blocks begin, from the
-/// start of the stretch, that failed then too.
+/// Reads a range with `read`, and retries block by block after a media error. Also returns the offsets, relative to the
+/// range, of the blocks that failed again.
 pub(crate) async fn salvage(
     offset: u64,
     len: usize,

@@ -1,7 +1,7 @@
-//! What a store has answered to a request that failed: its HTTP status and its error code.
+//! Extracts the HTTP status and error code from a store's response to a failed request.
 //!
-//! `object_store` gives both only as text, together with the object's name. A name can contain any words, so nothing here
-//! searches the whole text.
+//! `object_store` provides both only as text, together with the object's name. A name can contain any words, so this
+//! code never searches the whole text.
 
 use std::error::Error as StdError;
 use std::iter;
@@ -12,9 +12,10 @@ use object_store::client::{
 };
 use object_store::{ClientOptions, Error};
 
-/// How `object_store` begins to describe an answer. The status and the body follow.
+/// The prefix of `object_store`'s description of an error response. The status and the body follow it.
 const STATUS_PREFIX: &str = "Server returned non-2xx status code: ";
-/// The same for one key that a successful DeleteObjects has not deleted. The text ends with the code.
+/// The prefix of its description of a key that a successful DeleteObjects request failed to delete. The text ends with
+/// the error code.
 const DELETE_PREFIX: &str = "DeleteObjects request failed for key ";
 
 pub(crate) struct Answer {
@@ -24,7 +25,7 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// Nothing if the error is not the store's answer.
+    /// Extracts the store's response from an error, or returns `None` if the error is not a response.
     pub(crate) fn of(error: &Error) -> Option<Self> {
         iter::successors(error.source(), |cause| (*cause).source()).find_map(|cause| {
             let text = cause.to_string();
@@ -42,28 +43,30 @@ impl Answer {
             || matches!(&*self.code, "RequestTimeout" | "RequestTimeoutException")
     }
 
-    /// `text` follows [`STATUS_PREFIX`].
+    /// Parses the text that follows [`STATUS_PREFIX`].
     fn parse(text: &str) -> Option<Self> {
         let field = |name: &str| element(text, name).unwrap_or_default().to_owned();
         Some(Self { status: text.get(..3)?.parse().ok()?, code: field("Code"), message: field("Message") })
     }
 }
 
-/// The HTTP status of the store's answer, if there was one.
+/// Returns the HTTP status of the store's response, if there was one.
 pub fn status_of(error: &Error) -> Option<u16> {
     Answer::of(error).map(|answer| answer.status)
 }
 
-/// Whether the text of an error says that the store has turned down the request or its keys, rather than being busy, full or away.
+/// Whether an error message shows that the store rejected the request or its credentials, as opposed to being busy,
+/// full or unreachable.
 pub fn is_refusal(text: &str) -> bool {
     let answer = text.split_once(STATUS_PREFIX).and_then(|(_, rest)| Answer::parse(rest));
     answer.is_some_and(|answer| (400..500).contains(&answer.status) && !answer.is_busy())
 }
 
-/// Makes HTTP clients that give an error inside a `200 OK` its proper status.
+/// Creates HTTP clients that convert an error inside a `200 OK` response to its proper status.
 ///
-/// S3 sends that status before it has finished a CompleteMultipartUpload or a CopyObject. `object_store` only searches such a
-/// body for two codes. It would miss other errors, and take the success of an object named `SlowDown.csv` for a failure.
+/// S3 sends that status before it has finished a CompleteMultipartUpload or a CopyObject. `object_store` only searches
+/// such a body for two codes. It would miss other errors, and mistake the success of an object named `SlowDown.csv` for
+/// a failure.
 #[derive(Debug)]
 pub(crate) struct Connector;
 
@@ -97,8 +100,8 @@ impl HttpService for LateErrors {
     }
 }
 
-/// The status for an error code that came inside a `200 OK`. Stores have their own codes for temporary errors, so an unknown
-/// code counts as one.
+/// Returns the HTTP status for an error code that came inside a `200 OK`. Stores have their own codes for transient
+/// errors, so an unknown code is treated as transient.
 fn status_for(code: &str) -> u16 {
     const BAD_REQUESTS: [&str; 6] =
         ["BadDigest", "EntityToo", "ExpiredToken", "Invalid", "KMS.", "Malformed"];
@@ -112,7 +115,8 @@ fn status_for(code: &str) -> u16 {
     }
 }
 
-/// The text of the first XML element with this name. An object's name cannot pose as one, since `<` is escaped in text.
+/// Returns the text of the first XML element with this name. An object's name cannot be mistaken for an element,
+/// because `<` is escaped in text.
 fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
 }
@@ -129,7 +133,7 @@ mod tests {
     use std::net::TcpListener;
     use std::time::Duration;
 
-    /// A client that must never wait, for a store that gives one answer to each request in turn.
+    /// Returns a client that must never back off, connected to a mock store that sends the given responses in order.
     fn client(answers: Vec<(u16, String)>) -> Client {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let endpoint = format!("http://{}", listener.local_addr().expect("an address"));

@@ -1,4 +1,4 @@
-//! The connections to one bucket.
+//! The client for one bucket.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -17,28 +17,29 @@ use crate::credentials::Credentials;
 use crate::retrying::Patience;
 use crate::upload::Learned;
 
-/// Enough for a busy store's passing errors. Longer trouble is for [`Client::retrying`].
+/// Enough retries for a busy store's transient errors. [`Client::retrying`] handles longer outages.
 const QUICK_RETRIES: usize = 4;
 const QUICK_RETRY_LIMIT: Duration = Duration::from_secs(10);
 const MAX_ENDPOINT_BYTES: usize = 1024;
 
-/// Where a bucket is and how it is reached. Its texts go into requests unescaped, so the caller has checked them.
+/// A bucket's location and connection settings. The strings go into requests unescaped, so the caller must have
+/// validated them.
 pub struct Config<'a> {
-    /// Its name.
+    /// The bucket's name.
     pub bucket: &'a str,
     /// The region that requests are signed for.
     pub region: Option<&'a str>,
-    /// From [`parse_endpoint`]. Without one, it is that of AWS in the region.
+    /// The endpoint, from [`parse_endpoint`]. Defaults to the AWS endpoint of the region.
     pub endpoint: Option<&'a str>,
-    /// Where the keys come from.
+    /// The source of the credentials.
     pub credentials: Credentials,
-    /// The key with which the store is to encrypt uploads.
+    /// The KMS key with which the store should encrypt uploads.
     pub kms_key: Option<&'a str>,
-    /// How long a request may take. Large transfers over a slow link get longer.
+    /// The timeout of a request. It is extended for large transfers over a slow link.
     pub request_limit: Duration,
 }
 
-/// One bucket. Clones share the connections, and what has been learned of the store.
+/// A client for one bucket. Clones share the connections and the upload settings learned for the store.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
@@ -51,23 +52,24 @@ pub(crate) struct Shared {
     stores: Mutex<BTreeMap<RequestOptions, Arc<AmazonS3>>>,
     pub(crate) request_limit: Duration,
     pub(crate) learned: Mutex<Learned>,
-    /// Until then, a refusal or a failure to connect more likely comes of a mistyped key or URL.
+    /// Whether any request has succeeded. Until then, a rejection or connection failure more likely means a mistyped
+    /// key or URL.
     pub(crate) has_answered: AtomicBool,
 }
 
-/// What an [`AmazonS3`] fixes for all its requests. Only uploads depart from the default.
+/// The options that an [`AmazonS3`] instance fixes for all its requests. Only uploads use non-default options.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestOptions {
     pub(crate) has_checksum: bool,
-    /// How often the time limit is doubled.
+    /// How many times the timeout is doubled.
     pub(crate) doublings: u32,
 }
 
 impl Client {
-    /// Sends nothing yet.
+    /// Creates a client, without sending any request.
     ///
     /// # Errors
-    /// When there are no valid keys.
+    /// When there are no valid credentials.
     pub fn new(config: Config<'_>) -> io::Result<Self> {
         let builder = config.credentials.builder()?.with_bucket_name(config.bucket).with_retry(RetryConfig {
             max_retries: QUICK_RETRIES,
@@ -76,7 +78,7 @@ impl Client {
         });
         let builder = config.region.into_iter().fold(builder, AmazonS3Builder::with_region);
         let builder = config.kms_key.into_iter().fold(builder, AmazonS3Builder::with_sse_kms_encryption);
-        // This key outranks every endpoint that the environment names.
+        // This configuration key overrides any endpoint set in the environment.
         let builder = config
             .endpoint
             .into_iter()
@@ -92,10 +94,10 @@ impl Client {
         Ok(Self { shared: Arc::new(shared), patience: None })
     }
 
-    /// For listing, copying, deleting and small reads. Clones give the same one.
+    /// Returns the store for listing, copying, deleting and small reads. Clones of the client return the same instance.
     ///
     /// # Errors
-    /// When no HTTP client can be made.
+    /// When the HTTP client cannot be created.
     pub fn objects(&self) -> Result<Arc<AmazonS3>> {
         self.store(RequestOptions::default())
     }
@@ -117,7 +119,8 @@ impl Shared {
     }
 }
 
-/// Its normal form. Nothing unless it is an HTTP or HTTPS URL without a user, a query or anything that needs escaping.
+/// Returns an endpoint URL in normalised form. Returns `None` unless it is an HTTP or HTTPS URL without a user, a
+/// query, or characters that need escaping.
 pub fn parse_endpoint(text: &str) -> Option<String> {
     let is_plain = text.len() <= MAX_ENDPOINT_BYTES
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:/[]".contains(&byte));

@@ -1,4 +1,5 @@
-//! Keys for a bucket: given, from the environment, or from a file that may be renewed while the process runs.
+//! Credentials for a bucket: given directly, from the environment, or from a file that may be renewed while the process
+//! runs.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,21 +10,21 @@ use object_store::{CredentialProvider, StaticCredentialProvider};
 
 const FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
 
-/// Where a client's keys come from. It looks nowhere else.
+/// The source of a client's credentials. There is no fallback to other sources.
 pub enum Credentials {
-    /// These, of which each [`fits_header`].
+    /// The given keys. Each must satisfy [`is_valid_header_value`].
     Keys(AwsCredential),
-    /// `AWS_ACCESS_KEY_ID` and its like.
+    /// `AWS_ACCESS_KEY_ID` and the related environment variables.
     Environment,
     /// The profile `AWS_PROFILE` in `AWS_SHARED_CREDENTIALS_FILE`.
     File,
-    /// The role of the machine or the pod.
+    /// The IAM role of the machine or the pod.
     Role,
 }
 
 impl Credentials {
     pub(crate) fn builder(self) -> io::Result<AmazonS3Builder> {
-        // A builder without credentials would ask the machine's metadata service, which only `Role` may do.
+        // A builder without credentials would query the machine's metadata service, which only `Role` may do.
         let provider: AwsCredentialProvider = match self {
             Self::Role => return Ok(AmazonS3Builder::from_env()),
             Self::Keys(keys) => Arc::new(StaticCredentialProvider::new(keys)),
@@ -34,7 +35,7 @@ impl Credentials {
     }
 }
 
-/// Whether a key or token can go into a header. `object_store` panics at one that cannot.
+/// Whether a key or token is valid in an HTTP header. `object_store` panics on one that is not.
 pub fn fits_header(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
 }

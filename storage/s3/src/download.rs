@@ -1,4 +1,4 @@
-//! Downloads, which go on where they broke off.
+//! Downloads that resume after an interruption.
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -11,19 +11,19 @@ use crate::retrying::Backoff;
 
 type Body = BoxStream<'static, Result<Bytes>>;
 
-/// The bytes of one version of an object.
+/// A resumable download of one version of an object.
 pub struct Download {
     client: Client,
     version: ObjectMeta,
-    /// Nothing after it has broken off.
+    /// The response body, or `None` after an interruption.
     body: Option<Body>,
     received_bytes: u64,
-    /// Where the last request began.
+    /// The offset at which the last request started.
     resumed_at_bytes: u64,
 }
 
 impl Download {
-    /// Asks for an object.
+    /// Starts downloading an object.
     ///
     /// # Errors
     /// As [`Client::retrying`].
@@ -34,12 +34,12 @@ impl Download {
         Ok(Self { client: client.clone(), version, body, received_bytes: 0, resumed_at_bytes: 0 })
     }
 
-    /// That of the whole object.
+    /// Returns the size of the whole object.
     pub fn size_bytes(&self) -> u64 {
         self.version.size
     }
 
-    /// The next bytes, or nothing at the end.
+    /// Returns the next chunk of bytes, or `None` at the end.
     ///
     /// # Errors
     /// As [`Client::retrying`], and [`Error::Precondition`] if the object has been replaced.
@@ -48,7 +48,8 @@ impl Download {
         loop {
             match self.read().await {
                 Err(_) if self.received_bytes >= self.version.size => return Ok(None),
-                // The time of a request is limited. However slow the link is, one that got bytes has not failed.
+                // Requests have a timeout. However slow the link is, a request that received some bytes does not count
+                // as failed.
                 Err(_) if self.received_bytes > self.resumed_at_bytes => {}
                 Err(error) => backoff.wait(&self.client, error).await?,
                 piece => return piece,
@@ -77,7 +78,7 @@ impl Download {
         let range = Some(GetRange::Offset(self.received_bytes));
         let options = GetOptions { range, if_match: e_tag.clone(), ..GetOptions::default() };
         let rest = self.client.objects()?.get_opts(location, options).await?;
-        // Not every store heeds the condition, or has ETags.
+        // Not every store honours the condition, or has ETags.
         let is_same = (&rest.meta.e_tag, rest.meta.size) == (e_tag, *size)
             && (e_tag.is_some() || rest.meta.last_modified == *last_modified);
         if !is_same {

@@ -1,4 +1,4 @@
-//! Uploads in several parts.
+//! Multipart uploads.
 
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
@@ -7,12 +7,13 @@ use tokio::runtime::Handle;
 
 use crate::client::{Client, RequestOptions};
 
-/// An object that appears when it is completed. Dropping it before that aborts the upload.
+/// A multipart upload. The object appears when it is completed, and dropping it before that aborts the upload.
 pub struct Multipart {
     client: Client,
     path: Path,
     id: MultipartId,
-    /// The store is told at the start, so the first part decides for all.
+    /// Whether the parts carry checksums. This is declared when the upload starts, so the first part decides it for
+    /// all.
     has_checksum: bool,
     parts: Vec<PartId>,
     is_complete: bool,
@@ -54,7 +55,7 @@ impl Multipart {
         Ok(())
     }
 
-    /// Makes the object of the parts.
+    /// Completes the upload, creating the object from its parts.
     ///
     /// # Errors
     /// As [`Client::retrying`].

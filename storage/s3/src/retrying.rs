@@ -1,4 +1,4 @@
-//! Requests that outlast a bucket that throttles or is away.
+//! Retries requests while a bucket is throttling or unreachable.
 
 use std::error::Error as _;
 use std::iter;
@@ -18,19 +18,20 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 pub(crate) struct Patience {
     limit: Duration,
     on_failure: Box<dyn Fn(&Error) + Send + Sync>,
-    /// A job that goes on with other objects must not wait as long for each.
+    /// Whether a request has exhausted the timeout. If so, a job that continues with other objects does not wait that
+    /// long again for each.
     is_used_up: AtomicBool,
 }
 
-/// The pauses between the attempts at one request.
+/// The exponential backoff between attempts at one request.
 pub(crate) struct Backoff {
     pause: Duration,
     failing_since: Option<Instant>,
 }
 
 impl Client {
-    /// The same client for one job, whose requests are repeated until one has failed for `limit`. `on_failure` is told when
-    /// a request begins to wait.
+    /// Returns a copy of the client for one job, which retries requests until one has been failing for `timeout`.
+    /// `on_failure` is called when a request first has to wait.
     pub fn with_patience(
         &self,
         limit: Duration,
@@ -41,10 +42,10 @@ impl Client {
         Self { shared: self.shared.clone(), patience: Some(Arc::new(patience)) }
     }
 
-    /// Makes a request that does no harm when it is repeated.
+    /// Performs an idempotent request, retrying transient failures.
     ///
     /// # Errors
-    /// The last one, when it will not pass or the client has no patience left.
+    /// The last error, when it is permanent or the client's retry timeout is exhausted.
     pub async fn retrying<T, F: Future<Output = Result<T>>>(
         &self,
         mut request: impl FnMut() -> F,
@@ -65,7 +66,7 @@ impl Backoff {
         Self { pause: FIRST_PAUSE, failing_since: None }
     }
 
-    /// Returns when the next attempt is due, or with the error if there is to be none.
+    /// Sleeps until the next attempt is due, or returns the error if the request should not be retried.
     pub(crate) async fn wait(&mut self, client: &Client, error: Error) -> Result<()> {
         let may_pass = may_pass(&error, client.shared.has_answered.load(Relaxed));
         let patience =
@@ -84,7 +85,7 @@ impl Backoff {
     }
 }
 
-/// Why there was no answer.
+/// Returns the kind of transport error, if the request got no response.
 pub(crate) fn transport_error(error: &Error) -> Option<HttpErrorKind> {
     iter::successors(error.source(), |cause| (*cause).source())
         .find_map(|cause| cause.downcast_ref().map(HttpError::kind))

@@ -1,4 +1,4 @@
-//! Uploads, which learn from their failures what a bucket and the link to it need.
+//! Uploads, which adapt their checksum and timeout settings to the bucket and the link after failures.
 
 use std::time::Instant;
 
@@ -10,22 +10,23 @@ use crate::answer::{Answer, status_of};
 use crate::client::{Client, RequestOptions};
 use crate::retrying::transport_error;
 
-/// So much passes any link in the usual time. A small upload thus never waits long for a store that hangs.
+/// An upload of this size fits the normal timeout on any link, so a small upload never waits long for a hung store.
 const SMALL_BYTES: usize = 16 << 10;
 const MAX_DOUBLINGS: u32 = 6;
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Learned {
     options: RequestOptions,
-    /// The size of the upload for which the time limit was last raised.
+    /// The size of the upload that last caused the timeout to be raised.
     late_bytes: usize,
 }
 
 impl Client {
-    /// Writes a whole object. Whether that is safe for [`Client::retrying`] depends on the mode, so it is left to the caller.
+    /// Writes a whole object. Retrying is left to the caller, because whether [`Client::retrying`] is safe depends on
+    /// the mode.
     ///
     /// # Errors
-    /// What the store says.
+    /// Any error from the store.
     pub async fn put(&self, path: &Path, payload: &PutPayload, mode: &PutMode) -> Result<PutResult> {
         let put = |options| async move {
             self.store(options)?.put_opts(path, payload.clone(), mode.clone().into()).await
@@ -33,8 +34,8 @@ impl Client {
         self.upload(payload.content_length(), put).await
     }
 
-    /// Object Lock takes no upload without a checksum, and some stores take none with one, so a refusal is followed by the
-    /// other form. When an upload runs out of time, the next have twice as much, until one of its size is quick again.
+    /// Performs an upload. Object Lock requires a checksum and some stores reject one, so a rejected upload is tried
+    /// again in the other form. After a timeout, later uploads get twice as long, until one of that size is fast again.
     pub(crate) async fn upload<T, F: Future<Output = Result<T>>>(
         &self,
         bytes: usize,
@@ -48,7 +49,7 @@ impl Client {
         if answer.as_ref().is_err_and(|error| status_of(error) == Some(400)) {
             options.has_checksum = !options.has_checksum;
             match put(options).await {
-                // It is about the checksum, and must not be taken for a lack of conditional writes.
+                // This 501 is about the checksum, and must not be mistaken for missing support for conditional writes.
                 Err(error)
                     if status_of(&error) == Some(501) && !answer.as_ref().is_err_and(names_checksum) => {}
                 second => answer = second,

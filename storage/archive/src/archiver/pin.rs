@@ -1,7 +1,8 @@
-//! Keeps log that is not archived on the storage nodes, where the next writer finds it.
+//! Retains unarchived log on the storage nodes, so that the next writer can still archive it.
 //!
-//! Idle nodes turn their log into page images, up to the read floor. The pin holds that floor at the end of the archive, and
-//! lets go before the nodes run out of room. It has its own thread, as the archiver's may hang in a request to the store.
+//! Idle nodes coalesce their log into page images, up to the read floor. The pin holds the read floor at the end of the
+//! archived log, and releases it before the nodes run out of space. It has its own thread, because the archiver thread
+//! may hang in a store request.
 
 use std::io;
 use std::ops::Range;
@@ -15,23 +16,25 @@ use redoubt_page::Lsn;
 use crate::claim;
 
 const LOOK: Duration = Duration::from_millis(200);
-/// Writes that stand still for so long may be waiting for room, if what is pinned could fill the log.
+/// If writes stall for this long and the pinned records could fill the log, the pin is released: the writes may be
+/// waiting for log space.
 const STALL: Duration = Duration::from_secs(1);
-/// After so long it lets go in any case: a node's log may be smaller than this writer's settings say.
+/// If writes stall for this long the pin is always released, because a node's log may be smaller than this writer's
+/// settings indicate.
 const LONG_STALL: Duration = Duration::from_secs(30);
-/// A record takes less than half of this: six copies of a page, each with a block of padding.
+/// More than twice the log space that one record can take: six copies of a page, each with a block of padding.
 const LOG_BYTES_PER_RECORD: usize = 160 << 10;
 
-/// See the module. It holds until its last clone is dropped.
+/// Holds the read floor at the end of the archived log until its last clone is dropped.
 #[derive(Clone)]
 pub struct LogPin(Arc<AtomicU64>);
 
 impl LogPin {
-    /// For a volume that was just opened: the floor never falls. At most `limit_bytes` of records are pinned, in a
-    /// log of `log_bytes`.
+    /// Starts the pin. Must be called right after the volume is opened, because the read floor never moves back. At
+    /// most `limit_bytes` of records are pinned, in a node log of `log_bytes`.
     ///
     /// # Errors
-    /// When there is no thread to be had.
+    /// When the thread cannot be spawned.
     pub fn start(volume: &Volume, limit_bytes: usize, log_bytes: usize) -> io::Result<Self> {
         let (volume, follower) = (volume.clone(), volume.follow(0, || ()));
         let after =
@@ -53,9 +56,10 @@ impl LogPin {
 
 struct Room {
     limit_bytes: usize,
-    /// So many cannot fill the log. Counting them covers padding and earlier writers' log, which `limit_bytes` does not.
+    /// This many records cannot fill the log. Unlike `limit_bytes`, a record count also covers padding and the log of
+    /// earlier writers.
     harmless_records: u64,
-    /// The LSNs that this writer's recovery has passed over.
+    /// The LSN range that this writer's recovery skipped.
     void: Range<u64>,
 }
 
@@ -75,7 +79,7 @@ fn hold(volume: &Volume, follower: &Follower, archived: &Weak<AtomicU64>, room: 
             (vdl, moved) = (volume.vdl(), Instant::now());
         }
         follower.forget(after);
-        // A clone gives up its origin only when the floor has passed all its pages.
+        // A clone can detach from its origin only after the read floor has passed all its pages.
         let must_yield = follower.kept_bytes() >= room.limit_bytes
             || moved.elapsed() >= STALL && room.may_be_filled(after, vdl)
             || moved.elapsed() >= LONG_STALL

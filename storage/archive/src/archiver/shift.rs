@@ -1,4 +1,4 @@
-//! The archiver's work, from a listing of the store until something fails.
+//! An archive session: the archiver's work from one listing of the store until the next failure.
 
 mod scrub;
 
@@ -25,18 +25,20 @@ use crate::parallel::ahead;
 use crate::retention::{Limits, orphans};
 pub(super) use scrub::Scrub;
 
-/// The whole catalog is looked at this often, and whenever it has grown by a part of its limit.
+/// Maintenance of the whole catalog runs at this interval, and whenever the archive has grown by a fixed fraction of
+/// its size limit.
 const REVIEW: Duration = Duration::from_secs(60);
 const REVIEWS_PER_LIMIT: u32 = 32;
-/// So many objects of a full base backup are read back before another builds on it.
+/// How many objects of a full base backup are read back before an incremental backup is based on it.
 const CHECKED_PARTS: usize = 64;
-/// Objects of the log that are archived between two looks for some to merge.
+/// How many log objects are archived between two checks for objects to merge.
 const MERGE_EVERY: u64 = 16;
-/// Each object costs several round trips, so those of a backlog grow up to so many stretches,
+/// The maximum number of record batches in one log object. Each object costs several round trips, so objects grow while
+/// there is a backlog.
 const MAX_STRETCHES: usize = 4;
-/// for as long as the store takes one within this time.
+/// Log objects keep growing only while an upload finishes within this time.
 const QUICK_PUT: Duration = Duration::from_secs(1);
-/// Throttled writers seldom ring the bell, so a backlog is looked at this often.
+/// The polling interval during a backlog, when throttled writes rarely wake the archiver.
 const BACKLOG_LOOK: Duration = Duration::from_millis(100);
 
 pub(super) struct Shift<'a> {
@@ -44,21 +46,22 @@ pub(super) struct Shift<'a> {
     folder: OwnedFolder,
     /// The end of the archived log.
     end: Moment,
-    /// Where the window begins that reaches to there.
+    /// The start of the restore window that extends to `end`.
     from: Option<Moment>,
     copying: Option<Copying>,
     files: Option<Files>,
-    /// The master key that everything has which a restore of the present needs, once the base backup under way is done.
+    /// The master key of all objects needed to restore the latest state, once the running base backup has finished.
     key: Option<KeyId>,
     head: HeadKeeper,
-    /// The count of archived objects at which to look for some to merge, and those that could not be.
+    /// The count of archived objects at which to check for objects to merge next.
     merge_at: u64,
     unmergeable: BTreeSet<Name>,
-    /// How many stretches the next object of the log may have.
+    /// How many record batches the next log object may contain.
     stretches: usize,
-    /// Whether the catalog has the images that no manifest names.
+    /// Whether the catalog includes the image objects that no manifest refers to.
     knows_orphans: bool,
-    /// When the log was last looked at, and the catalog, which had this size then.
+    /// When the log was last flushed. `last_maintenance` is the time of the last maintenance run and the archive's size
+    /// then.
     flushed: Instant,
     reviewed: (Instant, u64),
     /// When the last heartbeat was sent.
@@ -107,7 +110,7 @@ impl<'a> Shift<'a> {
             shift.copy_from(name)?;
         }
         let flushed = shift.flush();
-        // The store may be full, so room is made whether or not that has worked.
+        // The store may be full, so free space even if the flush failed.
         if matches!(flushed, Err(ArchiveError::Store { .. })) && worker.location.directory().is_some() {
             let _in_vain = head::remove_others(&shift.folder.store, &[]);
         }
@@ -117,7 +120,7 @@ impl<'a> Shift<'a> {
         Ok(shift)
     }
 
-    /// Does what is due. Returns how long the next turn can wait.
+    /// Performs all work that is due. Returns how long to wait before the next call.
     pub(super) fn turn(&mut self, asked: &mut Vec<Asked>) -> Result<Duration> {
         let (limits, begun) = (self.worker.host.limits(), Instant::now());
         self.worker.renew_throttle();
@@ -159,7 +162,7 @@ impl<'a> Shift<'a> {
         };
         Ok(match (&self.copying, self.from) {
             (_, None) => Duration::ZERO,
-            // While an older base backup serves, the nodes have half of their time for others.
+            // While an older base backup is usable, leave the storage nodes half of their time for other work.
             (Some(_), _) => begun.elapsed().min(look),
             (None, _) => limits.interval.saturating_sub(self.flushed.elapsed()).min(look),
         })
@@ -169,7 +172,7 @@ impl<'a> Shift<'a> {
         self.worker.follower.kept_bytes() >= STRETCH_BYTES
     }
 
-    /// The last turn. Commits that were answered without waiting belong to it.
+    /// Archives the remaining log before the writer stops, including asynchronous commits.
     pub(super) fn finish(&mut self, stop: Stop) -> Result<()> {
         self.worker.follower.wait_for_appended()?;
         self.flush()?;
@@ -190,7 +193,8 @@ impl<'a> Shift<'a> {
         self.folder.update(|owner| owner.heartbeat = heartbeat)
     }
 
-    /// Nobody is answered before there is something to restore from.
+    /// Responds to the pending requests that can be completed. No response is sent before a base backup exists to
+    /// restore from.
     fn answer(&mut self, asked: &mut Vec<Asked>) -> Result<()> {
         let is_copying = self.copying.is_some();
         let is_due = |(request, _): &Asked| !(is_copying && request.is_for_base());
@@ -230,7 +234,7 @@ impl<'a> Shift<'a> {
         self.keep_files()
     }
 
-    /// Archives all that is durable. If that is nothing new, an object without records says so.
+    /// Archives all durable log. If there are no new records, writes an empty log object to record that.
     fn flush(&mut self) -> Result<()> {
         self.flushed = Instant::now();
         let now = self.now()?;
@@ -238,7 +242,7 @@ impl<'a> Shift<'a> {
         self.keep_files()
     }
 
-    /// Reads the clock, and marks its jumps in the log.
+    /// Reads the clock, and records any clock jumps in the archived log.
     fn now(&mut self) -> Result<Stamp> {
         let (now, clock) = (self.worker.read_clock(), &self.worker.clock);
         let owed = || clock.borrow().owed();
@@ -251,7 +255,7 @@ impl<'a> Shift<'a> {
         Ok(now)
     }
 
-    /// The last reading of the clock with no jump before it that the log lacks. It needs no store.
+    /// Returns the latest clock reading that no unarchived clock jump precedes. Does not access the store.
     fn marked_now(&self) -> Stamp {
         let now = self.worker.read_clock();
         self.worker.clock.borrow().owed().unwrap_or(now)
@@ -285,7 +289,7 @@ impl<'a> Shift<'a> {
         }
     }
 
-    /// The content of the next object of the log; nothing if its first records are gone.
+    /// Returns the records for the next log object, or `None` if its first records are no longer available.
     fn next_records(&self, vdl: Lsn) -> Result<Option<Stretch>> {
         let Some(mut all) = self.worker.follower.records(self.end.lsn, vdl)? else { return Ok(None) };
         while all.upto < vdl
@@ -299,7 +303,7 @@ impl<'a> Shift<'a> {
         Ok(Some(all))
     }
 
-    /// The records that would come next are nowhere any more.
+    /// Records a gap up to `vdl`, because the next records are no longer available anywhere.
     fn skip_to(&mut self, vdl: Lsn) -> Result<()> {
         self.folder.put(Name { upto: vdl, ..self.name(Kind::Gap) }, &[])?;
         tracing::warn!(
@@ -311,7 +315,7 @@ impl<'a> Shift<'a> {
         Ok(())
     }
 
-    /// Makes one merge at most, so that new records do not wait long.
+    /// Performs at most one merge, so that new records are not delayed for long.
     fn merge_log(&mut self) -> Result<()> {
         let count = self.worker.status.lock().archived_count;
         if count < self.merge_at {
@@ -343,7 +347,7 @@ impl<'a> Shift<'a> {
         Ok(())
     }
 
-    /// See [`Request::Renew`].
+    /// See [`ArchiveRequest::Renew`].
     fn renew(&mut self) -> Result<()> {
         self.files = None;
         self.flush()?;
@@ -354,12 +358,12 @@ impl<'a> Shift<'a> {
         if self.copying.is_some() {
             return Ok(());
         }
-        // It takes its pages from the archived log.
+        // An incremental backup finds its changed pages in the archived log.
         self.flush_if_changed()?;
         let parts = self.pages_in_use()?.div_ceil(PART_PAGES);
         let name =
             Name { parent: limits.parent(&self.folder.catalog, parts, Time::now()), ..self.name(Kind::Base) };
-        // After a rotation, the old key must not be needed for longer than the retention time.
+        // After a key rotation, the old key must not be needed for longer than the retention time.
         let is_usable = name
             .parent_images(0)
             .is_some_and(|images| self.folder.store.has_current_key(&images).unwrap_or(false));
@@ -379,12 +383,13 @@ impl<'a> Shift<'a> {
                 u64::from(matches!(read, Err(ArchiveError::Damaged { .. })));
             read?;
         }
-        // The catalog has these names from the manifest, whether or not the objects are still there.
+        // The catalog takes these names from the manifest, so list the store to check that the objects still exist.
         let listed = store.list_from(Kind::Images, parent.after)?;
         Ok(parent.possible_images().all(|images| listed.contains(&images)))
     }
 
-    /// A full base backup is the cure for what an incremental one cannot read. But a bucket may only be throttling.
+    /// Turns a read error into the default value, so that the caller falls back from an incremental to a full base
+    /// backup. Store errors from a bucket are passed on, because it may only be throttling.
     fn unless_unreadable<T: Default>(&self, read: Result<T>) -> Result<T> {
         read.or_else(|error| {
             if matches!(error, ArchiveError::Store { .. }) && self.folder.store.location.directory().is_none()
@@ -396,7 +401,7 @@ impl<'a> Shift<'a> {
         })
     }
 
-    /// Gives up an incremental one that is under way.
+    /// Starts a full base backup unless one is running. Abandons a running incremental backup.
     fn begin_full_base(&mut self) -> Result<()> {
         match &self.copying {
             Some(copying) if copying.name.parent.is_none() => Ok(()),
@@ -404,7 +409,7 @@ impl<'a> Shift<'a> {
         }
     }
 
-    /// Goes on with a base backup at `name.part`.
+    /// Starts or resumes a base backup at part `name.part`.
     fn copy_from(&mut self, name: Name) -> Result<()> {
         let (pages, OwnedFolder { store, catalog, .. }) = (self.pages_in_use()?, &self.folder);
         self.copying = match name.parent {
@@ -429,7 +434,8 @@ impl<'a> Shift<'a> {
         else {
             return self.finish_base(limits);
         };
-        // Log first: whoever resumes this backup has that log in its history, and so these pages.
+        // Archive the log first, so that a writer that resumes this backup has that log, and therefore these page
+        // versions, in its history.
         if highest > self.end.lsn {
             self.flush()?;
         }
@@ -437,7 +443,7 @@ impl<'a> Shift<'a> {
     }
 
     fn finish_base(&mut self, limits: &Limits) -> Result<()> {
-        // Here the clock comes last: no commit in the pages is later than that time.
+        // Here the clock is read last, so that no commit in the pages is later than that time.
         let (upto, time) = (self.worker.volume.vdl(), Time::now());
         self.flush()?;
         let Some(copying) = self.copying.take() else { return Ok(()) };
@@ -460,7 +466,7 @@ impl<'a> Shift<'a> {
         Ok(())
     }
 
-    /// Deletes what has expired, and begins a base backup if it is time for one.
+    /// Deletes expired objects, and starts a base backup if one is due.
     fn review(&mut self, limits: &Limits) -> Result<()> {
         let checked = self.folder.check_listing();
         if matches!(checked, Ok(false)) {
@@ -509,7 +515,7 @@ impl<'a> Shift<'a> {
         }
     }
 
-    /// A new name, at the end of the archived log.
+    /// Returns a new, unique object name positioned at the end of the archived log.
     fn name(&self, kind: Kind) -> Name {
         let serial = self.worker.serial.replace(self.worker.serial.get() + 1);
         let (Moment { lsn, time }, epoch) = (self.end, self.worker.volume.volume_epoch());

@@ -1,5 +1,5 @@
-//! The saved listing: the older part of the log in one object, so that a start, a clone or a backtrack lists only the rest.
-//! README, rule 15.
+//! The saved listing: one object that names all older log objects, so that startup, cloning and backtracking need to
+//! list only the newer ones. See README, rule 15.
 
 use redoubt_page::Lsn;
 
@@ -11,13 +11,13 @@ use crate::name::{Kind, Name};
 use crate::store::Store;
 
 const KINDS: [Kind; 2] = [Kind::Log, Kind::Times];
-/// What one request to a bucket lists.
+/// The number of objects that one list request to a bucket returns.
 const PAGE_OBJECTS: usize = 1000;
-/// A new listing is saved when it would be longer by this part, or by a page.
+/// A new listing is saved when it would be longer by one part in this many, or by `LIST_PAGE_OBJECTS`.
 const SAVED_PER_NEW: usize = 8;
 const MIN_NEW_OBJECTS: usize = 4;
 
-/// The catalog but for old orphans, and `saved` if that could be read.
+/// Returns the catalog, without old orphaned images, and the name `saved` if that listing could be read.
 pub(crate) fn list(store: &Store, saved: Option<Name>) -> Result<(Catalog, Option<Name>)> {
     let mut catalog = store.list_by_manifests()?;
     let read = |name: Name| Some((name, store.get_json::<Vec<(Name, u64)>>(&name).ok()?));
@@ -30,7 +30,7 @@ pub(crate) fn list(store: &Store, saved: Option<Name>) -> Result<(Catalog, Optio
 }
 
 impl OwnedFolder {
-    /// Saves a listing if one is due. `name` gives its epoch and serial.
+    /// Saves a new listing if one is due. Its epoch and serial number are taken from `name`.
     pub(crate) fn save_listing(&mut self, name: Name) -> Result<()> {
         let Some(end) = merge::settled_end(&self.catalog).filter(|_| self.garbage.is_empty()) else {
             return Ok(());
@@ -44,17 +44,18 @@ impl OwnedFolder {
         self.confirm()?;
         self.store.delete(&Vec::from_iter(self.store.list_kinds(&[Kind::Listing])?.names().copied()))?;
         let name = Name { after: end, upto: end, ..name };
-        // A write that fails may take effect all the same.
+        // A write that reports failure may still have taken effect.
         self.listing = Some(name);
         self.store.put_json(&name, &objects)?;
         self.update(|owner| owner.listing = Some(name))
     }
 
-    /// Compares a random stretch of the saved listing with the store. If they differ, deletes the listing and returns false.
+    /// Compares a random range of the saved listing with the store. If they differ, deletes the listing and returns
+    /// false.
     pub(crate) fn check_listing(&mut self) -> Result<bool> {
         let saved: Vec<Name> =
             self.catalog.of(Kind::Log).filter(|log| self.is_in_listing(log)).copied().collect();
-        // With half a page, one request also shows what lies between them.
+        // With chunks of half a list page, one request also reveals unexpected objects between the expected ones.
         let mut stretches = saved.chunks(PAGE_OBJECTS / 2);
         let lot = getrandom::u64().unwrap_or(0) as usize % stretches.len().max(1);
         let Some(expected) = stretches.nth(lot) else { return Ok(true) };
@@ -70,7 +71,7 @@ impl OwnedFolder {
         Ok(is_right)
     }
 
-    /// To be called before these objects are written or deleted.
+    /// Deletes the saved listing if it covers any of these objects. Must be called before they are written or deleted.
     pub(super) fn invalidate_listing(&mut self, changed: &[Name]) -> Result<()> {
         if changed.iter().any(|name| self.is_in_listing(name)) {
             self.store.delete(self.listing.as_slice())?;

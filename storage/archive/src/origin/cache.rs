@@ -1,6 +1,6 @@
-//! A clone's reads from its origin. The buffer pool and its file cache come first; a page that both lack is taken from its
-//! part, which is fetched and unpacked whole into a slot of a temporary file. Nobody waits for a part that it does not need,
-//! unless many are on their way.
+//! The cache for a clone's reads from its origin. On a miss in both the buffer pool and the file cache, the page's
+//! whole part is fetched and unpacked into a slot of a temporary file. A reader never waits for a part that it does not
+//! need, unless the limit on concurrent loads is reached.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -23,16 +23,16 @@ use crate::name::Name;
 
 const PART_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
 const MIN_SLOTS: u64 = 16;
-/// So many parts are fetched at a time. Each takes up to 20 MB of memory meanwhile.
+/// The maximum number of parts loaded concurrently. Each load takes up to 20 MB of memory.
 const MAX_LOADS: usize = 8;
-/// When half of a part has been read, that is taken for a scan, and so many more are fetched.
+/// How many further parts are prefetched once half of a part has been read, which indicates a scan.
 const READ_AHEAD_PARTS: u64 = 3;
-/// For so long an archive's failure stands for all pages of the part, or each page of a scan would wait for its own.
+/// How long a failure to load a part is cached. Otherwise each page of a scan would wait for its own failed request.
 const FAILURE_LASTS: Duration = Duration::from_secs(1);
 
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
 
-/// See the module.
+/// A clone's origin, with a cache of unpacked parts in a temporary file.
 pub struct CachedOrigin(Arc<Cache>);
 
 struct Cache {
@@ -45,7 +45,7 @@ struct Cache {
 
 #[derive(Default)]
 struct Table {
-    /// A slot is given to another part only while the table has the last reference.
+    /// The cached parts. A slot is reused only when this table holds the last reference to its part.
     parts: FxHashMap<u64, Arc<Part>>,
     clock: u64,
     load_count: usize,
@@ -56,13 +56,14 @@ struct Part {
     slot: u64,
     used_at: AtomicU64,
     read_count: AtomicU64,
-    /// Which of its pages were ever written. The slot's other blocks are a former part's.
+    /// For each page of the part, whether it was ever written. The slot's other blocks hold stale data from a previous
+    /// part.
     loaded: OnceLock<std::result::Result<Vec<bool>, (ArchiveError, Instant)>>,
     is_failure_logged: AtomicBool,
 }
 
 impl CachedOrigin {
-    /// Opens the origin of a clone, which never moves on.
+    /// Opens the origin of a clone. Such an origin never advances.
     ///
     /// # Errors
     /// As [`Origin::open`].
@@ -79,7 +80,7 @@ impl CachedOrigin {
         })))
     }
 
-    /// Bounds the temporary file of each origin that this process reads on demand.
+    /// Sets the size limit of the temporary file of each origin that this process reads on demand.
     pub fn set_limit(bytes: u64) {
         LIMIT_BYTES.store(bytes, Relaxed);
     }
@@ -148,7 +149,7 @@ impl Cache {
         Ok(page)
     }
 
-    /// The first caller fills the slot, and the others wait for it.
+    /// Loads a part into its slot. The first caller does the work, and concurrent callers wait for it.
     fn load<'a>(&self, part: &'a Part, number: u64) -> Result<&'a [bool]> {
         let loaded = part.loaded.get_or_init(|| {
             let mut table = self.table.lock();
@@ -175,11 +176,12 @@ impl Cache {
 }
 
 impl Table {
-    /// There are more than `slots` only after all were in use at once.
+    /// Returns a part's entry, assigning it a slot if needed. The number of slots exceeds `slots` only if all were
+    /// pinned at the same time.
     fn pin(&mut self, number: u64, slots: u64, failure_lasts: Duration) -> Arc<Part> {
         let count = self.parts.len() as u64;
         let new_slot = match self.parts.get(&number) {
-            // Whoever still has the part that failed does not touch the slot.
+            // Threads that still reference the failed entry do not access the slot, so it can be reused.
             Some(part) => matches!(part.loaded.get(), Some(Err((_, at))) if at.elapsed() >= failure_lasts)
                 .then_some(part.slot),
             None if count < slots => Some(count),
@@ -192,7 +194,7 @@ impl Table {
         part
     }
 
-    /// Returns the slot of the part that has been idle longest.
+    /// Evicts the least recently used unpinned part, and returns its slot.
     fn evict(&mut self) -> Option<u64> {
         let idle = self.parts.iter().filter(|(_, part)| Arc::strong_count(part) == 1);
         let number = *idle.min_by_key(|(_, part)| part.used_at.load(Relaxed))?.0;

@@ -1,6 +1,7 @@
-//! Heads: for each base backup, an origin within the archive that the writer has moved along the log, and whose earlier indexes
-//! it keeps as checkpoints. A clone or a backtrack reads only the log after the last one before its target.
-//! Only a hold makes anything depend on a head. Without one it is removed at any doubt.
+//! Heads. A head is an origin inside the archive, one per base backup, that the writer advances along the log. Its
+//! earlier indexes are kept as checkpoints, so a clone or backtrack reads only the log after the last checkpoint before
+//! its target. Nothing depends on a head unless a clone has a retention hold on it, so a head without one is removed at
+//! any sign of damage.
 
 use std::collections::BTreeSet;
 use std::thread::JoinHandle;
@@ -24,30 +25,31 @@ use crate::store::Store;
 
 const FOLDER: &str = "head";
 pub(crate) const KINDS: [Kind; 3] = [Kind::Index, Kind::Images, Kind::Changes];
-/// A move may write an object for each part. So much log for each is waited for, however small the setting;
+/// The minimum amount of new log, per part of the volume, before the head advances, regardless of the setting.
+/// Advancing may write one object per part.
 const LOG_BYTES_PER_PART: u64 = 16 << 10;
-/// and so much for each that has changed, where a request has a price.
+/// The minimum amount of new log per changed part when the archive is in a bucket, where requests cost money.
 const LOG_BYTES_PER_PART_IN_BUCKET: u64 = 256 << 10;
-/// While sessions wait for the write throttle, a move is put off until the head is so many times the setting behind.
+/// While sessions are throttled, the head advances only when it lags by this multiple of the setting.
 const LAGS_UNDER_THROTTLE: u64 = 16;
-/// Checkpoints are thinned out when all heads take this part of the archive's size limit.
+/// Checkpoints are thinned out when all heads together exceed the archive's size limit divided by this.
 const LIMIT_PER_HEADS: u64 = 4;
-/// Their size is looked at after so many checkpoints.
+/// The total size of the heads is checked after this many checkpoints.
 const CHECKPOINTS_PER_REVIEW: usize = 8;
-/// About how much the log shrinks in the store.
+/// The approximate compression ratio of the log in the store.
 const COMPRESSION: u64 = 4;
 
-/// A move may outlive the shift that began it.
+/// Serialises head updates, because one may outlive the archive session that started it.
 static MOVING: Mutex<()> = Mutex::new(());
-/// Leaves the thread that moves a head about a tenth of a busy core.
+/// Gives the thread that advances a head about a tenth of a busy core.
 const NICE_INCREMENT: i32 = 10;
 
-/// Where the head of a base backup or a hold is.
+/// Returns the location of the head for a base backup or a hold.
 pub(crate) fn location(archive: &Location, base: &Name) -> Location {
     archive.join(FOLDER).join(&format!("{:016X}-{}-{}", base.after.get(), base.epoch, base.serial))
 }
 
-/// The errors of reading each object of each head.
+/// Reads every object of every head, and returns the errors.
 pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     let mut errors = Vec::new();
     for head in heads(archive)? {
@@ -62,23 +64,24 @@ pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     Ok(errors)
 }
 
-/// Gives back the space of all heads but those of these base backups.
+/// Deletes all heads except those of the given base backups.
 pub(crate) fn remove_others(archive: &Store, bases: &[Name]) -> Result<()> {
     let is_kept = |head: &&Store| bases.iter().any(|base| location(&archive.location, base) == head.location);
     heads(archive)?.iter().filter(|head| !is_kept(head)).try_for_each(|head| prune(archive, head, |_| false))
 }
 
-/// The archiver's side. Moves run on a thread of their own, so that no record waits for one.
+/// Schedules head updates for the archiver. They run on a separate thread, so that they never delay archiving of the
+/// log.
 pub(crate) struct HeadKeeper {
     archive: Location,
     commit_time: CommitTime,
-    /// Log that was archived since the last move began.
+    /// The amount of log archived since the last update started.
     behind_bytes: u64,
-    /// In a bucket: the parts that this log changes.
+    /// The parts changed by that log. Tracked only when the archive is in a bucket.
     changed_parts: BTreeSet<u64>,
-    /// The base backups that were to have heads then.
+    /// The base backups that should have heads, as of the last update.
     bases: Option<Vec<Name>>,
-    /// Damaged objects, each after its base backup. The next move removes their heads first.
+    /// Pairs of a base backup and a damaged object in its head. The next update first removes these heads.
     damaged: Vec<(Name, Name)>,
     moving: Option<JoinHandle<()>>,
 }
@@ -108,7 +111,7 @@ impl HeadKeeper {
         self.damaged.push((base, object));
     }
 
-    /// Does what is due, for an archive whose end can be restored.
+    /// Starts a head update if one is due. The end of the archive must be restorable.
     pub(crate) fn turn(&mut self, limits: &Limits, catalog: &Catalog, are_writers_waiting: bool) {
         if self.moving.as_ref().is_some_and(|moving| !moving.is_finished()) {
             return;
@@ -127,7 +130,7 @@ impl HeadKeeper {
             bases: bases.clone(),
             damaged: std::mem::take(&mut self.damaged),
             commit_time: self.commit_time,
-            // How far behind an earlier writer has left the head, only the stored sizes tell.
+            // Only the stored sizes show how far behind an earlier writer left the head.
             least_bytes: if is_due { 1 } else { lag_bytes / COMPRESSION },
             budget_bytes: limits.size_bytes / LIMIT_PER_HEADS,
             is_review_due: has_other_bases && self.bases.is_some(),
@@ -152,9 +155,10 @@ impl HeadKeeper {
     }
 }
 
-/// Lets sessions and the archiver go first. The calling thread, and those that it starts, must take none of their locks.
+/// Lowers this thread's priority below that of sessions and the archiver. The thread, and those that it starts, must
+/// not take any of their locks.
 fn lower_priority() {
-    // On Linux this is a property of the thread. If it is refused, the work only competes as an equal.
+    // On Linux, niceness is per thread. If the call fails, the work just runs at normal priority.
     let _ = rustix::process::nice(NICE_INCREMENT);
 }
 
@@ -162,7 +166,7 @@ struct Move {
     bases: Vec<Name>,
     damaged: Vec<(Name, Name)>,
     commit_time: CommitTime,
-    /// Less log than this, as stored, is left for later.
+    /// The head is not advanced if the stored size of the new log is less than this.
     least_bytes: u64,
     budget_bytes: u64,
     is_review_due: bool,
@@ -189,7 +193,7 @@ impl Move {
         };
         let before = reviews()?;
         if let Err(error) = self.advance(archive, least_bytes) {
-            // A bucket may be throttling, but a directory is more likely full.
+            // A bucket may only be throttling, but an error in a directory more likely means a full disk.
             if newest.directory().is_some() || matches!(error, ArchiveError::Damaged { .. }) {
                 remove_others(&archive.store, &self.bases[..self.bases.len() - 1])?;
             }
@@ -219,7 +223,7 @@ impl Move {
         head.checkpoint().map(drop)
     }
 
-    /// Over the budget, every other checkpoint goes. The newest stays.
+    /// Deletes every second checkpoint if the heads exceed their size budget. The newest checkpoint is kept.
     fn thin(&self, archive: &Store, newest: &Location) -> Result<()> {
         let heads = heads(archive)?;
         if heads.iter().map(|head| Ok(head.list_kinds(&KINDS)?.bytes())).sum::<Result<u64>>()?
@@ -233,7 +237,8 @@ impl Move {
     }
 }
 
-/// Whether removing a head would delete a damaged object, or a checkpoint that needs it. What a clone holds stays.
+/// Whether removing a head would delete a damaged object, or a checkpoint that needs it. Objects under a clone's
+/// retention hold are never deleted.
 fn is_replaceable(archive: &Store, base: &Name, object: &Name) -> Result<bool> {
     let Some(head) = Store::existing(location(&archive.location, base))? else { return Ok(false) };
     let Some(held) = held_objects(archive, &head)? else { return Ok(false) };
@@ -248,13 +253,15 @@ fn is_replaceable(archive: &Store, base: &Name, object: &Name) -> Result<bool> {
     Ok(false)
 }
 
-/// Format 3 had one head, directly in the folder. Its subfolders pass for heads of no base backup.
+/// Opens all heads. Format 3 had a single head directly in the folder; its subfolders are treated as heads without a
+/// base backup.
 fn heads(archive: &Store) -> Result<Vec<Store>> {
     let (folders, all) = (archive.folders(FOLDER)?, archive.location.join(FOLDER));
     Ok(folders.iter().filter_map(|folder| Store::open(all.join(folder)).ok()).collect())
 }
 
-/// Deletes all of a head but the checkpoints that `stays`, counted from the newest. README, rule 14, has the order.
+/// Deletes everything in a head except the checkpoints for which `keep` returns true, given their position counted from
+/// the newest. README, rule 14, explains the order of deletion.
 fn prune(archive: &Store, head: &Store, stays: impl Fn(usize) -> bool) -> Result<()> {
     if held_objects(archive, head)?.is_none() {
         return Ok(());
@@ -281,7 +288,8 @@ fn prune(archive: &Store, head: &Store, stays: impl Fn(usize) -> bool) -> Result
     }
 }
 
-/// What the clones that hold a head read. Nothing if one may read any of its objects.
+/// Returns the objects read by the clones that have a hold on this head, or `None` if a clone may read any of its
+/// objects.
 fn held_objects(archive: &Store, head: &Store) -> Result<Option<Vec<Name>>> {
     let holds = holds::expire(archive)?;
     let on_head = holds.iter().filter(|hold| location(&archive.location, hold) == head.location);

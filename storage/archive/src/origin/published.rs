@@ -1,5 +1,6 @@
-//! An origin that several machines read on demand. Its index, and the objects that were made from the log after the
-//! checkpoint, are published in the archive beside its hold. An instance copies only the index. README, rule 14.
+//! Published origins, which several machines read on demand. The origin's index, and the objects built from the log
+//! after the checkpoint, are stored in the archive next to its retention hold. Each instance copies only the index. See
+//! README, rule 14.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -18,11 +19,11 @@ use crate::store::Store;
 
 const FOLDER: &str = "origins";
 
-/// What the index of a published origin says of it.
+/// The information that the index of a published origin stores about its publication.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Published {
     held: Held,
-    /// The objects that are neither the base backup's nor the head's.
+    /// The objects that belong to neither the base backup nor the head.
     own: BTreeSet<Name>,
 }
 
@@ -38,11 +39,11 @@ impl Published {
 }
 
 impl Origin {
-    /// Lets other machines read a new origin, if it is on demand. Its hold is confirmed for `clone`, and from now on
-    /// ends only by [`Held::release`], whatever becomes of `directory`.
+    /// Makes a new on-demand origin readable by other machines; does nothing for other origins. Its retention hold is
+    /// confirmed for `clone`, and from then on only [`HoldRef::release`] ends it, whatever happens to `directory`.
     ///
     /// # Errors
-    /// When a store fails, or the hold is gone.
+    /// When a store fails, or the hold no longer exists.
     pub fn publish(&self, directory: &Path, clone: &str) -> Result<Option<Held>> {
         let mut index = self.state.lock().index.clone();
         let Some(held) = index.held.take() else { return Ok(None) };
@@ -63,7 +64,8 @@ impl Origin {
         Ok(Some(held))
     }
 
-    /// If the origin in a directory is a published one, looks whether the archive lists its hold and all its objects.
+    /// If the origin in a directory is a published one, checks that the archive still has its retention hold and all
+    /// its objects.
     ///
     /// # Errors
     /// When something is missing, or the store fails.
@@ -83,10 +85,10 @@ impl Origin {
 }
 
 impl Held {
-    /// Makes a new directory an origin that reads from the one which was published with this hold.
+    /// Creates an origin in a new directory that reads from the origin published with this hold.
     ///
     /// # Errors
-    /// When a store fails, or that origin is gone.
+    /// When a store fails, or the published origin no longer exists.
     pub fn attach(&self, directory: &Path) -> Result<()> {
         let folder = Store::open(location(&self.store()?, &self.hold))?;
         Index::newest(&folder)?;
@@ -94,8 +96,8 @@ impl Held {
         folder.share(&names, &Store::create(directory.to_owned().into())?)
     }
 
-    /// Whether a directory is such an origin, with an index that can be read. A complete one counts too: release 0.4.0 makes
-    /// that instead, and its instance goes on reading it through an upgrade.
+    /// Whether a directory holds an origin attached to this hold, with a readable index. A complete local origin also
+    /// counts: release 0.4.0 creates that instead, and its instance keeps reading it across an upgrade.
     pub fn is_attached(&self, directory: &Path) -> bool {
         let index = Store::open(directory.to_owned().into()).and_then(|store| Index::newest(&store));
         index.is_ok_and(|(index, _)| {
@@ -104,12 +106,13 @@ impl Held {
     }
 }
 
-/// The objects that a hold's clone reads, if it has published them and this process can read that.
+/// Returns the objects that a hold's clone reads, or `None` if it has not published an index that this process can
+/// read.
 pub(super) fn objects(archive: &Store, hold: &Name) -> Option<Vec<Name>> {
     Some(index_of(archive, hold).ok()??.objects().collect())
 }
 
-/// The errors of reading each object of a hold's origin, if that is published.
+/// Reads every object of a hold's published origin, if it has one, and returns the errors.
 pub(crate) fn verify(archive: &Store, hold: &Name) -> Result<Vec<ArchiveError>> {
     let Some(index) = index_of(archive, hold)? else { return Ok(Vec::new()) };
     let Some(published) = &index.published else { return Ok(Vec::new()) };
@@ -117,7 +120,7 @@ pub(crate) fn verify(archive: &Store, hold: &Name) -> Result<Vec<ArchiveError>> 
     Ok(ahead(&objects, |name| source.get(name).map(drop)).filter_map(Result::err).collect())
 }
 
-/// Deletes what was published with a hold, the index first.
+/// Deletes the objects that were published with a hold, starting with the index.
 pub(crate) fn remove(archive: &Store, hold: &Name) -> Result<()> {
     let Some(folder) = Store::existing(location(archive, hold))? else { return Ok(()) };
     for kind in head::KINDS {

@@ -1,4 +1,5 @@
-//! Making an origin's position durable. New objects come first, then the index that names them; then the old ones go.
+//! Makes an origin's current state durable. New objects are written first, then the index that lists them, and then the
+//! old objects are deleted.
 
 use std::collections::BTreeSet;
 
@@ -11,16 +12,16 @@ use crate::moment::Time;
 use crate::name::{Kind, Name};
 use crate::parallel::ahead;
 
-/// When a part has so many objects, its newest changes are joined.
+/// When a part has this many objects, its newest change objects are merged.
 const MAX_OBJECTS: usize = 16;
-/// Changes of this size are applied: the part's images are no larger.
+/// When a part's changes reach this size, they are applied to its page images, which are no larger.
 const MAX_CHANGES_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
 
 impl Origin {
-    /// From now on it is opened at its present position. Pages can be read meanwhile.
+    /// Saves the origin, so that it reopens at its current LSN. Pages can be read concurrently.
     ///
     /// # Errors
-    /// When the directory cannot be written, or an object is damaged. Nothing is lost then.
+    /// When the directory cannot be written, or an object is damaged. Nothing is lost in that case.
     pub fn save(&self) -> Result<()> {
         let index = self.checkpoint()?;
         let needed: BTreeSet<_> = self.state.lock().index.objects().chain([index]).collect();
@@ -30,7 +31,8 @@ impl Origin {
         self.store.delete(&all.names().copied().filter(|name| !is_needed(name)).collect::<Vec<_>>())
     }
 
-    /// Saves, and deletes nothing. Returns the name of the index, whose `serial` is the time of the last commit or time mark.
+    /// Saves the origin without deleting old objects. Returns the name of the new index, whose `serial` is the time of
+    /// the last commit or time mark.
     pub(super) fn checkpoint(&self) -> Result<Name> {
         let (mut index, lsn, changed) = {
             let state = self.state.lock();
@@ -54,7 +56,8 @@ impl Origin {
         Ok(name)
     }
 
-    /// Returns the part's objects from now on. The `serial` of a new one is the size of its content.
+    /// Saves a part's unsaved records, and returns its new list of objects. The `serial` of a new object is the size of
+    /// its content.
     fn save_part(&self, name: Name, mut objects: Vec<Name>) -> Result<Vec<Name>> {
         let (mut kind, mut content) = (Kind::Changes, self.state.lock().unsaved[&name.part].clone());
         let changes = objects.iter().filter(|object| object.kind == Kind::Changes);
@@ -75,7 +78,8 @@ impl Origin {
     }
 }
 
-/// Changes stay that are over a quarter of all later ones, so that a record is not written again at every join.
+/// Returns the index of the first change object to merge. An object larger than a quarter of all later ones is left
+/// alone, so that a record is not rewritten in every merge.
 fn first_to_join(objects: &[Name]) -> usize {
     let later_bytes =
         |at: usize| objects[at + 1..].iter().map(|object| object.serial).fold(0, u64::saturating_add);

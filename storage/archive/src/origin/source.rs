@@ -1,4 +1,4 @@
-//! Reading an origin's objects where they are: in the archive and in its head.
+//! Reads an origin's objects directly from the archive and its head, without copying them first.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,18 +17,18 @@ use crate::parallel::ahead;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 use crate::store::Store;
 
-/// Names the hold of a clone on demand. It is written before the hold, and long before the index.
+/// The file that names an on-demand clone's retention hold. It is written before the hold, and long before the index.
 pub(super) const HOLD_FILE: &str = "hold";
 
-/// An archive, and the head of one of its base backups.
+/// The remote stores from which an origin reads its objects: an archive, and the head of one of its base backups.
 pub(super) struct Source {
     archive: Store,
     head: Option<Store>,
-    /// A published origin's folder, and the objects that are there.
+    /// A published origin's folder, and the objects stored in it.
     own: Option<(Store, BTreeSet<Name>)>,
 }
 
-/// An archive, and the object there which keeps a clone's objects from expiring.
+/// A reference to a retention hold: an archive, and the object in it that keeps a clone's objects from expiring.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Held {
     archive: String,
@@ -36,12 +36,12 @@ pub struct Held {
 }
 
 impl Held {
-    /// As [`crate::Hold::time`].
+    /// As [`crate::RetentionHold::time`].
     pub fn time(&self) -> Time {
         self.hold.time
     }
 
-    /// Lets the objects expire. It can be repeated.
+    /// Releases the hold, so that the objects can expire. Idempotent.
     ///
     /// # Errors
     /// When the store fails.
@@ -71,7 +71,7 @@ impl Source {
         Self { own: folder.map(|folder| (folder, objects.clone())), ..self }
     }
 
-    /// The head's last checkpoint that has no record or commit beyond a plan's target.
+    /// Returns the head's last checkpoint that contains no record or commit beyond the plan's target.
     pub(super) fn checkpoint(&self, plan: &Plan) -> Option<(Index, Lsn)> {
         let head = self.head.as_ref()?;
         let is_before = |name: &&Name| !plan.excludes(name.upto, Some(Time(name.serial.cast_signed())));
@@ -90,7 +90,8 @@ impl Source {
         listed.is_ok_and(|listed| index.objects().all(|name| name.is_of_base() || listed.contains(&name)))
     }
 
-    /// Fails unless the archive lists all that an index needs of a base backup. A manifest names lost objects too.
+    /// Checks that the archive lists every base backup object that an index needs. The manifest is not enough, because
+    /// it also names lost objects.
     pub(super) fn check_images(&self, index: &Index, base: &Name) -> Result<()> {
         let listed = self.archive.list_from(Kind::Images, base.full().after)?;
         let missing = index.objects().find(|name| name.is_of_base() && !listed.contains(name));
@@ -105,7 +106,7 @@ impl Source {
         }
     }
 
-    /// Those of some objects that are not listed.
+    /// Returns those of `objects` that are missing from the stores' listings.
     pub(super) fn missing(&self, objects: impl Iterator<Item = Name>) -> Result<Vec<Name>> {
         let mut listed = self.archive.list_kinds(&[Kind::Images])?;
         for store in self.head.iter().chain(self.own.iter().map(|(folder, _)| folder)) {
@@ -121,18 +122,19 @@ impl Source {
         self.archive.share(&of_base, to)
     }
 
-    /// Without a head, its objects are reported missing from the archive.
+    /// Returns the head's store. If there is no head, returns the archive, so that the head's objects are reported as
+    /// missing from it.
     fn head(&self) -> &Store {
         self.head.as_ref().unwrap_or(&self.archive)
     }
 }
 
 impl Origin {
-    /// Copies what the origin in a directory still reads from its archive, and releases its hold there. The origin may be
-    /// in use. Returns whether there was anything to do.
+    /// Copies the objects that the origin in a directory still reads from its archive, and releases its retention hold.
+    /// The origin may be in use. Returns whether there was anything to do.
     ///
     /// # Errors
-    /// When a store fails, or an object is damaged. The next call goes on from there.
+    /// When a store fails, or an object is damaged. The next call resumes from there.
     pub fn fetch_rest(directory: &Path) -> Result<bool> {
         let Some(store) = Store::existing(directory.to_owned().into())? else { return Ok(false) };
         let (mut index, _) = Index::newest(&store)?;
@@ -143,16 +145,18 @@ impl Origin {
         index.supersede(&store).map(|_| true)
     }
 
-    /// Makes its hold on `archive` last, if it has one. `clone` tells operators whose it is.
+    /// Makes the origin's retention hold on `archive` permanent, if it has one. `clone` identifies its owner to
+    /// operators.
     ///
     /// # Errors
-    /// When the store fails, or the hold is gone.
+    /// When the store fails, or the hold no longer exists.
     pub fn confirm_hold(&self, archive: &Archive, clone: &str) -> Result<()> {
         let held = self.state.lock().index.held.clone();
         held.map_or(Ok(()), |held| holds::confirm(&archive.store, &held.hold, clone))
     }
 
-    /// Releases the hold of the origin in a directory, if it has one. The origin may be half made, and must not be used again.
+    /// Releases the retention hold of the origin in a directory, if it has one. The origin may be partly created, and
+    /// must not be used again.
     ///
     /// # Errors
     /// When the archive's store fails.
@@ -162,7 +166,8 @@ impl Origin {
         noted.map_or(Ok(()), |held: Held| held.release())
     }
 
-    /// The hold comes before the manifest and the checkpoint are read; README, rule 14.
+    /// Creates an origin that reads from the archive on demand. The hold is written before the manifest and the
+    /// checkpoint are read; see README, rule 14.
     pub(super) fn create_on_demand(
         archive: &Archive,
         plan: &Plan,
@@ -180,26 +185,27 @@ impl Origin {
             })
             .map_err(|error| store.location.failed(error))?;
         archive.store.put(&hold, &[])?;
-        // This copy of the manifest tells which master key the objects need that stay in the archive.
+        // This copy of the manifest shows which master key is needed for the objects that stay in the archive.
         archive.store.share(&[plan.base()], &store)?;
         let origin = Self::borrow(archive, plan, uses_head, commit_time, directory, progress)?;
         origin.state.lock().index.held = Some(held);
         origin.save().map(|()| origin)
     }
 
-    /// The contents of some of its objects.
+    /// Reads the contents of the given objects of the origin.
     pub(super) fn get_all(&self, names: &[Name]) -> Result<Vec<Vec<u8>>> {
         let Some(source) = &self.source else {
             return names.iter().map(|name| self.store.get(name)).collect();
         };
         let get = |name: &Name| match self.store.get(name) {
-            // It may be fetched, and then expire, between the first two attempts.
+            // Between the first two attempts, the object may be copied to the local store and then expire from the
+            // archive.
             Err(ArchiveError::Damaged { .. }) => {
                 source.get(name).or_else(|error| self.store.get(name).or(Err(error)))
             }
             content => content,
         };
-        // A session's thread belongs to a runtime, and must not enter that of the bucket.
+        // A session's thread is inside an async runtime, and must not enter the S3 client's runtime.
         thread::scope(|scope| {
             let fetching =
                 thread::Builder::new().spawn_scoped(scope, || ahead(names, get).collect::<Result<Vec<_>>>());

@@ -1,4 +1,5 @@
-//! Reading an origin back. Its objects may be hard links that nobody has read since they were written.
+//! Verifies an origin by reading its objects, which may be hard links that have never been read since they were
+//! written.
 
 use std::path::Path;
 
@@ -9,10 +10,11 @@ use crate::parallel::ahead;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 
 impl Origin {
-    /// As [`Origin::create`], and reads every object. After damage it does without the head, then takes older base backups.
+    /// Like [`Origin::create`], but also reads every object. If one is damaged, retries without the head, and then with
+    /// older base backups.
     ///
     /// # Errors
-    /// When a store fails, or no sound objects lead to the target.
+    /// When a store fails, or the target cannot be reached with undamaged objects.
     pub fn create_verified(
         archive: &Archive,
         plan: &Plan,
@@ -30,7 +32,8 @@ impl Origin {
         )
     }
 
-    /// Makes an origin that passes `check`. After damage it does without the head, then takes older base backups.
+    /// Creates an origin that passes `check`. If an object is damaged, retries without the head, and then with older
+    /// base backups.
     pub(super) fn create_checked(
         archive: &Archive,
         mut plan: Plan,
@@ -58,14 +61,14 @@ impl Origin {
         }
     }
 
-    /// Reads every object. The origin may move on meanwhile.
+    /// Reads every object. The origin may advance concurrently.
     ///
     /// # Errors
-    /// When one is damaged or missing.
+    /// When an object is damaged or missing.
     pub fn verify(&self) -> Result<()> {
         let objects: Vec<_> = self.state.lock().index.objects().collect();
         ahead(&objects, |name| match self.get_all(&[*name]) {
-            // A save has read what it replaces.
+            // A concurrent save has replaced the object, and read it in doing so.
             Err(_) if !self.state.lock().index.parts[&name.part].contains(name) => Ok(()),
             read => read.map(drop),
         })

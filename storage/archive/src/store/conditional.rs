@@ -13,13 +13,14 @@ use redoubt_s3::status_of;
 use super::{Backend, Store};
 use crate::error::{ArchiveError, Result};
 
-/// How a store refuses conditional writes.
+/// The HTTP status with which a store rejects conditional writes that it does not support.
 const NOT_IMPLEMENTED: u16 = 501;
 
-/// The folders whose store has done so. The client would repeat each such request for seconds.
+/// The folders whose store has rejected a conditional write. Cached because the client would retry each such request
+/// for seconds.
 static UNCONDITIONAL: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-/// The object's ETag in a bucket, its content in a directory.
+/// An object's version: its ETag in a bucket, or its content in a directory.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Version(Vec<u8>);
 
@@ -39,7 +40,7 @@ impl Store {
         })
     }
 
-    /// Writes an object that is still at this version, or absent.
+    /// Writes an object if its current version is `expected`. With `None`, the object must not exist.
     pub(crate) fn replace(
         &self,
         name: &str,
@@ -95,7 +96,7 @@ fn replace_file(root: &Path, name: &str, expected: Option<&Version>, content: &[
     let path = root.join(name);
     // The umask decides who may read it, as for the other objects.
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o666);
-    // Flushed before the lock is taken: a writer that stands still in a flush must not keep its successor out.
+    // Flush before taking the lock, so that a writer that hangs in a flush cannot block its successor.
     let mut staged = tempfile::Builder::new().permissions(mode).tempfile_in(super::incoming(root)?)?;
     staged.write_all(content)?;
     super::give_to_owner_of(root, staged.path())?;

@@ -7,11 +7,12 @@ use crate::error::{ArchiveError, Result};
 use crate::location::Location;
 use crate::{holds, snapshot};
 
-/// Deletes the one volume's archive that is at a location or in a folder there, with its snapshots. Nothing else there is
-/// touched. Returns whether there was one. After an interruption it can be repeated.
+/// Deletes the archive of the single volume at a location or in a subfolder of it, including its snapshots, and leaves
+/// everything else alone. Returns whether there was an archive. Can be repeated after an interruption.
 ///
 /// # Errors
-/// When a clone holds the archive, a snapshot's name `is_of_clone`, there are several volumes, or the store fails.
+/// When a clone has a retention hold on the archive, `is_clone_snapshot` is true for a snapshot's name, there are
+/// several volumes, or the store fails.
 pub fn destroy(location: Location, is_of_clone: impl Fn(&str) -> bool) -> Result<bool> {
     let found = Store::existing(location)?.map(Store::only_volume).transpose()?;
     let Some(store) = found.filter(Store::is_of_volume) else { return Ok(false) };
@@ -44,7 +45,8 @@ fn refuse_if_held(store: &Store) -> Result<()> {
 }
 
 impl Store {
-    /// Whether its folder has a name that an archiver gives. `volume-1` may be anybody's.
+    /// Whether the folder's name has the exact form that the archiver uses. A name such as `volume-1` could belong to
+    /// anything.
     fn is_of_volume(&self) -> bool {
         let name =
             self.location.directory().map_or(self.prefix.filename(), |path| path.file_name()?.to_str());

@@ -1,4 +1,4 @@
-//! Downloads from a bucket, which a restore keeps for its next attempt.
+//! Downloads from a bucket, which are cached so that a retried restore can reuse them.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -12,22 +12,22 @@ use super::{ENCRYPTED_MAGIC, Store, check_room, checked, make_directory};
 use crate::name::{Kind, Name};
 
 impl Store {
-    /// An object of a bucket, as it is stored.
+    /// Downloads an object from a bucket, without decoding it.
     pub(super) fn download(&self, client: &Client, name: &Name) -> Result<Vec<u8>> {
-        // A manifest is read also to learn that it has not expired; README, rule 14.
+        // Manifests are not cached, because reading one also checks that it has not expired. See README, rule 14.
         let kept = self.kept_path(name).filter(|_| matches!(name.kind, Kind::Images | Kind::Log));
         if let Some(object) = kept.iter().flat_map(fs::read).find(|object| checked(name, object).is_ok()) {
             return Ok(object);
         }
         let fetch = || self.wait(whole_object(client, &self.path(&name.to_string())));
         let object = match fetch() {
-            // A repair has replaced it.
+            // A repair replaced the object during the download.
             Err(Error::Precondition { .. }) => fetch()?,
             object => object?,
         };
         let may_be_kept = !redoubt_crypto::is_on() || object.starts_with(ENCRYPTED_MAGIC);
         if let Some((folder, path)) = self.downloads.as_ref().zip(kept).filter(|_| may_be_kept) {
-            // Its checksum tells whether it is whole, so it is not flushed.
+            // No flush is needed, because the checksum detects an incomplete file.
             let _fetched_again = make_directory(folder)
                 .and_then(|()| check_room(folder))
                 .and_then(|()| fs::write(path, &object));
@@ -35,7 +35,8 @@ impl Store {
         Ok(object)
     }
 
-    /// Two volumes may have objects of one name.
+    /// Returns an object's path in the download cache. It includes a hash of the location, because two volumes may have
+    /// objects with the same name.
     fn kept_path(&self, name: &Name) -> Option<PathBuf> {
         let mut folder = DefaultHasher::new();
         self.location.to_string().hash(&mut folder);

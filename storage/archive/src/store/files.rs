@@ -1,4 +1,4 @@
-//! The files of a store in a directory, and the kernel's cache.
+//! File I/O for a store in a directory, with control over the kernel's page cache.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -9,8 +9,9 @@ use rustix::fs::{Advice, fadvise};
 use super::Store;
 
 impl Store {
-    /// For a writer's background work, whose objects would displace the file cache and the nodes' deltas in the kernel's cache.
-    /// Clones and standbys read their objects again and again, and need that cache.
+    /// Makes the store drop its files from the page cache after use. Meant for the writer's background work, whose
+    /// objects would displace the file cache and the nodes' deltas. Clones and standbys reread their objects, and need
+    /// the page cache.
     pub(crate) fn uncached(self) -> Self {
         Self { is_uncached: true, ..self }
     }
@@ -41,7 +42,7 @@ mod tests {
     use super::*;
     use crate::name::Name;
 
-    /// What the disk reads for this thread meanwhile, as far as the kernel counts it.
+    /// Returns the bytes that this thread reads from disk during `work`, as counted by the kernel.
     fn read_bytes<T>(work: impl FnOnce() -> T) -> usize {
         let so_far = || {
             let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap_or_default();

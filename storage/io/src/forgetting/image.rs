@@ -1,28 +1,29 @@
-//! One file as its readers see it, as it is on the medium, and all that lies between.
+//! The state of one simulated file: its visible contents, its durable contents, and the unflushed versions in between.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// What a device writes or does not write, if it does not tear.
+/// The size of a sector, which a device writes atomically unless the write is torn.
 const SECTOR_BYTES: usize = 512;
 
 type Sector = [u8; SECTOR_BYTES];
 
-/// A file. Both images are whole sectors, so that the last one is like the others.
+/// A simulated file. Its current and durable contents are both padded to whole sectors, so the last sector needs no
+/// special case.
 #[derive(Debug)]
 pub(super) struct Image {
     name: String,
     len_bytes: u64,
     durable_len_bytes: u64,
-    /// What reads return.
+    /// The contents that reads return.
     current: Vec<u8>,
-    /// What is on the medium for certain.
+    /// The contents that are guaranteed to be on the medium.
     durable: Vec<u8>,
-    /// The contents that unflushed sectors have had, each with its time, oldest first.
+    /// The successive versions of each unflushed sector, with their times, oldest first.
     unflushed: BTreeMap<usize, Vec<(u64, Box<Sector>)>>,
-    /// The lengths since the last flush, each with its time.
+    /// The lengths that the file has grown to since the last flush, with their times.
     growths: Vec<(u64, u64)>,
-    /// Sectors that take no space.
+    /// The sectors that have been deallocated.
     holes: BTreeSet<u64>,
 }
 
@@ -54,11 +55,11 @@ impl Image {
     }
 
     pub(super) fn read(&self, offset: u64, len: usize) -> Option<&[u8]> {
-        // What is contained is in memory, so its offset is a size.
+        // The range is within an in-memory buffer, so its offset fits in a `usize`.
         self.contains(offset, len).then(|| &self.current[offset as usize..][..len])
     }
 
-    /// Writes within the file.
+    /// Writes bytes to a range that must lie within the file.
     pub(super) fn write(&mut self, time: u64, offset: u64, bytes: &[u8]) {
         if bytes.is_empty() {
             return;
@@ -71,7 +72,7 @@ impl Image {
         }
     }
 
-    /// Until a flush, a kill may bring the contents back.
+    /// Deallocates a range. Until the next flush, a kill may restore its old contents.
     pub(super) fn punch_hole(&mut self, time: u64, offset: u64, len: u64) {
         self.write(time, offset, &vec![0; len as usize]);
         self.holes.extend(sectors(offset, len));
@@ -97,7 +98,7 @@ impl Image {
         self.growths.push((time, len_bytes));
     }
 
-    /// Makes durable what was written before the time `up_to`, and nothing later.
+    /// Makes the writes up to time `up_to` durable, and no later ones.
     pub(super) fn flush(&mut self, up_to: u64) {
         self.settle(|image| {
             if let Some((_, len_bytes)) = take_last_before(&mut image.growths, up_to) {
@@ -112,7 +113,7 @@ impl Image {
         });
     }
 
-    /// Marks everything clean without storing it: what a kernel does when write-back fails.
+    /// Marks all data clean without storing it, as the kernel does when write-back fails.
     pub(super) fn lose_unflushed(&mut self) {
         self.unflushed.clear();
         // The length is in the file system's journal, and not lost with the data.
@@ -133,10 +134,10 @@ impl Image {
         self.durable[..self.durable_len_bytes as usize].to_vec()
     }
 
-    /// Decides what is left. `now` is the time of the kill.
+    /// Simulates a crash at time `now`, randomly choosing which unflushed data survives.
     pub(super) fn kill(&mut self, random: &mut Seeded, now: u64) {
-        // The way of losing is drawn once for the file: sector by sector, whole batches would almost never be
-        // lost or kept together, and those are the cases a log must tell apart.
+        // Choose one loss mode for the whole file. With an independent choice per sector, whole batches would almost
+        // never be lost or kept together, and those are the cases that a log must distinguish.
         let fate = [Fate::AllLost, Fate::AllKept, Fate::CutInTime, Fate::Mixed, Fate::Torn][random.below(5)];
         let first =
             self.unflushed.values().filter_map(|versions| Some(versions.first()?.0)).min().unwrap_or(now);
@@ -177,7 +178,7 @@ impl Image {
         self.current.clone_from(&self.durable);
     }
 
-    /// Runs a step and checks what must hold between the two images afterwards.
+    /// Runs `step`, and then checks the invariants between the current and durable contents.
     fn settle(&mut self, step: impl FnOnce(&mut Self)) {
         step(self);
         assert!(
@@ -198,15 +199,15 @@ impl Image {
 enum Fate {
     AllLost,
     AllKept,
-    /// What was written up to some moment is there, and nothing later.
+    /// All writes up to some point in time survive, and no later ones.
     CutInTime,
-    /// Each sector for itself.
+    /// Each sector independently keeps one of its versions.
     Mixed,
-    /// Each sector for itself, and torn inside.
+    /// Like `Mixed`, but a sector may also be torn internally.
     Torn,
 }
 
-/// Removes all entries before `up_to` and returns the last of them.
+/// Removes all entries at or before time `up_to`, and returns the last of them.
 fn take_last_before<T>(entries: &mut Vec<(u64, T)>, up_to: u64) -> Option<(u64, T)> {
     let count = entries.partition_point(|(time, _)| *time <= up_to);
     entries.drain(..count).next_back()
@@ -237,12 +238,13 @@ fn put_sector(bytes: &mut [u8], sector: usize, contents: &Sector) {
     bytes[sector * SECTOR_BYTES..][..SECTOR_BYTES].copy_from_slice(contents);
 }
 
-/// A length in whole sectors, as a size in memory.
+/// Rounds a length up to whole sectors.
 fn padded(len_bytes: u64) -> usize {
     usize::try_from(len_bytes).expect("a simulated file fits into memory").next_multiple_of(SECTOR_BYTES)
 }
 
-/// A seeded generator (SplitMix64, Steele and others, OOPSLA 2014): the same seed, the same loss.
+/// A seeded random number generator (SplitMix64, Steele and others, OOPSLA 2014), so that the same seed loses the same
+/// data.
 pub(super) struct Seeded(u64);
 
 impl Seeded {
@@ -250,7 +252,7 @@ impl Seeded {
         Self(seed)
     }
 
-    /// A number below `bound`, which is not zero.
+    /// Returns a random number below `bound`, which must not be zero.
     pub(super) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;

@@ -1,6 +1,7 @@
-//! Control files: small, replaced as a whole, possible to write on a full disk.
+//! Control files: small files that are replaced atomically and can be written on a full disk.
 //!
-//! A file is two copies of this, each padded to whole blocks of the device. They are replaced together, so neither is older.
+//! A file holds two copies of the following, each padded to whole device blocks. Both are replaced together, so neither
+//! is older.
 //!
 //! ```text
 //! 0   magic    8 bytes  "RDBTCTL" and the layout's version, 1
@@ -19,19 +20,19 @@ use super::{create_atomically, sync_parent};
 
 const MAGIC: [u8; 8] = *b"RDBTCTL\x01";
 const HEADER_BYTES: usize = 20;
-/// Kept allocated for the day the disk is full; several times what the largest control file needs.
+/// Space kept allocated for writing control files on a full disk. Several times the size of the largest control file.
 const RESERVE_BYTES: u64 = 256 * 1024;
 const RESERVE_NAME: &str = ".reserve";
 
 /// Writes the control files of one directory.
 #[derive(Debug)]
 pub(super) struct ControlFiles {
-    /// Space that a write on a full disk takes first. Its lock makes writes take turns.
+    /// Space that is released for a write when the disk is full. Its lock also serialises writes.
     reserve: Mutex<Reserve>,
 }
 
 impl ControlFiles {
-    /// Sets space aside in `root`, if there is any.
+    /// Allocates the reserve file in `root`, unless the disk is full.
     pub(super) fn open(root: &Path) -> io::Result<Self> {
         let mut reserve = Reserve { path: root.join(RESERVE_NAME), held: false };
         match reserve.refill() {
@@ -48,7 +49,7 @@ impl ControlFiles {
     }
 }
 
-/// Reads a control file; nothing when there is none. A damaged copy is written again from the other.
+/// Reads a control file, or returns `None` if it does not exist. A damaged copy is repaired from the other one.
 pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match File::options().read(true).write(true).open(path).or_else(|_| File::open(path)) {
         Ok(file) => file,
@@ -69,17 +70,17 @@ pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
             return read_copy(&file, 0, len_bytes).map(Some).map_err(named);
         }
     };
-    // In place, which needs no lock: a file that replaces this one meanwhile is another.
+    // Repair in place. This needs no lock, because a concurrent replacement creates a different file.
     let copy = padded_frame(&sound);
     let mended = file.write_all_at(&copy, damaged * copy.len() as u64).and_then(|()| file.sync_data());
     tracing::warn!(file = %path.display(), is_repaired = mended.is_ok(), "one of two copies was damaged");
     Ok(Some(sound))
 }
 
-/// Gives the control files below a directory their second copy, if they have none. Nobody may be using it.
+/// Adds the second copy to every control file under a directory that has only one. The directory must not be in use.
 ///
 /// # Errors
-/// When one is damaged, or cannot be written.
+/// When a control file is damaged, or cannot be written.
 pub fn double_control_files(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -140,21 +141,21 @@ fn checksum(header: &[u8], payload: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Space that can be given up and taken back.
+/// Reserved disk space that can be released and allocated again.
 trait Space {
     fn release(&mut self) -> io::Result<()>;
     fn refill(&mut self) -> io::Result<()>;
 }
 
-/// Writes, on a full disk into the reserve, which is afterwards refilled as soon as that succeeds again: the
-/// replaced file has given its space back.
+/// Runs `write`. If the disk is full, releases the reserve and tries again. The reserve is then refilled as soon as
+/// possible, using the space freed by the replaced file.
 fn with_reserve(reserve: &mut impl Space, mut write: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     let mut result = write();
     if result.as_ref().is_err_and(is_full) {
         reserve.release()?;
         result = write();
     }
-    // The write counts; a reserve that is still missing is tried again at the next one.
+    // Only the write's result matters. If the refill fails, it is retried after the next write.
     let _ = reserve.refill();
     result
 }
@@ -168,8 +169,8 @@ struct Reserve {
 impl Space for Reserve {
     fn release(&mut self) -> io::Result<()> {
         self.held = false;
-        // Truncating, not removing: it frees the blocks without a change of the directory. The flush makes
-        // them available at once where freed blocks wait for the journal.
+        // Truncate rather than remove, to free the blocks without changing the directory. The flush makes them
+        // available immediately on file systems where freed blocks wait for the journal.
         let file = File::options().write(true).create(true).truncate(true).open(&self.path)?;
         file.sync_all()
     }
@@ -180,10 +181,10 @@ impl Space for Reserve {
         }
         if !fs::metadata(&self.path).is_ok_and(|found| found.len() == RESERVE_BYTES) {
             let file = File::options().write(true).create(true).truncate(true).open(&self.path)?;
-            // Written and not only allocated, because some file systems promise space they do not have.
+            // Write the bytes instead of only allocating them, because some file systems overcommit space.
             let filled = (&file).write_all(&vec![0; RESERVE_BYTES as usize]).and_then(|()| file.sync_all());
             if let Err(error) = filled {
-                // Part of a reserve would be taken for a whole one by nobody, and would take others' space.
+                // A partial reserve would never be used as one, and would only waste space.
                 let _ = file.set_len(0);
                 return Err(error);
             }
@@ -202,7 +203,7 @@ fn is_full(error: &io::Error) -> bool {
 mod tests {
     use super::*;
 
-    /// A disk with so many bytes free, of which a write takes 10 and the reserve 20.
+    /// A mock disk with `free_bytes` free. A write needs 10 bytes and the reserve 20.
     struct Disk {
         free_bytes: u64,
         reserve_bytes: u64,

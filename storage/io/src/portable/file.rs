@@ -22,8 +22,9 @@ use crate::shipping::Stretch;
 const FILL_BYTES: usize = 1024 * 1024;
 /// How much of a log is brought into the page cache when a read misses it.
 const READ_AROUND_BYTES: u64 = 256 << 10;
-/// How much of a page file is dropped from the page cache when it is opened. The kernel drops only whole folios, so this is far
-/// more than the superblocks. Dropping everything would take longer the larger the file, and make the first reads slow.
+/// How much of the start of a page file is dropped from the page cache when it is opened. This is far more than the
+/// superblocks, because the kernel drops only whole folios. Dropping the whole file would take time proportional to its
+/// size, and slow down the first reads.
 const PAGE_FILE_HEAD_BYTES: u64 = 32 << 20;
 
 /// A log file; clones share it.
@@ -128,22 +129,22 @@ impl PageDevice for PageFile {
     }
 }
 
-/// An open file and its blocking calls.
+/// An open file and its blocking I/O operations.
 #[derive(Debug)]
 pub(crate) struct FileCore {
-    /// What its errors call it.
+    /// The file's name in error messages.
     name: String,
-    /// Through the page cache. All flushes go through this one descriptor: the kernel reports a failed
-    /// write-back once to each, and the report must not end up with one that nobody asks.
+    /// The descriptor for I/O through the page cache. All flushes use it, because the kernel reports a failed
+    /// write-back once per descriptor, and the report must not go to one that is never flushed.
     cached: File,
-    /// Past the page cache, where that is wanted and possible.
+    /// The descriptor for direct I/O, if that is enabled and supported.
     direct: Option<File>,
     len_bytes: AtomicU64,
-    /// One flush at a time. Of two at once the kernel would fail one, and let the other succeed although the
-    /// writes it stands for are lost.
+    /// Serialises flushes. Of two concurrent flushes, the kernel would fail one and let the other succeed even though
+    /// its writes were lost.
     flushing: Mutex<()>,
     growing: Mutex<()>,
-    /// Why the file is dead, once a flush has failed.
+    /// The error of the first failed flush. Once it is set, the file rejects writes and flushes.
     dead: OnceLock<String>,
 }
 
@@ -157,7 +158,7 @@ impl FileCore {
     pub(super) fn allocate_log(path: &Path, len_bytes: u64) -> io::Result<()> {
         create_log(path, |file, _| match allocate(file, FileKind::Log, 0, len_bytes)? {
             true => Ok(()),
-            // Without space of its own a write to the log could meet a full disk.
+            // Without allocated space, a write to the log could hit a full disk.
             false => fill_with_zeroes(file, path, len_bytes, false),
         })
     }
@@ -167,25 +168,29 @@ impl FileCore {
             create_directories(parent)?;
         }
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        // Also when the file was there: whoever created it may have crashed before its entry was durable.
+        // Flush the directory even if the file existed, because its creator may have crashed before the entry was
+        // durable.
         sync_parent(path)?;
         Self::over(path, file, None, NonZeroU64::new(PAGE_FILE_HEAD_BYTES))
     }
 
-    /// Drops the first `stale_bytes` from the page cache, or else the whole file.
+    /// Wraps open descriptors. Drops the first `stale_bytes` of the file from the page cache, or the whole file if that
+    /// is `None`.
     fn over(
         path: &Path,
         cached: File,
         direct: Option<File>,
         stale_bytes: Option<NonZeroU64>,
     ) -> io::Result<Self> {
-        // What a killed process had not flushed is about to be read, and believed. Dirty pages would not be dropped below.
+        // Flush whatever a killed process left unflushed, because it is about to be read and trusted. Dirty pages would
+        // also survive the cache drop below.
         let len_bytes = cached.metadata()?.len();
         if len_bytes > 0 {
             cached.sync_data()?;
         }
-        // After a failed write-back the page cache may show what the medium never got, as if it were clean. What
-        // the last process left there is dropped, so that opening sees what is stored. Some file systems cannot.
+        // After a failed write-back, the page cache may hold data that never reached the medium but appears clean. Drop
+        // what the previous process left there, so that recovery reads what is really stored. Some file systems do not
+        // support this.
         let _ = fadvise(&cached, 0, stale_bytes, Advice::DontNeed);
         Ok(Self {
             name: path.display().to_string(),
@@ -198,19 +203,21 @@ impl FileCore {
         })
     }
 
-    /// The same file for someone who makes the direct transfers himself, and whether there are any.
+    /// Closes the direct I/O descriptor, for a backend that does direct I/O itself. Also returns whether direct I/O is
+    /// available.
     pub(crate) fn without_direct(self) -> (Self, bool) {
         let is_direct = self.direct.is_some();
         (Self { direct: None, ..self }, is_direct)
     }
 
-    /// Another handle on the file, for someone who reads these stretches through the page cache.
+    /// Checks that these ranges are readable, and returns a duplicate descriptor for reading them through the page
+    /// cache.
     pub(crate) fn handle_for(&self, stretches: &[Stretch]) -> io::Result<File> {
         stretches.iter().try_for_each(|stretch| self.check_readable(stretch.offset, stretch.len))?;
         self.cached.try_clone()
     }
 
-    /// What errors call it.
+    /// Returns the file's name for error messages.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
@@ -227,7 +234,7 @@ impl FileCore {
     fn flush(&self) -> io::Result<()> {
         let _one_at_a_time = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
         self.check_alive()?;
-        // Under the lock, and before anyone hears of the error.
+        // Mark the file as failed under the lock, before any caller sees the error.
         self.cached.sync_data().inspect_err(|error| self.bury(error))
     }
 
@@ -238,17 +245,17 @@ impl FileCore {
         Ok(bytes)
     }
 
-    /// Reads on the caller's thread if that takes no I/O.
+    /// Reads on the caller's thread if the data is in the page cache. Returns `None` if the read would block.
     pub(crate) fn read_if_cached(&self, offset: u64, len: usize) -> io::Result<Option<IoBuf>> {
         self.check_readable(offset, len)?;
         let mut bytes = IoBuf::unaligned(len);
         let read = preadv2(&self.cached, &mut [IoSliceMut::new(&mut bytes)], offset, ReadWriteFlags::NOWAIT);
         if read != Ok(len) && self.direct.is_some() {
-            // A log was written past the page cache, and records near this one will be wanted for other pages.
+            // Log writes bypass the page cache, so prefetch the surrounding records, which other pages will need.
             let around = offset - offset % READ_AROUND_BYTES;
             let _ = fadvise(&self.cached, around, NonZeroU64::new(READ_AROUND_BYTES), Advice::WillNeed);
         }
-        // A part, or an error of whatever kind, is left to the call that may block.
+        // A partial read, or any error, is left to the blocking call.
         Ok((read == Ok(len)).then_some(bytes))
     }
 
@@ -260,7 +267,7 @@ impl FileCore {
             return Ok(());
         }
         if let Err(error) = allocate(&self.cached, FileKind::Pages, old_bytes, len_bytes - old_bytes) {
-            // Part of it may have been allocated. That the file is too long matters less than the error.
+            // Undo any partial allocation. If that fails too, the original error matters more than the excess length.
             let _ = self.cached.set_len(old_bytes);
             return Err(error);
         }
@@ -282,7 +289,7 @@ impl FileCore {
         allocate(&self.cached, FileKind::Pages, offset, len).map(drop)
     }
 
-    /// The descriptor for a write: the one past the page cache when place, length and memory are aligned.
+    /// Returns the descriptor for a write: the direct one if offset, length and memory address are all aligned.
     pub(crate) fn handle(&self, offset: u64, bytes: &[u8]) -> &File {
         let is_aligned = (offset as usize | bytes.len() | bytes.as_ptr().addr()).is_multiple_of(IO_ALIGNMENT);
         self.direct.as_ref().filter(|_| is_aligned).unwrap_or(&self.cached)
@@ -293,7 +300,8 @@ impl FileCore {
         &self.cached
     }
 
-    /// Has the file dropped from the page cache by another thread. Each direct write would otherwise do its part of that.
+    /// Drops the file from the page cache on another thread. Otherwise each direct write would have to invalidate its
+    /// own range.
     pub(crate) fn drop_cached(&self, threads: &Threads) {
         if let Ok(file) = self.cached.try_clone() {
             drop(threads.run(move || Ok(fadvise(&file, 0, None, Advice::DontNeed)?)));
@@ -304,7 +312,7 @@ impl FileCore {
         offset.checked_add(len as u64).is_some_and(|end| end <= self.len_bytes())
     }
 
-    /// Refuses a write that does not lie within the file, or to a dead one.
+    /// Fails if a write would extend beyond the end of the file, or if a flush has failed.
     pub(crate) fn check_writable(&self, offset: u64, len: usize) -> io::Result<()> {
         self.check_alive()?;
         if self.contains(offset, len) {
@@ -314,9 +322,9 @@ impl FileCore {
         Err(io::Error::new(io::ErrorKind::InvalidInput, text))
     }
 
-    /// A flush failed: from now on nothing is tried any more.
+    /// Records a failed flush, after which all writes and flushes are rejected.
     pub(crate) fn bury(&self, error: &io::Error) {
-        // A file dies once; the first reason is the one that matters.
+        // Only the first error is kept.
         let _ = self.dead.set(error.to_string());
     }
 
@@ -338,9 +346,9 @@ impl FileCore {
     }
 }
 
-/// Makes a log's file unless it exists.
+/// Creates a log file with `make`, unless it exists.
 fn create_log(path: &Path, make: impl FnOnce(&File, &Path) -> io::Result<()>) -> io::Result<()> {
-    // Two that want the same new file at once must get the same one.
+    // Concurrent attempts to create the same file must end up with the same file.
     static CREATING: Mutex<()> = Mutex::new(());
     let _one_at_a_time = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
     if path.try_exists()? { Ok(()) } else { create_atomically(path, make) }
@@ -353,7 +361,7 @@ fn allocate(file: &File, kind: FileKind, offset: u64, len: u64) -> io::Result<bo
     }
     match fallocate(file, FallocateFlags::empty(), offset, len) {
         Ok(()) => Ok(true),
-        // A file system that cannot reserve; there a write may meet the full disk.
+        // The file system does not support preallocation, so a later write may hit a full disk.
         Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
             file.set_len(file.metadata()?.len().max(offset + len)).map(|()| false)
         }
@@ -361,7 +369,7 @@ fn allocate(file: &File, kind: FileKind, offset: u64, len: u64) -> io::Result<bo
     }
 }
 
-/// Makes a log's blocks exist as written ones, so that no later write changes metadata, which its flush would
+/// Writes zeroes to all of a log's blocks, so that later writes change no file system metadata that their flush would
 /// have to wait for.
 fn fill_with_zeroes(file: &File, path: &Path, len_bytes: u64, direct: bool) -> io::Result<()> {
     if len_bytes > 0 {
@@ -379,7 +387,7 @@ fn fill_with_zeroes(file: &File, path: &Path, len_bytes: u64, direct: bool) -> i
     Ok(())
 }
 
-/// Opens a file past the page cache, or says that this file system, or this file, cannot have it.
+/// Opens a file for direct I/O. Returns `None` if the file system or the file does not support it.
 fn open_direct(path: &Path) -> io::Result<Option<File>> {
     let flags = i32::try_from(OFlags::DIRECT.bits()).expect("the flag is a small number");
     let file = match File::options().read(true).write(true).custom_flags(flags).open(path) {
@@ -387,7 +395,8 @@ fn open_direct(path: &Path) -> io::Result<Option<File>> {
         Err(error) if cannot_direct(&error) => return Ok(None),
         Err(error) => return Err(error),
     };
-    // Some accept the flag and then refuse every transfer. A file shorter than a block never gets one.
+    // Some file systems accept the flag and then reject every transfer. A file shorter than a block never gets a direct
+    // transfer.
     let mut block = IoBuf::zeroed(IO_ALIGNMENT);
     match file.read_at(&mut block, 0) {
         Ok(_) => Ok(Some(file)),
@@ -404,7 +413,7 @@ fn cannot_direct(error: &io::Error) -> bool {
 mod tests {
     use super::*;
 
-    /// `/dev/null` takes writes and refuses to be flushed: a device whose flush fails, on any machine.
+    /// Returns a file whose flush fails on any machine: `/dev/null` accepts writes but cannot be flushed.
     fn unflushable() -> FileCore {
         let path = Path::new("/dev/null");
         let core = FileCore::over(
@@ -423,7 +432,7 @@ mod tests {
         let core = unflushable();
         core.write(0, &[1; 10]).expect("alive");
         assert_eq!(core.flush().expect_err("refused").kind(), io::ErrorKind::InvalidInput);
-        // From here on nothing is tried any more, whatever the device would say.
+        // All further operations are rejected without reaching the device.
         for result in [core.flush(), core.write(0, &[1; 10]), core.grow(1 << 21)] {
             let error = result.expect_err("dead").to_string();
             assert!(error.starts_with("/dev/null: dead since a flush failed: "), "{error}");

@@ -1,4 +1,4 @@
-//! A few threads that make blocking calls, and futures that wait for them on any executor.
+//! A small thread pool for blocking calls, with futures that work on any executor.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -11,7 +11,7 @@ use futures_channel::oneshot;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A group of threads with one queue. They end, after what was queued, when it is dropped.
+/// A thread pool with one job queue. When it is dropped, the threads finish the queued jobs and exit.
 pub(crate) struct Threads {
     queue: Arc<Queue>,
     handles: Vec<JoinHandle<()>>,
@@ -36,13 +36,14 @@ impl Threads {
         for number in 0..count.max(1) {
             let queue = Arc::clone(&threads.queue);
             let builder = thread::Builder::new().name(format!("{name}-{number}"));
-            // On an error, dropping what was started ends it.
+            // On error, dropping the pool stops the threads that were already started.
             threads.handles.push(builder.spawn(move || queue.work())?);
         }
         Ok(Arc::new(threads))
     }
 
-    /// Queues a blocking call at once; the future gives its result. Dropping the future does not recall the call.
+    /// Queues a blocking call immediately, and returns a future for its result. Dropping the future does not cancel the
+    /// call.
     pub(crate) fn run<T, F>(&self, call: F) -> impl Future<Output = io::Result<T>> + use<T, F>
     where
         T: Send + 'static,
@@ -51,7 +52,7 @@ impl Threads {
         let (sender, receiver) = oneshot::channel();
         self.queue.push(Box::new(move || {
             let result = call();
-            // Nobody may be waiting any more, which is their decision.
+            // The caller may have dropped the future.
             let _ = sender.send(result);
         }));
         async move { receiver.await.unwrap_or_else(|_| Err(io::Error::other("the I/O call panicked"))) }
@@ -60,7 +61,7 @@ impl Threads {
 
 impl Queue {
     fn state(&self) -> MutexGuard<'_, State> {
-        // Jobs run outside the lock, so the state is whole even if a holder panicked.
+        // Jobs run outside the lock, so the state is consistent even if the lock is poisoned.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -82,7 +83,7 @@ impl Queue {
                 state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
             };
             drop(state);
-            // A panic ends the call, whose future then fails, and not the thread, on which others depend.
+            // A panic fails only this call's future. The thread survives, because other jobs depend on it.
             let _ = catch_unwind(AssertUnwindSafe(job));
         }
     }
@@ -93,8 +94,8 @@ impl Drop for Threads {
         self.queue.state().closed = true;
         self.queue.changed.notify_all();
         for handle in self.handles.drain(..) {
-            // Waiting keeps a late write from landing after whoever opens the directory next has looked. The last
-            // owner may be a task that was woken, and dropped, on one of the threads themselves.
+            // Joining prevents a late write from landing after the directory has been reopened and read. The last owner
+            // may be a task that was woken and dropped on one of the pool's own threads, which cannot join itself.
             if handle.thread().id() != thread::current().id() {
                 let _ = handle.join();
             }

@@ -1,9 +1,9 @@
-//! How a ring's one task is woken, by its own thread and by others.
+//! Wakes the single task of a glommio executor, from its own thread or from others.
 //!
-//! glommio's wakers are kept from the future: they count their clones in sixteen bits, queue every wake of another
-//! thread on its own, and free the task from under a thread that drops the last of them at the wrong moment. The
-//! future gets a waker of ours instead, which any thread may clone, keep, use and drop. Only the first wake between
-//! two polls goes on to the executor.
+//! The future is never given glommio's wakers: they count clones in sixteen bits, queue every cross-thread wake-up
+//! separately, and can free the task while another thread is dropping the last clone. It gets this module's waker
+//! instead, which any thread may clone, keep, use and drop. Only the first wake-up between two polls is forwarded to
+//! the executor.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -16,22 +16,23 @@ use std::time::Duration;
 
 use glommio::timer::Timer;
 
-/// Polls in a row of a future that wakes itself, before operations that completed have their turn.
+/// How many times in a row a self-waking future is polled before I/O completions are processed.
 const POLLS_IN_A_ROW: usize = 2;
-/// The wait of a task that only lets the ring have its turn: the shortest that has not passed when it is asked for.
+/// The timer duration used to yield to the reactor: the shortest that has not already expired when the timer is first
+/// polled.
 const SHORTEST_WAIT: Duration = Duration::from_micros(1);
 
 thread_local! {
-    /// The bell whose future this thread is polling; null when there is none.
+    /// The waker whose future this thread is currently polling, or null.
     static POLLED: Cell<*const Bell> = const { Cell::new(ptr::null()) };
 }
 
-/// The waker of the one future.
+/// The waker given to the executor's single future.
 #[derive(Default)]
 struct Bell {
-    /// From a wake to the poll that follows it.
+    /// Set by a wake-up, and cleared by the next poll.
     is_rung: AtomicBool,
-    /// The future woke itself while it was polled. Written and read by its own thread alone.
+    /// Whether the future woke itself during the current poll. Accessed only by its own thread.
     rang_itself: AtomicBool,
     /// The task's waker, until the future has ended. It is cloned and dropped by the task's thread only.
     task: Mutex<Option<Waker>>,
@@ -42,9 +43,9 @@ impl Bell {
         *self.task.lock().unwrap_or_else(PoisonError::into_inner) = task;
     }
 
-    /// Polls once. Returns whether the future woke itself, if it is not ready.
+    /// Polls the future once. Afterwards, `woke_itself` shows whether it woke itself.
     fn poll<F: Future>(self: &Arc<Self>, waker: &Waker, future: Pin<&mut F>) -> Poll<F::Output> {
-        // What was written before a wake is seen from here on.
+        // This makes everything written before a wake-up visible to the poll.
         self.is_rung.swap(false, Ordering::AcqRel);
         self.rang_itself.store(false, Ordering::Relaxed);
         let _polled = Polled::enter(self);
@@ -70,7 +71,7 @@ impl Wake for Bell {
     }
 }
 
-/// Marks the thread while it polls, a panic that leaves the poll included.
+/// A guard that marks this thread as polling until it is dropped, including by a panic.
 struct Polled;
 
 impl Polled {
@@ -86,7 +87,7 @@ impl Drop for Polled {
     }
 }
 
-/// Takes the task's waker from its bell, on the task's thread, when the future has ended or was dropped.
+/// A guard that clears the task's waker, on the task's thread, when the future finishes or is dropped.
 struct Silence(Arc<Bell>);
 
 impl Drop for Silence {
@@ -95,10 +96,10 @@ impl Drop for Silence {
     }
 }
 
-/// Runs a future as the calling task, woken through a bell.
+/// Runs a future in the calling task, using a `TaskWaker`.
 ///
-/// A future that keeps waking itself (a background loop that steps back for others) lets completed operations be
-/// noticed all the same: the executor, which never preempts, would run nothing else.
+/// If the future keeps waking itself, like a background loop that yields, this still lets I/O completions be processed.
+/// Otherwise the executor, which never preempts, would run nothing else.
 pub(super) async fn run<F: Future>(future: F) -> F::Output {
     let bell = Arc::new(Bell::default());
     let waker = Waker::from(Arc::clone(&bell));
@@ -126,7 +127,7 @@ pub(super) async fn run<F: Future>(future: F) -> F::Output {
     .await
 }
 
-/// A timer that wakes the task at the reactor's next turn.
+/// Returns an armed timer that wakes the task in the reactor's next iteration.
 fn charged_timer(context: &mut Context<'_>) -> Timer {
     let mut wait = SHORTEST_WAIT;
     loop {
@@ -138,7 +139,7 @@ fn charged_timer(context: &mut Context<'_>) -> Timer {
     }
 }
 
-/// Lets the reactor have a turn: it takes in, and lets go of, the last wakes of a task that has ended.
+/// Yields to the reactor once, so that it processes and releases the last wake-ups of a finished task.
 pub(super) async fn step_aside() {
     let mut turn = None;
     poll_fn(|context| match turn.take() {

@@ -1,4 +1,4 @@
-//! Log and page files on a ring.
+//! Log and page files for the glommio backend.
 
 use std::io;
 use std::path::Path;
@@ -12,29 +12,29 @@ use crate::buffer::{IO_ALIGNMENT, IoBuf};
 use crate::portable::{FileCore, Threads};
 use crate::short_writes::write_all;
 
-/// An open file of a ring; clones share it. It belongs to the thread it was opened on.
+/// An open file of the glommio backend. Clones share it. It can be used only on the thread that opened it.
 #[derive(Clone, Debug)]
 pub(crate) struct RingFile(Rc<Open>);
 
 #[derive(Debug)]
 struct Open {
-    /// Length, death and the page cache: what a portable file has as well.
+    /// The state shared with the portable backend: length, failure state and page cache access.
     core: Arc<FileCore>,
-    /// Through the page cache, on the ring. All flushes go through this one descriptor: the kernel reports a failed
-    /// write-back once to each.
+    /// The glommio handle for I/O through the page cache. All flushes use it, because the kernel reports a failed
+    /// write-back once per descriptor.
     cached: BufferedFile,
-    /// Past the page cache; a log's.
+    /// The handle for direct I/O. Only logs have one.
     direct: Option<DmaFile>,
-    /// One flush at a time, for the reason given in the portable file.
+    /// Serialises flushes, for the reason given in `FileCore`.
     flushing: Semaphore,
-    /// For growing, which may take long.
+    /// The thread pool for growing the file, which can be slow.
     threads: Arc<Threads>,
 }
 
 impl RingFile {
-    /// A log that exists, with its aligned transfers past the page cache where the file system has that.
+    /// Opens an existing log. Aligned transfers use direct I/O if the file system supports it.
     pub(crate) async fn open_log(path: &Path, core: FileCore, threads: Arc<Threads>) -> io::Result<Self> {
-        // The portable file has found out whether this file system takes direct transfers.
+        // The portable backend has already probed whether this file system supports direct I/O.
         let (core, is_direct) = core.without_direct();
         let direct = match is_direct {
             true => Some(OpenOptions::new().read(true).write(true).dma_open(path).await?),
@@ -43,7 +43,7 @@ impl RingFile {
         Self::over(path, core, direct, threads).await
     }
 
-    /// A page file that exists.
+    /// Opens an existing page file.
     pub(crate) async fn open_pages(path: &Path, core: FileCore, threads: Arc<Threads>) -> io::Result<Self> {
         Self::over(path, core, None, threads).await
     }
@@ -79,7 +79,7 @@ impl RingFile {
         let len = bytes.len();
         let written = match self.direct(offset, len) {
             Some(file) => {
-                // The ring's own memory, registered with the kernel: one copy, and no pinning per write.
+                // Use the ring's registered memory, which costs one copy but avoids pinning pages for each write.
                 let mut buffer = file.alloc_dma_buffer(len);
                 buffer.as_bytes_mut().copy_from_slice(&bytes);
                 file.write_at(buffer, offset).await?
@@ -93,7 +93,7 @@ impl RingFile {
         let _one_at_a_time = self.0.flushing.acquire_permit(1).await?;
         self.0.core.check_alive()?;
         let flushed = self.0.cached.fdatasync().await.map_err(io::Error::from);
-        // Before anyone else may try, and before anyone hears of the error.
+        // Mark the file as failed before another flush can start, and before any caller sees the error.
         flushed.inspect_err(|error| self.0.core.bury(error))
     }
 
@@ -111,7 +111,7 @@ impl RingFile {
         }
         self.0.core.check_readable(offset, len)?;
         let mut bytes = IoBuf::with_capacity(len);
-        // A transfer may end early, at a signal say. The next one begins behind it.
+        // A read may be cut short, for example by a signal. The next one continues from there.
         while bytes.len() < len {
             let (at, missing) = (offset + bytes.len() as u64, len - bytes.len());
             let part = match direct {
@@ -141,7 +141,7 @@ impl RingFile {
         self.0.threads.run(move || core.fill_hole(offset, len)).await
     }
 
-    /// The way past the page cache, for a transfer that may take it.
+    /// Returns the direct I/O handle, if the transfer is aligned and can use it.
     fn direct(&self, offset: u64, len: usize) -> Option<&DmaFile> {
         let is_aligned = offset.is_multiple_of(IO_ALIGNMENT as u64) && len.is_multiple_of(IO_ALIGNMENT);
         self.0.direct.as_ref().filter(|_| is_aligned && len > 0)

@@ -1,16 +1,16 @@
-//! Whether the kernel lets this process have rings.
+//! Checks whether this process can use io_uring.
 
 use io_uring::{IoUring, Probe, opcode};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
-/// What glommio asks of RLIMIT_MEMLOCK before it makes a ring.
+/// The minimum RLIMIT_MEMLOCK that glommio requires to create a ring.
 const MEMLOCK_BYTES: u64 = 512 << 10;
 
-/// Why a shard cannot have a ring here, in words for the log; nothing when it can.
+/// Returns a log message explaining why glommio cannot be used, or `None` if it can.
 ///
-/// A bare ring is asked for first: glommio panics in places where the kernel, or a seccomp filter, refuses it
-/// one. Only then a whole executor is made, and given back.
+/// A plain io_uring is probed first, because glommio panics if the kernel or a seccomp filter denies it one. Only then
+/// is a whole executor created and dropped.
 pub(crate) fn refusal() -> Option<String> {
     bare_ring_refusal().or_else(locked_memory).or_else(|| {
         let made = super::executor();
@@ -18,7 +18,8 @@ pub(crate) fn refusal() -> Option<String> {
     })
 }
 
-/// Why the kernel lets this process have no ring, or none that can do what files need.
+/// Returns the reason why this process cannot create an io_uring with all required file operations, or `None` if it
+/// can.
 pub(crate) fn bare_ring_refusal() -> Option<String> {
     let ring = match IoUring::new(4) {
         Ok(ring) => ring,
@@ -44,7 +45,8 @@ pub(crate) fn bare_ring_refusal() -> Option<String> {
     missing.map(|(name, _)| format!("this kernel's io_uring has no {name}"))
 }
 
-/// Who has refused a ring, as the end of a sentence. The error alone does not tell a filter from the kernel's setting.
+/// Returns a message suffix that names the cause of an io_uring denial. The error code alone does not distinguish a
+/// seccomp filter from the kernel setting.
 fn culprit(error: &std::io::Error) -> &'static str {
     let has_line =
         |path, line| std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(|own| own == line));

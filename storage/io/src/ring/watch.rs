@@ -1,4 +1,4 @@
-//! A [`crate::Watch`] under glommio, which has no call for readiness: a datagram is peeked at instead.
+//! Implements [`crate::SocketWatch`] for glommio. glommio has no readiness API, so this peeks at a datagram instead.
 
 use std::os::fd::{FromRawFd, IntoRawFd};
 use std::rc::Rc;
@@ -30,7 +30,7 @@ impl GlommioWatch {
 
     pub(crate) fn arm(&mut self, context: &mut Context<'_>, deadline: Instant) {
         let socket = Rc::clone(&self.socket);
-        // An error is met again by whoever receives.
+        // Errors are ignored here, because the actual receive call will report them.
         self.peeking
             .get_or_insert_with(|| async move { drop(socket.peek_from(&mut [0]).await) }.boxed_local());
         let timer = self.timer.insert(Timer::new(deadline.saturating_duration_since(Instant::now())));

@@ -1,4 +1,4 @@
-//! Log and page files on a thread's own ring.
+//! Log and page files for the io_uring backend.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -20,17 +20,17 @@ pub(crate) struct UringFile(Rc<Open>);
 struct Open {
     ring: Ring,
     core: Arc<FileCore>,
-    /// One flush at a time, for the reason given in the portable file.
+    /// Serialises flushes, for the reason given in `FileCore`.
     flushing: Mutex<()>,
-    /// A write has completed since the last flush began.
+    /// Whether a write has completed since the last flush began.
     has_unflushed: Cell<bool>,
-    /// For growing, which may take long.
+    /// The thread pool for growing the file, which can be slow.
     threads: Arc<Threads>,
 }
 
 impl UringFile {
     pub(crate) fn new(ring: Ring, core: FileCore, threads: Arc<Threads>) -> Self {
-        // What an earlier process wrote may not have been flushed.
+        // An earlier process may have left unflushed writes.
         Self(Rc::new(Open {
             ring,
             core: Arc::new(core),
@@ -66,7 +66,8 @@ impl UringFile {
             .inspect_err(|error| core.bury(error))
     }
 
-    /// One operation, `RWF_DSYNC`, where that says as much as a write and a flush: it covers only its own bytes.
+    /// Uses a single `RWF_DSYNC` write if there are no earlier unflushed writes, since that flag makes only its own
+    /// bytes durable. Otherwise writes and then flushes.
     pub(crate) async fn write_at_and_flush(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
         let one_at_a_time = self.0.flushing.lock().await;
         if self.0.has_unflushed.get() {

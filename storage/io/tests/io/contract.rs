@@ -1,4 +1,4 @@
-//! What every storage promises, whatever it is made of. The callers name the storage.
+//! Checks of the contract that every `Storage` implementation must meet. The caller supplies the storage.
 
 use std::io::ErrorKind;
 
@@ -20,7 +20,7 @@ async fn logs<S: Storage>(storage: &S) {
     let whole = log.read_at(0, 1_000_000).await.expect("reads");
     assert!(whole.iter().all(|&byte| byte == 0), "a new log is zeroes");
 
-    // Aligned and not, overlapping, on the last byte.
+    // Cover aligned, unaligned and overlapping writes, and a write to the last byte.
     let mut expected = vec![0; 1_000_000];
     for (offset, len) in
         [(0, 4096), (8192, 16_384), (4096, 512), (5000, 77), (12_000, 1), (999_999, 1), (0, 0)]
@@ -85,7 +85,7 @@ async fn pages<S: Storage>(storage: &S) {
     read_for_a_peer(&other, &mut expected).await;
 }
 
-/// More stretches than are read at once, of what was written a moment ago and is not flushed.
+/// Bulk-reads more ranges than fit in flight at once, from data that was just written and not flushed.
 async fn read_for_a_peer<P: PageDevice>(pages: &P, expected: &mut [u8]) {
     let places: Vec<Stretch> =
         (0..100_u64).rev().map(|number| Stretch { offset: number * 8192 + number % 3, len: 8192 }).collect();

@@ -1,4 +1,4 @@
-//! The storage that chooses its device.
+//! Tests of `DiskStorage` with each I/O backend.
 
 use std::io::ErrorKind;
 
@@ -11,7 +11,7 @@ fn open(root: &std::path::Path, device: Device) -> DiskStorage {
     DiskStorage::open(root, device, PortableOptions::default()).expect("opens")
 }
 
-/// The devices of this machine; the portable one alone where the kernel refuses rings.
+/// Returns the I/O backends available on this machine: only the portable one if io_uring is denied.
 pub fn devices() -> Vec<Device> {
     let methods = [IoMethod::IoUring, IoMethod::Glommio, IoMethod::Portable];
     methods.into_iter().filter_map(|method| Some(method.choose().ok()?.device)).collect()
@@ -27,7 +27,7 @@ fn every_device_keeps_the_contract() {
     }
 }
 
-/// The threads of this process with this name.
+/// Counts this process's threads that have this name.
 fn threads_named(name: &str) -> usize {
     let tasks = std::fs::read_dir("/proc/self/task").expect("a list of threads");
     let names = tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());

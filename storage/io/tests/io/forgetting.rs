@@ -1,4 +1,4 @@
-//! The storage that forgets: it must forget all that it may, and nothing that it may not.
+//! Tests of the crash-simulating storage: it must be able to lose everything that a crash can lose, and nothing else.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -17,7 +17,8 @@ fn poll<T>(future: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
     future.poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// A log whose sectors hold 1 durably, then each one 2 and, the odd ones, 3 without a flush.
+/// Returns a storage with a log whose sectors durably hold 1. Every sector was then overwritten with 2, and the odd
+/// ones with 3, without a flush.
 fn half_flushed() -> ForgettingStorage {
     let storage = ForgettingStorage::new();
     block_on(async {
@@ -62,7 +63,7 @@ fn a_kill_loses_keeps_mixes_and_tears() {
             None => torn += 1,
             Some(values) if values.iter().all(|&value| value == 1) => lost += 1,
             Some(values) if (0..64).all(|at| values[at] == 2 + (at % 2) as u8) => kept += 1,
-            // A cut between the small writes leaves 3 in the first odd sectors and 2 in the others.
+            // Keeping only a prefix of the small writes leaves 3 in the first odd sectors and 2 in the others.
             Some(values)
                 if !values.contains(&1) && values.iter().skip(1).step_by(2).is_sorted_by(|a, b| a >= b) =>
             {

@@ -1,4 +1,4 @@
-//! Tests of what every storage promises, and of what each one does beside.
+//! Tests of the contract that all storages share, and of each implementation's own behaviour.
 
 mod block_on;
 mod contract;

@@ -1,4 +1,4 @@
-//! The storage on a file system.
+//! Tests of the portable file system storage.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -52,7 +52,7 @@ fn what_a_crash_left_unfinished_is_cleared_away() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let root = directory.path();
     fs::create_dir(root.join("node")).expect("creates");
-    // A log whose filling was cut short, and a control file that was never renamed.
+    // Simulate a partly zero-filled log, and a control file that was never renamed.
     fs::write(root.join("node/.tmp-log"), [0; 100]).expect("writes");
     fs::write(root.join(".tmp-epoch"), b"half").expect("writes");
     fs::create_dir(root.join("lost+found")).expect("creates");
@@ -127,11 +127,11 @@ fn a_dropped_future_does_not_take_its_operation_back() {
         for slot in 0..64_u64 {
             let mut write = Box::pin(log.write_at(slot * 4096, IoBuf::from_slice(&[slot as u8; 4096])));
             let waker = std::task::Waker::noop();
-            // Started, and abandoned unless it was done at once.
+            // Start the write, and drop its future unless it completes immediately.
             let _ = write.as_mut().poll(&mut std::task::Context::from_waker(waker));
         }
     });
-    // Dropping the storage and the log waited for the threads, and so for every write.
+    // Dropping the storage and the log joined the threads, so every write has completed.
     let bytes = fs::read(directory.path().join("log")).expect("reads");
     for slot in 0..64 {
         assert_eq!(bytes[slot * 4096..][..4096], [slot as u8; 4096]);
@@ -168,7 +168,7 @@ fn many_operations_at_once() {
     assert!((0..64).all(|page| whole[page * 8192..][..8192] == [page as u8; 8192]));
 }
 
-/// To run it: `mount -t tmpfs -o size=2m tmpfs DIR`, then with `REDOUBT_SMALL_DISK=DIR`.
+/// Needs a small file system: run `mount -t tmpfs -o size=2m tmpfs DIR`, and set `REDOUBT_SMALL_DISK=DIR`.
 #[test]
 fn a_full_disk_refuses_growth_and_takes_control_files() {
     let Ok(root) = std::env::var("REDOUBT_SMALL_DISK") else {

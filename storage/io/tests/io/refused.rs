@@ -1,5 +1,5 @@
-//! io_uring refused by a seccomp filter, as container runtimes' default profiles do. The filter is this thread's and
-//! that of the threads it starts.
+//! Tests with io_uring denied by a seccomp filter, as in the default profiles of container runtimes. The filter applies
+//! to the test's thread and the threads that it starts.
 
 use std::collections::BTreeMap;
 use std::env::consts::ARCH;

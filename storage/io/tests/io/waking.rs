@@ -1,4 +1,5 @@
-//! Futures that other threads wake, that wake themselves, and whose wakers outlive them, on every device.
+//! Tests, on every backend, of futures that are woken by other threads, that wake themselves, or whose wakers outlive
+//! them.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -14,11 +15,11 @@ use redoubt_io::{Device, DiskStorage, IoBuf, LogDevice, Storage, Watch, lend_thr
 
 use crate::disk::devices;
 
-/// After this long a wake is lost: nothing here takes a hundredth of it.
+/// A wake-up is considered lost after this long. No test here takes a hundredth of it.
 const LOST: Duration = Duration::from_secs(60);
 
-/// Runs what `make` makes on a thread of its own, by the executor of a device, and gives its output, or nothing when
-/// none came. A future that sleeps on for ever keeps its thread, and not the test.
+/// Runs the future returned by `make` on a new thread, with the backend's executor. Returns its output, or `None` on
+/// timeout. A future that hangs blocks only its own thread, not the test.
 fn drive<F, M, T>(device: Device, make: M) -> Option<T>
 where
     M: FnOnce(DiskStorage) -> F + Send + 'static,
@@ -35,7 +36,7 @@ where
     wait_done.recv_timeout(LOST).ok()
 }
 
-/// What threads put in and one task takes out: a queue, and the waker of the task while it waits.
+/// A queue that several threads fill and one task drains, with the task's waker while it is waiting.
 #[derive(Default)]
 struct Inbox {
     requests: VecDeque<mpsc::Sender<()>>,
@@ -119,7 +120,7 @@ fn wakers_may_be_kept_cloned_and_dropped_by_other_threads() {
             let mut kept = Vec::new();
             for waker in taken {
                 waker.wake_by_ref();
-                // Twice, and from a clone: more wakes than anyone waits for.
+                // Wake a second time, from a clone, to produce redundant wake-ups.
                 let again = waker.clone();
                 again.wake();
                 kept.push(waker);
@@ -133,7 +134,7 @@ fn wakers_may_be_kept_cloned_and_dropped_by_other_threads() {
                     if !std::mem::take(&mut is_first) {
                         return Poll::Ready(());
                     }
-                    // More clones than sixteen bits count.
+                    // Create more clones than a 16-bit counter can hold.
                     (0..3).for_each(|_| give.send(context.waker().clone()).expect("the other thread waits"));
                     Poll::Pending
                 })
@@ -178,7 +179,8 @@ fn datagrams_and_deadlines_wake_a_task() {
         other.connect(own.local_addr().expect("bound")).expect("connected");
         own.set_nonblocking(true).expect("a socket");
         thread::spawn(move || {
-            // Two at a time, of which a turn takes one: what is left must wake the task again.
+            // Send two datagrams at a time while each poll receives only one, so that the second must wake the task
+            // again.
             for _ in 0..DATAGRAMS / 2 {
                 (0..2).for_each(|_| _ = other.send(b"ping").expect("sent"));
                 (0..2).for_each(|_| _ = other.recv(&mut [0; 4]).expect("echoed"));
@@ -214,7 +216,7 @@ fn a_dropped_write_keeps_its_buffer_and_a_full_queue_loses_nothing() {
             let log = storage.open_log("log", 2 * BLOCKS * 4096).await.expect("opens");
             let write = |block: u64, byte: u8| log.write_at(block * 4096, IoBuf::from_slice(&[byte; 4096]));
             (0..BLOCKS).for_each(|block| drop(write(block, 1).now_or_never()));
-            // These would be given the memory of the dropped ones, had it been freed.
+            // These writes would reuse the buffers of the dropped writes if those had been freed.
             try_join_all((BLOCKS..2 * BLOCKS).map(|block| write(block, 2))).await.expect("written");
             let all = log.read_at(0, log.len_bytes() as usize).await.expect("read");
             let (dropped, awaited) = all.split_at(all.len() / 2);

@@ -1,4 +1,4 @@
-//! The index of a chunk that is still being written: page to records, in memory.
+//! The in-memory index, from page to records, of a log chunk that is still being written.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -8,35 +8,37 @@ use redoubt_page::{Lsn, PageId, PgId, RecordOutline};
 use super::entry::IndexEntry;
 use super::page_hash::PageHash;
 
-/// No entry: the end of a page's list.
+/// Marks the end of a page's linked list of entries.
 const NONE: u32 = u32::MAX;
 const LINKS_PER_STEP: usize = 8192;
 
-/// The lowest and highest record of each protection group in a chunk, in the order of their numbers: whoever goes through
-/// them must come to the same end each time.
+/// The lowest and highest LSN of each protection group in a chunk. An ordered map, so that iteration is deterministic.
 pub type LsnRanges = BTreeMap<PgId, (Lsn, Lsn)>;
 
-/// Page to records of one chunk. Its size is bounded by the chunk's, as every entry has a record there.
+/// The in-memory index from page to records for one log chunk. The chunk's size bounds its size, because every entry
+/// has a record there.
 #[derive(Debug, Default)]
 pub struct ActiveIndex {
     entries: Vec<IndexEntry>,
     links: RefCell<Links>,
     ranges: LsnRanges,
-    /// Discard records that the shard has not taken yet.
+    /// The discard records that the shard has not collected yet.
     pub(super) discards: Vec<(PgId, PageId, Lsn)>,
 }
 
-/// The entries of each page as a list. A look-up brings the lists up to date, so a chunk that nobody reads needs none.
+/// A linked list of index entries for each page. The lists are built lazily on lookup, so a chunk that is never read
+/// needs none.
 #[derive(Debug, Default)]
 struct Links {
     /// The newest entry of each page.
     newest: HashMap<PageId, u32, PageHash>,
-    /// For each entry, the one before it of the same page.
+    /// For each entry, the previous entry of the same page.
     previous: Vec<u32>,
 }
 
 impl ActiveIndex {
-    /// An empty index with room for about as much as this one has, so that it need not grow while commits wait.
+    /// Returns an empty index with capacity for about as many entries as this one, so that it need not grow while
+    /// commits are waiting.
     pub fn successor(&self) -> Self {
         Self { entries: Vec::with_capacity(self.entries.len() + self.entries.len() / 8), ..Self::default() }
     }
@@ -47,7 +49,7 @@ impl ActiveIndex {
         widen(&mut self.ranges, pg, entry.lsn);
     }
 
-    /// Remembers a durable record if it is a discard.
+    /// Adds a durable record to `discards` if it is a discard record.
     pub fn note_discard(&mut self, record: &RecordOutline) {
         if record.is_discard {
             self.discards.push((record.header.pg, record.header.page_id, record.header.lsn));
@@ -59,17 +61,17 @@ impl ActiveIndex {
         self.entries.len()
     }
 
-    /// How many groups have records here.
+    /// Returns the number of protection groups that have records in this chunk.
     pub fn group_count(&self) -> usize {
         self.ranges.len()
     }
 
-    /// The lowest and highest record of each group.
+    /// Returns the lowest and highest LSN of each protection group.
     pub fn ranges(&self) -> &LsnRanges {
         &self.ranges
     }
 
-    /// Prepares some more entries for look-ups. Returns whether any are left.
+    /// Links another batch of entries into the per-page lists. Returns whether unlinked entries remain.
     pub fn link_some(&self) -> bool {
         let Links { newest, previous } = &mut *self.links.borrow_mut();
         for entry in self.entries[previous.len()..].iter().take(LINKS_PER_STEP) {
@@ -79,7 +81,7 @@ impl ActiveIndex {
         previous.len() < self.entries.len()
     }
 
-    /// Calls `visit` for each entry of the page, the one added last first.
+    /// Calls `visit` for each entry of the page, newest first.
     pub fn for_each_of(&self, page: PageId, mut visit: impl FnMut(&IndexEntry)) {
         while self.link_some() {}
         let Links { newest, previous } = &*self.links.borrow();
@@ -95,14 +97,14 @@ impl ActiveIndex {
         &self.entries
     }
 
-    /// The entries by page and, within a page, by record number.
+    /// Returns the entries sorted by page and then by LSN.
     pub fn sorted(&self) -> Vec<IndexEntry> {
         let mut entries: Vec<IndexEntry> = self.entries.clone();
         entries.sort_unstable_by_key(index_order);
         entries
     }
 
-    /// The entries of some pages, unsorted.
+    /// Returns the entries for a range of pages, unsorted.
     pub fn entries_in(&self, pages: &std::ops::Range<u64>) -> Vec<IndexEntry> {
         self.entries.iter().copied().filter(|entry| pages.contains(&entry.page.get())).collect()
     }
@@ -113,7 +115,7 @@ pub fn index_order(entry: &IndexEntry) -> (PageId, Lsn, u32) {
     (entry.page, entry.lsn, entry.first_sector)
 }
 
-/// Takes a record number into a group's range.
+/// Extends a protection group's LSN range to include `lsn`.
 pub fn widen(ranges: &mut LsnRanges, pg: PgId, lsn: Lsn) {
     let range = ranges.entry(pg).or_insert((lsn, lsn));
     *range = (range.0.min(lsn), range.1.max(lsn));

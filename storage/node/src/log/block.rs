@@ -1,8 +1,7 @@
-//! One block of the log: the unit that is written, checked and read.
+//! Log blocks: the unit in which the log is written, checksummed and read.
 //!
-//! A block starts on a sector boundary and is one node's copy. Everything needed to
-//! decide whether it is what it claims to be is in its header, so that a scan trusts nothing else: not a
-//! directory, not the block before it. The byte diagram is in this crate's README.
+//! A block starts on a sector boundary and is one node's copy. Its header contains everything needed to validate it, so
+//! a scan depends on no directory or preceding block. The byte diagram is in this crate's README.
 
 use redoubt_crypto::{Cipher, TRAILER_BYTES};
 use redoubt_protocol::NodeId;
@@ -11,9 +10,9 @@ use super::bytes::{u16_at, u32_at, u64_at};
 use super::entry::CopySet;
 use super::position::{Lap, LogId, LogPosition};
 
-/// What a device is assumed to write whole or not at all, in bytes.
+/// The size of a sector, which a device is assumed to write atomically.
 pub const SECTOR_BYTES: usize = 512;
-/// Bytes of a block before its payload.
+/// The size of a block's header.
 pub const HEADER_BYTES: usize = 96;
 /// The most nodes one log can host: each has a counter in every header.
 pub const MAX_NODES: usize = 8;
@@ -26,11 +25,11 @@ const CHECKED_FROM: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum BlockKind {
-    /// A part of the node's state as it was when the lap began; its first blocks in every lap.
+    /// Part of the node's state at the start of the chunk's generation. These are a node's first blocks in every chunk.
     State = 1,
-    /// Redo records, with the points that travelled with them.
+    /// Redo records, with the positions (VDL, read floor) that were sent with them.
     Records = 2,
-    /// What changed of the node's state since the lap began: a segment's promises, say.
+    /// Changes to the node's state since the generation began, such as a segment's epochs.
     Items = 3,
 }
 
@@ -45,63 +44,66 @@ impl BlockKind {
     }
 }
 
-/// Everything before a block's payload, except magic and checksum.
+/// The fields of a block's header, except the magic number and checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockHeader {
-    /// The log this block was written to; blocks of an earlier log in the same file differ in it.
+    /// The ID of the log that this block was written to. It distinguishes the blocks of an earlier log in the same
+    /// file.
     pub log_id: LogId,
-    /// How many chunks the log had begun when this block's chunk was begun.
+    /// The generation of the block's chunk: the number of chunks that the log had started when that chunk was started.
     pub lap: Lap,
-    /// Where in the file the block was meant to go, in bytes: a misdirected write betrays itself.
+    /// The byte offset at which the block was meant to be written, used to detect misdirected writes.
     pub offset: u64,
-    /// Everything below this position was flushed when the block was made.
+    /// Everything below this log position was already flushed when the block was created.
     pub flushed: LogPosition,
-    /// The same in all copies: the first one's sector in the chunk, and above bit 32 the sectors from one to the next.
-    /// Without `holders`, the segment of the records.
+    /// The same in all copies. The low 32 bits are the first copy's sector in the chunk, and the high bits are the
+    /// stride between copies, in sectors. If `holders` is empty, this is the records' segment ID instead.
     pub origin: u64,
-    /// The nodes whose block this is. Empty in formats 2 and 3, where a copy serves only its own node.
+    /// The nodes that this block belongs to. Empty in formats 2 and 3, where a copy is valid only for its own node.
     pub holders: CopySet,
     /// The node that stores the block.
     pub node: NodeId,
-    /// What the payload is.
+    /// The type of the payload.
     pub kind: BlockKind,
     /// Bytes of payload, with the cipher's trailer if it is encrypted.
     pub length: u32,
-    /// How many blocks this node had in this lap before this one.
+    /// The number of blocks that this node wrote earlier in this generation.
     pub sequence: u32,
-    /// Bytes of the records before they were packed; zero when the payload is as it is. See `packing`.
+    /// The uncompressed size of the records, or zero if the payload is not compressed. See `compression`.
     pub plain_bytes: u32,
-    /// For each node of the log, how many of its blocks in this lap were flushed when this one was made.
+    /// For each node of the log, how many of its blocks in this generation were already flushed when this block was
+    /// created.
     pub flushed_blocks: [u32; MAX_NODES],
 }
 
-/// Why bytes are not a block. Corrupt is not absent: see `scan`.
+/// The reason why bytes could not be decoded as a block. `scan` treats a corrupt block differently from a missing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlockError {
     /// Too few bytes, no magic, or a length that reaches past the end.
     NotABlock,
-    /// A block's beginning, but its checksum does not match.
+    /// A block starts here, but its checksum does not match.
     Damaged,
 }
 
-/// Bytes a block with this much payload takes up in the log: header and payload in whole sectors.
+/// Returns the log space taken by a block with this payload size: header and payload, rounded up to whole sectors.
 pub const fn block_bytes(payload_bytes: usize) -> usize {
     (HEADER_BYTES + payload_bytes).div_ceil(SECTOR_BYTES) * SECTOR_BYTES
 }
 
-/// How long the block at the start of `bytes` says it is, in whole sectors; nothing checks that yet.
+/// Returns the size of the block at the start of `bytes` according to its unverified header, rounded up to whole
+/// sectors.
 pub fn claimed_bytes(bytes: &[u8]) -> Option<usize> {
     (bytes.len() >= HEADER_BYTES && u32_at(bytes, 0) == MAGIC)
         .then(|| block_bytes(u32_at(bytes, 52) as usize))
 }
 
-/// What a log's cipher adds to each payload.
+/// Returns the number of bytes that encryption adds to each payload.
 pub fn trailer_bytes(cipher: Option<&Cipher>) -> usize {
     cipher.map_or(0, |_| TRAILER_BYTES)
 }
 
-/// Decrypts the payload of a block that was decoded, in place, and says how long it is then. Nothing if it is not the one that
-/// was written under this header.
+/// Decrypts the payload of a decoded block in place, and returns its plaintext length. Returns `None` if the payload
+/// was not written with this header.
 pub fn decrypt(cipher: Option<&Cipher>, block: &mut [u8]) -> Option<usize> {
     let (header, payload) = block.split_at_mut(HEADER_BYTES);
     let Some(cipher) = cipher else { return Some(payload.len()) };
@@ -109,12 +111,12 @@ pub fn decrypt(cipher: Option<&Cipher>, block: &mut [u8]) -> Option<usize> {
 }
 
 impl BlockHeader {
-    /// Where the first copy lies in its chunk, and the stride, in bytes.
+    /// Returns the offset of the first copy in its chunk, and the stride between copies, in bytes.
     pub(super) fn first_and_stride(&self) -> (usize, usize) {
         (self.origin as u32 as usize * SECTOR_BYTES, (self.origin >> 32) as usize * SECTOR_BYTES)
     }
 
-    /// Writes what all copies have in common; [`Self::finish_copy`] adds the rest.
+    /// Writes the header fields that are the same in all copies. [`Self::finish_copy`] writes the rest.
     pub(super) fn encode_common(&self, out: &mut [u8]) {
         let out = &mut out[..HEADER_BYTES];
         out[0..4].copy_from_slice(&MAGIC.to_le_bytes());
@@ -131,7 +133,8 @@ impl BlockHeader {
         }
     }
 
-    /// Makes the common header and the payload at the start of `out` this node's copy: encrypted, and with its checksum.
+    /// Turns the common header and payload at the start of `out` into this node's copy, by adding the per-copy fields,
+    /// encrypting, and computing the checksum.
     #[inline]
     pub(super) fn finish_copy(&self, cipher: Option<&Cipher>, out: &mut [u8]) {
         let out = &mut out[..HEADER_BYTES + self.length as usize];
@@ -146,10 +149,10 @@ impl BlockHeader {
         out[CRC_AT..CHECKED_FROM].copy_from_slice(&crc.to_le_bytes());
     }
 
-    /// Reads the block at the start of `bytes`, which may go on behind it.
+    /// Decodes the block at the start of `bytes`, which may extend beyond it.
     ///
     /// # Errors
-    /// `NotABlock` when no block begins here, `Damaged` when one does but its checksum does not match.
+    /// `NotABlock` when no block starts here, and `Damaged` when one does but its checksum does not match.
     pub fn decode(bytes: &[u8]) -> Result<(Self, &[u8]), BlockError> {
         if bytes.len() < HEADER_BYTES || u32_at(bytes, 0) != MAGIC {
             return Err(BlockError::NotABlock);

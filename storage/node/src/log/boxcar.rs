@@ -1,5 +1,6 @@
-//! The payload of a block of records: a directory, then the batches of any number of protection groups (SIGMOD 2018,
-//! section 2.2). It names every holder's segment, so that any copy serves all of them.
+//! The payload of a block of records: a directory, followed by batches from any number of protection groups (the boxcar
+//! of SIGMOD 2018, section 2.2). The directory lists every holder's segment, so any copy of the block is valid for all
+//! holders.
 
 use std::ops::Range;
 
@@ -10,17 +11,17 @@ use super::block::{BlockHeader, MAX_NODES};
 use super::bytes::u64_at;
 use super::ring::Group;
 
-/// In formats 2 and 3 a block has one batch, behind four positions.
+/// In formats 2 and 3, a block has one batch, preceded by four 8-byte positions.
 const OLD_DIRECTORY_BYTES: usize = 32;
 
-/// One batch of a block.
+/// One batch of records within a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Each holder's segment, by its place in the log.
+    /// Each holder's segment, indexed by node slot.
     pub segments: [SegmentId; MAX_NODES],
-    /// What travelled with the records.
+    /// The positions that were sent with the records.
     pub positions: Positions,
-    /// Where the records are in the unpacked payload. Empty for positions alone.
+    /// The byte range of the records in the uncompressed payload. Empty if the batch carries only positions.
     pub records: Range<usize>,
 }
 
@@ -50,7 +51,7 @@ pub(super) fn put_directory(groups: &[Group], out: &mut Vec<u8>) {
     out[start..][..size_of::<u16>()].copy_from_slice(&len_bytes.to_le_bytes());
 }
 
-/// Where the records begin in a payload.
+/// Returns the offset at which the records start in a payload.
 pub(super) fn records_at(header: &BlockHeader, payload: &[u8]) -> usize {
     match header.holders.is_empty() {
         true => OLD_DIRECTORY_BYTES,
@@ -58,7 +59,7 @@ pub(super) fn records_at(header: &BlockHeader, payload: &[u8]) -> usize {
     }
 }
 
-/// The batches of an unpacked payload. Nothing if it is malformed.
+/// Decodes the batches of an uncompressed payload. Returns `None` if it is malformed.
 pub fn parts(header: &BlockHeader, payload: &[u8]) -> Option<Vec<Part>> {
     let mut at = records_at(header, payload);
     let directory = payload.get(..at)?;
@@ -88,7 +89,7 @@ fn positions([epoch, lsns @ ..]: [u64; 4]) -> Positions {
     Positions { volume_epoch: VolumeEpoch::new(epoch), vdl, pg_tail, read_floor }
 }
 
-/// LEB128.
+/// Reads an unsigned LEB128 integer from the front of `bytes`.
 fn take_number(bytes: &mut &[u8]) -> Option<u64> {
     let digits = bytes.split_off(..=bytes.iter().position(|byte| *byte < 0x80)?)?;
     Some(digits.iter().rev().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f)))

@@ -1,4 +1,4 @@
-//! Little-endian numbers at fixed places of a checked buffer.
+//! Reads little-endian integers at fixed offsets of an already validated buffer.
 
 /// The 16-bit number at `at`.
 pub fn u16_at(bytes: &[u8], at: usize) -> u16 {

@@ -1,4 +1,5 @@
-//! Which pages have records in the log, a stretch at a time. The indexes of a full log have tens of millions of entries.
+//! Finds the pages that have records in the log, one page range at a time, because the indexes of a full log have tens
+//! of millions of entries.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -12,7 +13,7 @@ use super::error::LogError;
 use super::ring::{Chunk, ChunkIndex, Log};
 use crate::signal::step_back;
 
-/// Blocks of indexes that are read before the shard's other work has its turn.
+/// The number of index blocks read before yielding to the shard's other work.
 const BLOCKS_PER_TURN: usize = 64;
 
 /// All pages of a range that have records.
@@ -22,7 +23,7 @@ pub(crate) struct ChangedPages {
 }
 
 impl ChangedPages {
-    /// Shortens the range if it would have more than `most` pages.
+    /// Adds the entries' pages, shrinking the range if it would contain more than `limit` pages.
     fn add<'a>(&mut self, entries: impl Iterator<Item = &'a IndexEntry>, most: usize) {
         let mut previous = None;
         for page in entries.map(|entry| entry.page).filter(|page| previous.replace(*page) != Some(*page)) {
@@ -34,7 +35,7 @@ impl ChangedPages {
 }
 
 impl<S: Storage> Log<S> {
-    /// The first `most` pages of a range that have wanted records in these chunks.
+    /// Returns the first `limit` pages of a range that have records in these chunks that match `filter`.
     pub(crate) async fn changed_pages(
         &self,
         chunks: Vec<Rc<Chunk>>,

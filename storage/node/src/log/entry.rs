@@ -1,16 +1,16 @@
-//! Where the copies of one record are: the entry of every index of the log.
+//! The log's index entry, which locates all copies of one record.
 
 use redoubt_page::{Lsn, PageId};
 
 use super::block::SECTOR_BYTES;
 
-/// The nodes of a log that hold a copy, by their places in its list of nodes.
+/// The set of nodes that hold a copy of a block, by their slots in the log's node list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(transparent)]
 pub struct CopySet(u8);
 
 impl CopySet {
-    /// A set from its bits; bit `n` stands for the node in place `n`.
+    /// Creates a set from a bitmask in which bit `n` represents the node in slot `n`.
     pub const fn new(bits: u8) -> Self {
         Self(bits)
     }
@@ -20,12 +20,12 @@ impl CopySet {
         self.0
     }
 
-    /// Adds the node in this place.
+    /// Adds the node in this slot.
     pub fn insert(&mut self, slot: usize) {
         self.0 |= 1 << slot;
     }
 
-    /// Whether the node in this place holds a copy.
+    /// Whether the node in this slot holds a copy.
     pub const fn contains(self, slot: usize) -> bool {
         self.0 & (1 << slot) != 0
     }
@@ -40,12 +40,12 @@ impl CopySet {
         self.0 == 0
     }
 
-    /// Which of the copies, in the order in which they lie, is that of the node in this place.
+    /// Returns the index of this slot's copy among all copies, in on-disk order.
     pub const fn rank(self, slot: usize) -> usize {
         (self.0 & ((1 << slot) - 1)).count_ones() as usize
     }
 
-    /// The places of the nodes that hold a copy, ascending.
+    /// Returns the slots of the nodes that hold a copy, in ascending order.
     pub fn slots(self) -> impl Iterator<Item = usize> {
         let mut rest = self.0;
         std::iter::from_fn(move || {
@@ -56,20 +56,21 @@ impl CopySet {
     }
 }
 
-/// One record in one chunk: which page it changes, and where each of its copies lies.
+/// The index entry for one record in a chunk: the page that it changes, and the location of its copies.
 ///
-/// The copies of a block lie behind one another at a fixed stride, so that one entry serves all nodes.
+/// The copies of a block follow each other at a fixed stride, so one entry covers all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexEntry {
     /// The page the record changes.
     pub page: PageId,
-    /// The record's number.
+    /// The record's LSN.
     pub lsn: Lsn,
-    /// The nodes that hold it.
+    /// The nodes that hold a copy of the record.
     pub copies: CopySet,
     /// The sector, counted from the chunk's start, at which the first copy of the block begins.
     pub first_sector: u32,
-    /// Sectors from one copy to the next. Zero if a scan missed some, and one serves all nodes.
+    /// The number of sectors from one copy to the next. Zero if a scan found some copies missing, in which case one
+    /// copy is used for all nodes.
     pub stride_sectors: u32,
     /// Bytes of the block's payload.
     pub payload_bytes: u32,
@@ -87,7 +88,7 @@ impl IndexEntry {
         (self.first_sector as usize + self.copies.rank(slot) * self.stride_sectors as usize) * SECTOR_BYTES
     }
 
-    /// The entry as it is stored.
+    /// Encodes the entry in its on-disk format.
     pub fn encode(&self) -> [u8; ENTRY_BYTES] {
         let mut out = [0; ENTRY_BYTES];
         let page_and_copies = self.page.get() << 8 | u64::from(self.copies.get());
@@ -100,7 +101,7 @@ impl IndexEntry {
         out
     }
 
-    /// Reads a stored entry; its checksum is that of the index block it lies in.
+    /// Decodes a stored entry. It is covered by the checksum of its index block.
     pub fn decode(bytes: &[u8; ENTRY_BYTES]) -> Self {
         let page_and_copies = super::bytes::u64_at(bytes, 0);
         Self {

@@ -1,23 +1,24 @@
-//! What can go wrong with a log.
+//! Log errors.
 
 use std::io;
 
-/// Why the log did not do what it was asked.
+/// An error from a log operation.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// A write or a flush failed. What is durable is unknown; this log is dead and nothing is tried again.
+    /// A write or flush failed. It is unknown what is durable, so the log is unusable from now on and nothing is
+    /// retried.
     #[error("the log failed: {0}")]
     Failed(io::Error),
-    /// The log failed before.
+    /// The log is unusable because of an earlier failure.
     #[error("the log is dead after a failed flush")]
     Dead,
-    /// No chunk is free and the file may not grow, or the device has no room for it to.
+    /// No chunk is free, and the log is at its size limit or the device is full.
     #[error("no space left in the log")]
     Full,
-    /// The state of the nodes, this many bytes, leaves no room for records in a chunk.
+    /// The nodes' state, which has this many bytes, leaves no space for records in a chunk.
     #[error("the chunks of the log are too small for {0} bytes of node state")]
     ChunkTooSmall(usize),
-    /// One copy of a block is not what was written.
+    /// One copy of a block is corrupt.
     #[error("a block of the log is damaged")]
     Rot,
     /// Reading failed.
@@ -26,7 +27,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// The error for a failure to grow: having no room is not a failure of the log.
+    /// Converts an error from growing the log. Running out of space gives `Full`, which is not fatal.
     pub(super) fn from_growing(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::Full,

@@ -1,6 +1,7 @@
-//! The records that were appended last, in memory.
+//! An in-memory cache of the most recently appended records.
 //!
-//! The log is written past the page cache. Without this the whole log would be read back from the device, a block at a time.
+//! Log writes bypass the page cache, so without this cache the whole log would be read back from the device, one block
+//! at a time.
 
 use std::collections::VecDeque;
 
@@ -11,48 +12,51 @@ use super::entry::IndexEntry;
 use super::position::Lap;
 use super::ring::{Group, Log};
 
-/// The memory is divided into so many buffers. When all are full, the oldest is used again.
+/// The number of buffers that the cache is divided into. When all are full, the oldest is reused.
 const BUFFERS: usize = 8;
-/// A small memory has fewer, larger ones.
+/// The minimum buffer size. A small cache uses fewer buffers instead.
 const MIN_BUFFER_BYTES: usize = 2048;
-/// A record of this size fills its page. A load may take two for that.
+/// A record of at least this size is assumed to fill its page. A bulk load may use two such records per page.
 const FILLING_BYTES: usize = PAGE_BYTES / 3;
-/// A block with more records is no part of a load, and is not searched for such a record.
+/// A block with more records than this is not part of a bulk load, and is not searched for page-filling records.
 const MAX_LOAD_RECORDS: u32 = 64;
-/// A load's pages are stored when so many buffers have followed theirs. A smaller load leaves its pages to coalescing.
+/// A bulk load's pages are stored once this many newer buffers have been started. Smaller loads leave their pages to
+/// normal coalescing.
 const DUE_AFTER_BUFFERS: usize = 3;
-/// So many of the oldest buffers could be used again before their pages are made.
+/// This many of the oldest buffers are skipped, because they could be reused before their pages are materialised.
 const EXPIRING_BUFFERS: usize = 1;
 
-/// A page, and the record that filled it.
+/// A page filled by a bulk load, and the record that filled it.
 #[derive(Clone, Copy, Debug)]
 pub struct FilledPage {
-    /// Its group.
+    /// The page's protection group.
     pub pg: PgId,
     /// The page.
     pub page: PageId,
-    /// The record.
+    /// The LSN of the record that filled the page.
     pub lsn: Lsn,
 }
 
 pub(super) struct Fresh {
     buffer_bytes: usize,
     max_buffers: usize,
-    /// The newest first.
+    /// The buffers, newest first.
     buffers: VecDeque<Buffer>,
 }
 
 #[derive(Default)]
 struct Buffer {
     records: Vec<u8>,
-    /// In rising order: a batch's lap, first sector and offset in the payload, and where it begins here.
+    /// For each batch, in ascending order: its generation, first sector and payload offset, and its offset in
+    /// `records`.
     blocks: Vec<((Lap, u32, u32), usize)>,
-    /// Those that nobody has taken yet.
+    /// The filled pages that `take_filled_pages` has not returned yet.
     filled: Vec<FilledPage>,
 }
 
 impl Buffer {
-    /// Splits of index pages among ordinary changes make no load.
+    /// Whether the buffer consists mostly of page-filling records. Occasional index page splits among ordinary changes
+    /// do not count as a bulk load.
     fn is_load(&self) -> bool {
         self.filled.len() * PAGE_BYTES * 2 > self.records.len()
     }
@@ -64,7 +68,7 @@ impl Fresh {
         Self { buffer_bytes: max_bytes / max_buffers, max_buffers, buffers: [Buffer::default()].into() }
     }
 
-    /// Keeps the records of a batch that is durable.
+    /// Caches the records of a durable batch.
     pub(super) fn add(&mut self, lap: Lap, first_sector: u32, records_at: u32, group: &Group) {
         let records = &group.body[..];
         if records.is_empty() || records.len() > self.buffer_bytes {
@@ -92,7 +96,7 @@ impl Fresh {
         }
     }
 
-    /// Bytes that begin with an entry's record, if it is still here.
+    /// Returns a slice that starts with the entry's record, if the record is still cached.
     pub(super) fn record(&self, lap: Lap, entry: &IndexEntry) -> Option<&[u8]> {
         let wanted = (lap, entry.first_sector, entry.record_at);
         let buffer = self
@@ -106,7 +110,7 @@ impl Fresh {
         ((found_lap, sector) == (lap, entry.first_sector) && !record.is_empty()).then_some(record)
     }
 
-    /// The oldest buffer whose pages should be stored now.
+    /// Returns the index of the oldest buffer whose pages should be stored now.
     fn due(&self) -> Option<usize> {
         (DUE_AFTER_BUFFERS..self.buffers.len().min(BUFFERS - EXPIRING_BUFFERS))
             .rfind(|at| self.buffers[*at].is_load())
@@ -120,7 +124,7 @@ impl<S: Storage> Log<S> {
         fresh.buffers[fresh.due()?].filled.last().copied()
     }
 
-    /// Some pages of a large load, whose records will soon have left memory.
+    /// Takes the next pages of a bulk load whose records are about to be evicted from the cache.
     pub fn take_filled_pages(&self) -> Vec<FilledPage> {
         let mut fresh = self.fresh.borrow_mut();
         fresh.due().map(|at| std::mem::take(&mut fresh.buffers[at].filled)).unwrap_or_default()

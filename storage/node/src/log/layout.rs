@@ -1,8 +1,8 @@
-//! Where the blocks of one write lie.
+//! The on-disk layout of the blocks in one log write.
 //!
-//! Neighbouring blocks with the same holders are a *run*. A run is written once for each holder, in *lanes* at a fixed stride.
-//! States and items have one holder, and two lanes in a shared log. The first and the last lane share no device block, so
-//! one of them is whole whichever device block is lost.
+//! Consecutive blocks with the same holders form a *run*. A run is written once per holder, and these copies are the
+//! *lanes*, spaced at a fixed stride. State and item blocks have one holder, but get two lanes in a shared log. The
+//! first and last lanes share no device block, so one of them survives the loss of any single device block.
 
 use std::ops::Range;
 
@@ -14,15 +14,15 @@ use super::boxcar::put_directory;
 use super::entry::{CopySet, IndexEntry};
 use super::ring::{BLOCK_PAYLOAD_BYTES, Group, LogShape};
 
-/// What a batch counts beside its records when blocks are filled. It bounds the directory.
+/// The overhead charged for each batch when batches are combined into a block. It bounds the size of the directory.
 const PART_BYTES: usize = 64;
 
-/// A block and the places of its copies, in bytes from the chunk's start.
+/// The position of a block and its copies, in bytes from the chunk's start.
 #[derive(Default)]
 pub(super) struct Placed {
-    /// Which of the write's groups it holds.
+    /// The range of write groups that the block contains.
     pub(super) groups: Range<usize>,
-    /// Where its directory is among those of the layout.
+    /// The range of the block's directory in `WriteLayout::directories`.
     pub(super) directory: Range<usize>,
     pub(super) payload_bytes: usize,
     pub(super) at: usize,
@@ -30,22 +30,23 @@ pub(super) struct Placed {
     pub(super) lanes: usize,
 }
 
-/// How often a block is written in a log of so many nodes.
+/// Returns the number of copies of a block that are written in a log shared by `nodes` nodes.
 pub(super) fn lanes(kind: BlockKind, holders: CopySet, nodes: usize) -> usize {
     if kind == BlockKind::Records { holders.len() } else { nodes.min(2) }
 }
 
-/// The blocks of one write. It is worked out once, for measuring, encoding and indexing; its vectors are used again.
+/// The layout of the blocks in one write. It is computed once, and used for sizing, encoding and indexing. Its vectors
+/// are reused.
 #[derive(Default)]
 pub(super) struct Layout {
     pub(super) blocks: Vec<Placed>,
     directories: Vec<u8>,
-    /// Where the write ends: on a device block's boundary (rule 3).
+    /// The end offset of the write, aligned to a device block (rule 3).
     pub(super) end: usize,
 }
 
 impl Layout {
-    /// Becomes that of a write that begins at `at`.
+    /// Computes the layout of a write that starts at offset `at`, replacing the previous layout.
     pub(super) fn lay_out(&mut self, shape: &LogShape, groups: &[Group], mut at: usize) {
         self.blocks.clear();
         self.directories.clear();
@@ -65,7 +66,7 @@ impl Layout {
         self.end = at;
     }
 
-    /// Returns the bytes that it takes in a lane.
+    /// Adds a block to the layout, and returns the space that it takes in one lane.
     fn push_block(&mut self, shape: &LogShape, block: &[Group], at: usize, lanes: usize) -> usize {
         let directory_at = self.directories.len();
         if block[0].kind == BlockKind::Records {
@@ -98,7 +99,7 @@ impl Layout {
     }
 }
 
-/// Batches that are not packed share blocks.
+/// Splits a run into blocks. Consecutive uncompressed batches share a block.
 fn blocks(mut run: &[Group]) -> impl Iterator<Item = &[Group]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
@@ -120,7 +121,7 @@ impl Placed {
         (self.at / SECTOR_BYTES) as u32
     }
 
-    /// Adds records that begin at `record_at` in the payload to an index.
+    /// Adds the block's records, which start at `record_at` in the payload, to an index.
     pub(super) fn index(
         &self,
         index: &mut ActiveIndex,

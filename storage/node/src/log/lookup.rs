@@ -22,12 +22,12 @@ use super::ring::{CHUNKS_AT_ONCE, COPY_STEP_BYTES, Chunk, ChunkIndex, Log};
 use super::sealed::{INDEX_BLOCK_BYTES, read_index_block};
 use crate::slice::{sort_by_key, sort_by_number, yield_if_due};
 
-/// A record that was found: the chunk it lies in, which stays as it is while this exists, and where.
+/// The location of a record in the log. Holding this value keeps its chunk from being recycled.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// The chunk.
+    /// The chunk that contains the record.
     pub chunk: Rc<Chunk>,
-    /// The record's place.
+    /// The record's position in the chunk.
     pub entry: IndexEntry,
 }
 
@@ -40,14 +40,14 @@ pub struct BlockCopy {
 
 #[derive(Debug)]
 enum Payload {
-    /// As it was read, with so many bytes of payload.
+    /// The block as it was read, and the length of its payload.
     Plain(IoBuf, usize),
-    /// The payload alone, its records unpacked.
+    /// The payload alone, with its records decompressed.
     Unpacked(Vec<u8>),
 }
 
 impl BlockCopy {
-    /// Its batches; none if it is malformed.
+    /// Returns the block's batches, or an empty list if the block is malformed.
     pub fn parts(&self) -> Vec<Part> {
         parts(&self.header, self.payload()).unwrap_or_default()
     }
@@ -62,11 +62,11 @@ impl BlockCopy {
 }
 
 impl<S: Storage> Log<S> {
-    /// Every place of a record of this page with a number in `(above, upto]`, in rising order of numbers.
-    /// A record that was written more than once is there more than once, the newest place first.
+    /// Returns the locations of this page's records with LSNs in `(above, upto]`, in ascending LSN order. A record that
+    /// was written more than once appears more than once, newest location first.
     ///
     /// # Errors
-    /// When the device fails. A damaged index is no error: it is made again from the records.
+    /// When the device fails. A damaged index is not an error: it is rebuilt from the records.
     pub async fn find(&self, pg: PgId, page: PageId, above: Lsn, upto: Lsn) -> Result<Vec<Found>, LogError> {
         let wanted = |entry: &IndexEntry| entry.page == page && entry.lsn > above && entry.lsn <= upto;
         let (mut found, mut blocks) = (Vec::new(), Vec::new());
@@ -97,7 +97,7 @@ impl<S: Storage> Log<S> {
         Ok(found)
     }
 
-    /// The chunks that may hold records of the group with numbers in `(above, upto]`, oldest first.
+    /// Returns the chunks that may hold the protection group's records with LSNs in `(above, upto]`, oldest first.
     pub fn chunks_with(&self, pg: PgId, above: Lsn, upto: Lsn) -> Vec<Rc<Chunk>> {
         let ring = self.ring.borrow();
         let overlaps =
@@ -105,7 +105,7 @@ impl<S: Storage> Log<S> {
         ring.chunks.iter().filter(overlaps).map(Rc::clone).collect()
     }
 
-    /// All entries of a chunk, by page and record number.
+    /// Returns all index entries of a chunk, sorted by page and LSN.
     ///
     /// # Errors
     /// As `find`.
@@ -113,7 +113,7 @@ impl<S: Storage> Log<S> {
         self.entries_in(chunk, &(0..u64::MAX)).await
     }
 
-    /// Those of some pages.
+    /// Returns a chunk's index entries for a range of pages.
     ///
     /// # Errors
     /// As `find`.
@@ -135,7 +135,8 @@ impl<S: Storage> Log<S> {
         Ok(entries)
     }
 
-    /// The entries of one index block of a full chunk; made again from a scan when they are damaged.
+    /// Returns the entries of one index block of a sealed chunk. If the block is damaged, they are rebuilt by scanning
+    /// the chunk.
     pub(super) async fn index_block(
         &self,
         chunk: &Rc<Chunk>,
@@ -153,25 +154,26 @@ impl<S: Storage> Log<S> {
         if let Some(entries) = self.recent_entries.get((lap, at), read).await {
             return Ok(entries);
         }
-        // The whole chunk's entries are in rising order as those of the block would be; the caller filters.
+        // Return the whole chunk's entries. They are sorted like those of one block, and the caller filters them.
         let (bytes, scan) = self.scan_chunk(chunk.place, chunk.lap, chunk.data_end.get()).await?;
         Ok(Rc::new(self.index_of_scan(&bytes, &scan).sorted()))
     }
 
-    /// Bytes that begin with a record, if this node has it and it is among those that were appended last.
+    /// Returns a slice that starts with the record, if this node holds it and it is in the cache of recently appended
+    /// records.
     pub fn fresh_record(&self, found: &Found, slot: usize) -> Option<Ref<'_, [u8]>> {
         let record =
             Ref::filter_map(self.fresh.borrow(), |fresh| fresh.record(found.chunk.lap, &found.entry));
         record.ok().filter(|_| found.entry.copies.contains(slot))
     }
 
-    /// This node's copy of the block an entry leads to, if it is what was written there.
+    /// Reads and verifies this node's copy of the block that an index entry points to.
     ///
     /// # Errors
-    /// `Rot` when it is not, `Unreadable` when the device fails to read.
+    /// `Corrupt` when verification fails, and `Unreadable` when the device fails to read.
     ///
     /// # Panics
-    /// When the entry says that the node has no copy.
+    /// When the entry has no copy for this node.
     pub async fn read_copy(
         &self,
         chunk: &Rc<Chunk>,
@@ -185,13 +187,13 @@ impl<S: Storage> Log<S> {
         if let Some(copy) = self.recent_copies.get((chunk.lap, at), read).await {
             return Ok(copy);
         }
-        // Once more, for the reason; what failed in passing is there now.
+        // Read again to get the error. If the failure was transient, this succeeds.
         let (buffer, _) = self.read(chunk.place, at, len).await?;
         written.check(buffer).map(Rc::new)
     }
 
-    /// The same for several entries of one chunk, of which each may be rotten alone. They are read together, at most
-    /// [`redoubt_io::SHIPMENT_BYTES`].
+    /// Like `read_copy`, for several entries of one chunk, with a separate result for each. They are read in one
+    /// request of at most [`redoubt_io::MAX_BULK_READ_BYTES`].
     ///
     /// # Errors
     /// `Unreadable` when the device fails to read.
@@ -223,7 +225,7 @@ impl<S: Storage> Log<S> {
         Ok(copies)
     }
 
-    /// What the block that an entry leads to says of itself.
+    /// Returns the header values expected in the block that an index entry points to.
     fn written(&self, chunk: &Chunk, entry: &IndexEntry, slot: usize) -> Written {
         Written {
             log_id: self.shape.log_id,
@@ -237,7 +239,7 @@ impl<S: Storage> Log<S> {
     }
 }
 
-/// What tells the block that was written at a place from whatever else may be read there.
+/// The values that distinguish the block written at a position from anything else that might be read there.
 #[derive(Clone, Copy)]
 struct Written {
     log_id: LogId,
@@ -275,7 +277,7 @@ impl Written {
 }
 
 impl Chunk {
-    /// Whether its index is on the device.
+    /// Whether the chunk's index has been written to disk.
     pub fn is_sealed(&self) -> bool {
         matches!(&*self.index.borrow(), ChunkIndex::Sealed(_))
     }
@@ -293,7 +295,7 @@ impl Chunk {
         Some(self.open_index()?.successor())
     }
 
-    /// The sorted entries and the ranges of a full chunk, unless it is sealed.
+    /// Returns the sorted entries and the LSN ranges of a full chunk, or `None` if it is already sealed.
     pub(super) async fn sort_open_index(&self) -> Option<(Vec<IndexEntry>, LsnRanges)> {
         const STEP: usize = COPY_STEP_BYTES / size_of::<IndexEntry>();
         let count = self.open_index()?.entry_count();
@@ -320,7 +322,7 @@ impl Chunk {
         Some((entries, self.open_index()?.ranges().clone()))
     }
 
-    /// The lowest and highest record of a group in the chunk.
+    /// Returns the lowest and highest LSN of a protection group in the chunk.
     pub fn range_of(&self, pg: PgId) -> Option<(Lsn, Lsn)> {
         match &*self.index.borrow() {
             ChunkIndex::Open(index) => index.ranges().get(&pg).copied(),
@@ -328,7 +330,7 @@ impl Chunk {
         }
     }
 
-    /// The lowest and highest record of every group in the chunk.
+    /// Returns the lowest and highest LSN of every protection group in the chunk.
     pub fn ranges(&self) -> Vec<(PgId, Lsn, Lsn)> {
         let list = |ranges: &LsnRanges| ranges.iter().map(|(pg, (low, high))| (*pg, *low, *high)).collect();
         match &*self.index.borrow() {

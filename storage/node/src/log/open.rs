@@ -1,4 +1,4 @@
-//! Opening a log: from the indexes of its full chunks and a scan of the few that have none.
+//! Opens a log by reading the indexes of its sealed chunks and scanning the few chunks that have no index.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -22,38 +22,38 @@ use super::scan::{ChunkPlace, FoundBlock, Scan, scan};
 use super::sealed::{Footer, SealedIndex};
 use crate::unreadable::salvage;
 
-/// What is read of a chunk to see which lap it is in.
+/// How much of a chunk is read to find its generation.
 const HEAD_BYTES: usize = 4096;
-/// The same in a shared log: two blocks of state, in case the write of the first was lost.
+/// Like `HEAD_BYTES`, for a shared log. It covers two state blocks, in case the write of the first was lost.
 const SHARED_HEAD_BYTES: usize = 40 << 10;
-/// Index blocks that are kept in memory for each block of records: a page that is looked up has one in most chunks.
+/// How many index blocks are cached per cached record block. A page lookup reads one index block in most chunks.
 const INDEX_BLOCKS_FOR_EACH: usize = 4;
-/// What is read of one that seems never to have been begun.
+/// How much of an apparently unused chunk is read to confirm that it is blank.
 const FIRST_BYTES: usize = 64 << 10;
 
 /// A chunk that was scanned because it has no index.
 pub struct Scanned {
-    /// Its lap.
+    /// The chunk's generation.
     pub lap: Lap,
-    /// Its bytes.
+    /// The chunk's contents.
     pub bytes: IoBuf,
-    /// The blocks in them.
+    /// The blocks found in `bytes`.
     pub scan: Scan,
 }
 
 impl<S: Storage> Log<S> {
-    /// Makes a log of its first chunk, which nothing is written to before `begin_lap`.
+    /// Creates a log with one chunk file. Nothing is written to it until `begin_generation`.
     ///
     /// # Errors
-    /// When the storage fails or has no room.
+    /// When the storage fails or is full.
     pub async fn create(storage: Rc<S>, shape: LogShape) -> Result<Self, LogError> {
         let log = Self::without_chunks(storage, shape);
         log.grow().await?;
         Ok(log)
     }
 
-    /// Opens a log. Returns the chunks that had to be scanned, oldest first: at most the one that was being
-    /// written, those whose index was not finished or is damaged, and none of a log never written to.
+    /// Opens a log. Also returns the chunks that had to be scanned, oldest first: the one that was being written, and
+    /// those whose index is unfinished or damaged. There are none if the log was never written to.
     ///
     /// # Errors
     /// When the storage fails.
@@ -83,7 +83,8 @@ impl<S: Storage> Log<S> {
         Ok((log, scanned))
     }
 
-    /// What one file of the log holds: a chunk, with its bytes if it had to be scanned, or nothing.
+    /// Opens one log file. Returns its chunk, with the scan result if it had to be scanned, or `None` if the file is
+    /// unused.
     async fn open_chunk(&self, place: u32) -> Result<(u32, Option<(Chunk, Option<Scanned>)>), LogError> {
         let Some(lap) = self.lap_of(place).await? else { return Ok((place, None)) };
         if let Some((footer, index)) = self.sealed_index(place, lap).await? {
@@ -137,11 +138,11 @@ impl<S: Storage> Log<S> {
         Ok(())
     }
 
-    /// The lap a chunk was last begun in, or nothing when it never was. Reads one block where that suffices.
+    /// Returns the latest generation of a chunk file, or `None` if it was never used. Reads only one block if possible.
     async fn lap_of(&self, place: u32) -> Result<Option<Lap>, LogError> {
         let head_bytes = if self.shape.nodes.len() > 1 { SHARED_HEAD_BYTES } else { HEAD_BYTES };
         let mut head = self.read(place, 0, head_bytes).await?.0;
-        // A node with segments of many groups begins a lap with a longer block.
+        // A node with segments of many protection groups starts a generation with a larger block.
         if let Some(bytes) = claimed_bytes(&head)
             && (head_bytes + 1..=self.shape.chunk_bytes).contains(&bytes)
         {
@@ -158,22 +159,23 @@ impl<S: Storage> Log<S> {
         if lap_at(&head, 0).is_some() {
             return Ok(newest_in(&head));
         }
-        // A chunk begins with one write that holds the memory of every node, and is used only when that is durable. Where
-        // there is not a trace of it, there is nothing behind it either.
+        // A chunk starts with one write that holds every node's state, and is used only after that write is durable. If
+        // there is no trace of it, the rest of the chunk is unused too.
         let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
         if is_blank(&head) && is_blank(&self.read(place, head_bytes, FIRST_BYTES - head_bytes).await?.0) {
             return Ok(None);
         }
-        // The first block is damaged. Any other will do.
+        // The first block is damaged, but any other block also gives the generation.
         let (bytes, bad) = self.read(place, 0, self.shape.chunk_bytes).await?;
-        // The first block of the device holds states alone. More may be all that a new lap had.
+        // The first device block holds only states. If more is unreadable, it may have been everything that a new
+        // generation contained.
         if bad.starts_with(&[0, IO_ALIGNMENT]) {
             return Err(in_doubt(place));
         }
         Ok(newest_in(&bytes))
     }
 
-    /// What to keep in memory of a full chunk's index, or nothing when it has none or a damaged one.
+    /// Reads the footer and in-memory summary of a chunk's index. Returns `None` if the index is missing or damaged.
     async fn sealed_index(&self, place: u32, lap: Lap) -> Result<Option<(Footer, SealedIndex)>, LogError> {
         let footer_at = self.shape.chunk_bytes - SECTOR_BYTES;
         let bytes = self.read(place, footer_at, SECTOR_BYTES).await?.0;
@@ -185,7 +187,7 @@ impl<S: Storage> Log<S> {
         Ok(SealedIndex::decode_summary(&footer, &summary).map(|index| (footer, index)))
     }
 
-    /// Reads from a chunk; see [`salvage`].
+    /// Reads a range of a chunk. See [`read_tolerating_bad_sectors`].
     pub(super) async fn read(
         &self,
         place: u32,
@@ -208,11 +210,11 @@ impl<S: Storage> Log<S> {
         let (mut bytes, bad) = self.read(place, 0, end).await?;
         let mut scan =
             scan(&bytes, ChunkPlace { log_id: self.shape.log_id, lap, file_offset: self.chunk_at(place) });
-        // No later block says that the last write was flushed: its loss would pass for a torn tail.
+        // No later block records that the last write was flushed, so losing it would look like a torn tail.
         let last = scan.blocks.iter().rev().take_while(|block| block.header.flushed == scan.flushed).count();
         let before = scan.blocks.iter().rev().nth(last).map_or(0, |block| block.payload.end);
         let tail = before.next_multiple_of(IO_ALIGNMENT)..=scan.end.next_multiple_of(IO_ALIGNMENT);
-        // A write of which nothing is left would have two bad blocks.
+        // A write can be lost completely only if two device blocks are bad.
         let is_covered = |at: &usize| {
             self.has_lanes(&scan)
                 && !bad.iter().any(|other| other > at && *other <= tail.end() + IO_ALIGNMENT)
@@ -228,7 +230,7 @@ impl<S: Storage> Log<S> {
         Ok((bytes, scan))
     }
 
-    /// Scans a chunk that has an index, for the blocks that are no records.
+    /// Scans a chunk that has an index, to find the blocks that do not hold records.
     ///
     /// # Errors
     /// When the device fails.
@@ -237,7 +239,8 @@ impl<S: Storage> Log<S> {
         Ok(Scanned { lap: chunk.lap, bytes, scan })
     }
 
-    /// Scans a full chunk from the first block on that has a record above `lsn`: mostly its last few.
+    /// Scans a full chunk, starting at the first block that has a record above `lsn`. That is usually one of the last
+    /// few.
     ///
     /// # Errors
     /// When the device fails.
@@ -257,7 +260,7 @@ impl<S: Storage> Log<S> {
         Ok(Scanned { lap: chunk.lap, bytes, scan })
     }
 
-    /// Whether the chunk was written so that it can lose any one device block.
+    /// Whether the chunk was written with redundant copies, so that it survives the loss of any one device block.
     fn has_lanes(&self, scan: &Scan) -> bool {
         self.shape.nodes.len() > 1 && scan.blocks.iter().any(|block| !block.header.holders.is_empty())
     }
@@ -279,12 +282,12 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// A node's place in the list of nodes.
+    /// Returns a node's slot: its index in the log's node list.
     pub fn slot_of(&self, node: NodeId) -> Option<usize> {
         self.shape.nodes.iter().position(|member| *member == node)
     }
 
-    /// The index of the records a scan found.
+    /// Builds the index of the records that a scan found.
     pub(super) fn index_of_scan(&self, bytes: &[u8], scan: &Scan) -> ActiveIndex {
         let mut index = ActiveIndex::default();
         let records: Vec<&FoundBlock> =
@@ -300,7 +303,8 @@ impl<S: Storage> Log<S> {
         index
     }
 
-    /// The nodes whose copies of the first block lie behind one another from there on, and their stride.
+    /// Returns the nodes whose copies of the first block follow one another from that block on, and the stride between
+    /// the copies.
     fn copies_from(&self, bytes: &[u8], blocks: &[&FoundBlock]) -> (CopySet, usize) {
         let first = blocks[0];
         if !first.header.holders.is_empty() {

@@ -1,8 +1,8 @@
-//! Records that are stored smaller than they are.
+//! Compression of log records.
 //!
-//! What a bulk load writes is repetitive, and every node of a shard stores it: packed once, it is checked, copied and
-//! written six times. Short blocks are left alone, because somebody waits for their commit.
-//! Over a network the writer packs the blocks, once for all nodes.
+//! A bulk load's records are repetitive, and every node of a shard stores them. They are compressed once, and then
+//! checksummed, copied and written six times. Short blocks are not compressed, because a commit is waiting for them.
+//! Over a network, the writer compresses the blocks once for all nodes.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -13,21 +13,21 @@ use zstd::bulk::{Compressor, Decompressor};
 
 use super::ring::{BLOCK_PAYLOAD_BYTES, MIN_CHUNK_BYTES};
 
-/// Fewer bytes of records are stored as they are.
+/// Blocks with fewer bytes of records are stored uncompressed.
 pub const WORTHWHILE_BYTES: usize = 8 * 1024;
-/// The fastest of zstd's levels that also shortens text and digits that do not repeat.
+/// The fastest zstd level that also compresses non-repeating text and digits.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
 
 thread_local! {
-    /// Making one costs a third of what unpacking a block does.
+    /// A cached decompressor. Creating one costs a third as much as decompressing a block.
     static UNPACKER: RefCell<Decompressor<'static>> = RefCell::default();
 }
 
-/// Packs the records of one block after another.
+/// Compresses the records of successive blocks.
 pub struct Packer {
     compressor: Compressor<'static>,
     space: Vec<u8>,
-    /// Blocks that were packed ahead of their turn, each with its packed form.
+    /// Blocks that were compressed in advance, each with its compressed form.
     ahead: VecDeque<(SharedBytes, Option<SharedBytes>)>,
 }
 
@@ -39,7 +39,7 @@ impl Default for Packer {
 }
 
 impl Packer {
-    /// The records packed, if that saves at least an eighth.
+    /// Returns the compressed records, or `None` if compression saves less than an eighth.
     pub fn pack(&mut self, records: &[u8]) -> Option<SharedBytes> {
         if records.len() < WORTHWHILE_BYTES {
             return None;
@@ -48,23 +48,24 @@ impl Packer {
             return self.ahead.remove(at)?.1;
         }
         self.space.resize(records.len() / 8 * 7, 0);
-        // The one error is that they do not fit.
+        // The only possible error is that the output does not fit.
         let bytes = self.compressor.compress_to_buffer(records, &mut self.space[..]).ok()?;
         Some(SharedBytes::from(self.space[..bytes].to_vec()))
     }
 
-    /// Packs a block now, so that [`Packer::blocks`] need not.
+    /// Compresses a block in advance, so that [`BlockCompressor::split_and_compress`] can reuse the result.
     pub(crate) fn pack_ahead(&mut self, body: SharedBytes) {
         let packed = self.pack(&body);
         self.ahead.push_back((body, packed));
     }
 
-    /// Drops what was packed ahead and has not been asked for.
+    /// Drops the precompressed blocks that have not been used.
     pub(crate) fn forget_ahead(&mut self) {
         self.ahead.clear();
     }
 
-    /// The blocks of a batch: their records, how many, and their packed form. What came packed is not packed again.
+    /// Splits a batch into blocks, and yields each block's records, record count and compressed form. Blocks that
+    /// arrived compressed are not compressed again.
     pub fn blocks(
         &mut self,
         batch: &RecordBatch,
@@ -76,7 +77,7 @@ impl Packer {
                     (stored.len() < plain_bytes).then_some(stored)
                 }
                 _ => {
-                    // A writer that cuts elsewhere is out of step from here on.
+                    // The writer split the batch differently, so its remaining blocks will not line up either.
                     sent = None;
                     self.pack(&body)
                 }
@@ -85,7 +86,7 @@ impl Packer {
         })
     }
 
-    /// The blocks of a batch as they travel: each with its length before and after packing.
+    /// Compresses a batch into its wire format: a sequence of blocks, each with its uncompressed and compressed length.
     pub fn pack_batch(&mut self, batch: &RecordBatch) -> SharedBytes {
         let mut out = Vec::new();
         for (body, _, packed) in self.blocks(batch) {
@@ -97,7 +98,7 @@ impl Packer {
     }
 }
 
-/// Undoes [`Packer::pack_batch`]; nothing when the bytes are anything else.
+/// The inverse of [`BlockCompressor::compress_batch`]. Returns `None` if the input is malformed.
 pub fn unpack_batch(blocks: SharedBytes) -> Option<RecordBatch> {
     let mut rest = blocks.clone();
     let plain_bytes: usize = std::iter::from_fn(|| take_block(&mut rest)).map(|(bytes, _)| bytes).sum();
@@ -128,8 +129,8 @@ fn unpack_into(packed: &[u8], out: &mut [u8]) -> Option<()> {
     (bytes == out.len()).then_some(())
 }
 
-/// The records of a batch in parts that fit a block each, unless a single record does not, and how many there
-/// are in each.
+/// Splits a batch's records into pieces that each fit in a block, unless a single record is larger, and yields each
+/// piece with its record count.
 pub(crate) fn split(batch: &RecordBatch) -> impl Iterator<Item = (SharedBytes, u32)> {
     let (bytes, mut start, mut records_left) = (batch.bytes(), 0, batch.summary().record_count());
     std::iter::from_fn(move || {
@@ -144,7 +145,7 @@ pub(crate) fn split(batch: &RecordBatch) -> impl Iterator<Item = (SharedBytes, u
     })
 }
 
-/// The length and the number of the first records that fit a block; at least one.
+/// Returns the total length and count of the leading records that fit in one block. At least one record is included.
 fn first_block(records: &[u8]) -> (usize, u32) {
     let (mut len_bytes, mut count) = (0, 0);
     for record in redoubt_page::outlines(records) {
@@ -158,13 +159,13 @@ fn first_block(records: &[u8]) -> (usize, u32) {
     (len_bytes, count)
 }
 
-/// A block's payload with its records as they were before they were packed: `plain_bytes` of them, or zero if they are
-/// stored as they are. Nothing if they cannot be unpacked.
+/// Returns a block's payload with its records decompressed, or `None` if that fails. `plain_bytes` is their
+/// uncompressed size, or zero if they are not compressed.
 pub fn unpack(payload: &[u8], records_at: usize, plain_bytes: u32) -> Option<Cow<'_, [u8]>> {
     if plain_bytes == 0 {
         return Some(Cow::Borrowed(payload));
     }
-    // No record is longer than a chunk; what claims to be is not allocated for.
+    // No record is longer than a chunk, so do not allocate memory for a larger claimed size.
     let plain_bytes = usize::try_from(plain_bytes).ok().filter(|bytes| *bytes <= MIN_CHUNK_BYTES)?;
     let (directory, packed) = payload.split_at_checked(records_at)?;
     let mut out = vec![0; records_at + plain_bytes];

@@ -1,4 +1,4 @@
-//! Hashing page numbers: they come from no adversary who gains by a collision, and are looked up often.
+//! A fast hash for page numbers. They are looked up often, and no adversary gains from causing collisions.
 
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -27,7 +27,7 @@ impl Hasher for PageHasher {
     }
 }
 
-/// A number whose every bit depends on every bit of the page's number (the finalizer of MurmurHash3).
+/// Hashes a page number so that every output bit depends on every input bit (the MurmurHash3 finalizer).
 pub fn page_bits(page: PageId) -> u64 {
     mix(page.get() ^ 0x9e37_79b9_7f4a_7c15)
 }

@@ -1,6 +1,6 @@
-//! Numbers of the log: its identity, laps, positions.
+//! Numeric types of the log: its ID, chunk generations and positions.
 
-/// Declares a newtype over `u64` with nothing but construction, reading and order.
+/// Declares a newtype over `u64` that supports only construction, access and ordering.
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -14,7 +14,7 @@ macro_rules! number {
                 Self(value)
             }
 
-            /// The number itself.
+            /// Returns the wrapped number.
             pub const fn get(self) -> u64 {
                 self.0
             }
@@ -23,21 +23,22 @@ macro_rules! number {
 }
 
 number! {
-    /// A log's random identity, drawn when it is made.
+    /// A log's random ID, chosen when it is created.
     LogId
 }
 number! {
-    /// The number of a chunk in the order in which chunks were begun. The first is 1; a slot of the file
-    /// that is used again gets a new one.
+    /// The generation of a log chunk: its number in the order in which chunks were started, from 1. A chunk file gets a
+    /// new generation each time it is reused.
     Lap
 }
 number! {
-    /// A place in the log that only grows: lap times chunk size plus the offset in the chunk, in bytes.
+    /// A monotonically increasing position in the log, in bytes: the generation times the chunk size, plus the offset
+    /// in the chunk.
     LogPosition
 }
 
 impl Lap {
-    /// The lap after this one.
+    /// Returns the next generation.
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }

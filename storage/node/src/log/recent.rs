@@ -1,8 +1,8 @@
-//! Blocks of the log that were read last.
+//! A cache of recently read log blocks.
 //!
-//! Records of neighbouring pages lie in the same blocks, and a scan asks for many such pages at once. So who wants a block
-//! that somebody is reading waits for that one read. A lap writes each place once: what was read stays true for as
-//! long as anybody can ask for it.
+//! Records of neighbouring pages are in the same blocks, and a scan requests many such pages at once, so concurrent
+//! requests for a block share one read. Each offset is written only once per generation, so a cached block never
+//! becomes stale.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -13,26 +13,27 @@ use futures_util::future::{FutureExt, LocalBoxFuture, Shared};
 use super::position::Lap;
 use crate::lru::Lru;
 
-/// A chunk's lap, and an offset in the chunk.
+/// A block's address: its chunk's generation, and its offset in the chunk.
 type Place = (Lap, usize);
 
-/// Under way or done; nothing when it was damaged or could not be read.
+/// A running or finished block read. It yields `None` if the block was damaged or unreadable.
 type Reading<T> = Shared<LocalBoxFuture<'static, Option<Rc<T>>>>;
 
-/// What was read last, up to a number of blocks.
+/// An LRU cache of a fixed number of log blocks.
 pub struct Recent<T> {
     readings: RefCell<Lru<Place, Reading<T>>>,
 }
 
 impl<T: 'static> Recent<T> {
-    /// Remembers up to `capacity` blocks; with zero, every call reads.
+    /// Creates a cache of up to `capacity` blocks. With zero, every call performs a read.
     pub fn new(capacity: usize) -> Self {
         Self { readings: Lru::new(capacity).into() }
     }
 
-    /// What lies at a place, read by `read` if it is not at hand. What could not be read is forgotten at once.
+    /// Returns the block at `key`, using `read` on a cache miss. A failed read is not cached.
     ///
-    /// The read must not keep the chunk from being used again: nobody may be left who finishes it.
+    /// The read must not keep its chunk from being recycled, because all its callers may be cancelled before it
+    /// finishes.
     pub async fn get(&self, place: Place, read: impl Future<Output = Option<T>> + 'static) -> Option<Rc<T>> {
         let at_hand = self.readings.borrow_mut().get(place).cloned();
         let reading = at_hand.unwrap_or_else(|| {
@@ -74,7 +75,7 @@ mod tests {
         let all = block_on(join_all((0..5).map(|_| recent.get(place, read(&reads, Some(7))))));
         assert!(all.iter().all(|block| block.as_deref() == Some(&7)));
         assert_eq!(reads.get(), 1);
-        // The same offset of another lap is another block.
+        // The same offset in another generation is a different block.
         block_on(recent.get((Lap::new(2), 512), read(&reads, Some(8))));
         assert_eq!(reads.get(), 2);
     }

@@ -1,8 +1,8 @@
-//! The log: a ring of chunks, written to by all nodes of a shard together.
+//! The log: a ring of chunks, shared by all nodes of a shard.
 //!
-//! One task appends; any number read. What is appended in one call goes to the device in one write and is
-//! made durable by one flush, whichever nodes and segments it belongs to. A chunk is one preallocated file,
-//! so that the log can grow while it is written to.
+//! One task appends, and any number read. Everything appended in one call goes to the device in one write and one
+//! flush, whichever nodes and segments it belongs to. Each chunk is a separate preallocated file, so that the log can
+//! grow while it is being written.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque, btree_map};
@@ -25,60 +25,60 @@ use super::recent::Recent;
 use super::sealed::{Footer, SealedIndex, build, index_room};
 use crate::slice::yield_if_due;
 
-/// The most payload that is put into one block, unless a single record is longer: what one damaged sector
-/// can cost a node, and what reading one record reads.
+/// The maximum payload of a block, unless a single record is longer. This bounds what a node can lose to one damaged
+/// sector, and how much is read to get one record.
 pub const BLOCK_PAYLOAD_BYTES: usize = 16 * 1024 - HEADER_BYTES;
-/// The smallest chunk: six copies of the longest record, the nodes' state, and the index.
+/// The minimum chunk size: enough for six copies of the longest record, the nodes' state, and the index.
 pub const MIN_CHUNK_BYTES: usize = 1024 * 1024;
-/// Chunks that are read in together by who has to look into many: on a busy machine each read waits for its turn.
+/// How many chunks are read concurrently by an operation that visits many. On a busy machine each read has to queue.
 pub const CHUNKS_AT_ONCE: usize = 8;
-/// The most elements that a vector keeps room for from one write to the next.
+/// The maximum capacity that a reused vector keeps between writes.
 pub(crate) const KEPT_CAPACITY: usize = 1024;
 
-/// While writes are this long on average, new files are not filled with zeroes first. The file system then has to note each
-/// write, which costs less than writing everything twice.
+/// While writes average at least this size, new files are not zero-filled first. The file system then has to update its
+/// metadata for each write, which costs less than writing everything twice.
 const BULK_WRITE_BYTES: usize = 64 << 10;
 
-/// So much of an index is copied in one step.
+/// How much of an index is copied between two yield points.
 pub(super) const COPY_STEP_BYTES: usize = 64 << 10;
 
-/// What a log is made with; the same ever after, except for the cap.
+/// The parameters of a log. They never change after it is created, except for the size limit.
 #[derive(Clone, Debug)]
 pub struct LogShape {
-    /// The log's identity.
+    /// The log's ID.
     pub log_id: LogId,
     /// Bytes of a chunk, a multiple of 4096.
     pub chunk_bytes: usize,
-    /// The most chunks the log may grow to.
+    /// The maximum number of chunks that the log may grow to.
     pub max_chunks: u32,
     /// The nodes that share the log; at most `MAX_NODES`.
     pub nodes: Vec<NodeId>,
-    /// How many blocks of records are kept in memory once they were read; see [`ShardOptions::cached_blocks`].
+    /// How many record blocks are cached after being read. See [`ShardOptions::cached_blocks`].
     ///
     /// [`ShardOptions::cached_blocks`]: crate::ShardOptions::cached_blocks
     pub cached_blocks: usize,
-    /// How many bytes of the records that were appended last are kept in memory.
+    /// The size of the cache of recently appended records.
     pub fresh_bytes: usize,
-    /// What payloads are encrypted with.
+    /// The cipher for block payloads, if the log is encrypted.
     pub cipher: Option<Cipher>,
 }
 
-/// A batch of records, or a node's items, and the nodes that store it.
+/// A unit to append to the log: a batch of records or a node's state items, and the nodes that store it.
 #[derive(Clone, Debug)]
 pub struct Group {
-    /// What the payload is.
+    /// The type of the payload.
     pub kind: BlockKind,
-    /// The nodes, by their places in the log's list.
+    /// The nodes that store it, by slot.
     pub copies: CopySet,
-    /// Per place, the segment that the node's block belongs to.
+    /// For each node slot, the segment that the records belong to.
     pub segments: [SegmentId; MAX_NODES],
-    /// The protection group of the records; of no meaning for other kinds.
+    /// The protection group of the records. Unused for other kinds.
     pub pg: PgId,
-    /// The positions that travelled with records.
+    /// The positions that were sent with the records.
     pub positions: Option<Positions>,
     /// The records or items.
     pub body: SharedBytes,
-    /// The body as it is stored, if it is packed.
+    /// The compressed body, if it is stored compressed.
     pub packed: Option<SharedBytes>,
     /// How many records there are in the body.
     pub record_count: u32,
@@ -87,12 +87,12 @@ pub struct Group {
 /// One chunk of the ring.
 #[derive(Debug)]
 pub struct Chunk {
-    /// Its number in the order of beginning.
+    /// The chunk's generation: its number in the order in which chunks were started.
     pub lap: Lap,
-    /// The number of the file it lies in.
+    /// The number of the file that holds the chunk.
     pub place: u32,
     pub(super) index: RefCell<ChunkIndex>,
-    /// Where its last block ends, once it is full.
+    /// The end offset of the chunk's last block, once the chunk is full.
     pub(super) data_end: Cell<usize>,
     pub(super) node_blocks: Cell<[u32; MAX_NODES]>,
     pub(super) sealing: Cell<bool>,
@@ -107,11 +107,11 @@ pub enum ChunkIndex {
     Sealed(SealedIndex),
 }
 
-/// Where the next block goes, and what is durable before it.
+/// The log's write position, and how much is durable before it.
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     pub end: usize,
-    /// A moving average over the last writes, those of earlier laps included.
+    /// A moving average of the size of recent writes, including those in earlier chunks.
     pub usual_write_bytes: usize,
     /// See [`Log::appended_bytes`].
     pub appended_bytes: u64,
@@ -121,20 +121,21 @@ pub(super) struct Cursor {
 }
 
 pub(super) struct Ring<D> {
-    /// Oldest first. The last one is being written to, unless none was begun since opening.
+    /// The chunks in use, oldest first. The last one is being written, unless no chunk has been started since the log
+    /// was opened.
     pub chunks: VecDeque<Rc<Chunk>>,
-    /// Files that hold nothing needed.
+    /// The numbers of the files that are free for reuse.
     pub free: Vec<u32>,
     /// The files, by number.
     pub devices: BTreeMap<u32, Rc<D>>,
-    /// Tasks that are making a file.
+    /// The number of tasks that are creating a file.
     pub growing: usize,
     pub next_lap: Lap,
     pub cursor: Cursor,
-    /// Whether the last chunk was begun by this opening.
+    /// Whether the last chunk was started since the log was opened, and so can be appended to.
     pub writable: bool,
     pub dead: bool,
-    /// The last file could not be made for lack of space.
+    /// Whether the last attempt to create a file failed for lack of space.
     pub(super) is_device_full: bool,
 }
 
@@ -143,13 +144,13 @@ pub struct Log<S: Storage> {
     pub(super) storage: Rc<S>,
     pub(super) shape: LogShape,
     pub(super) ring: RefCell<Ring<S::Log>>,
-    /// What is written is laid out in these.
+    /// The pool of buffers in which writes are assembled.
     pub(super) buffers: SpareBuffers,
     pub(super) layout: Cell<Layout>,
     pub(super) fresh: RefCell<Fresh>,
-    /// Entries of index blocks.
+    /// The cache of decoded index blocks.
     pub(super) recent_entries: Recent<Vec<IndexEntry>>,
-    /// One node's copies of blocks of records.
+    /// The cache of record blocks. Each entry is one node's copy.
     pub(super) recent_copies: Recent<BlockCopy>,
 }
 
@@ -164,12 +165,12 @@ impl<S: Storage> Log<S> {
         &self.shape.nodes
     }
 
-    /// Appends as many of the groups as fit into the chunk that is being written, in order, with one write
-    /// and one flush, and returns how many. They are durable and can be found when it returns. None means
-    /// that a new lap must be begun first.
+    /// Appends as many of the write groups as fit in the current chunk, in order, with one write and one flush, and
+    /// returns how many. On return they are durable and indexed. Zero means that a new generation must be started
+    /// first.
     ///
     /// # Errors
-    /// Any error kills the log: what is durable is unknown from then on, and nothing is tried again.
+    /// Any error is fatal for the log: it is then unknown what is durable, and nothing is retried.
     pub async fn append(&self, groups: &[Group]) -> Result<usize, LogError> {
         let mut layout = self.layout.take();
         let (count, at, buffer) = {
@@ -207,12 +208,13 @@ impl<S: Storage> Log<S> {
         Ok(count)
     }
 
-    /// How many of the groups leave a quarter of the current chunk free.
+    /// Returns how many of the write groups fit while leaving a quarter of the current chunk free.
     pub fn how_many_leave_room(&self, groups: &[Group]) -> usize {
         self.how_many_fit(&self.ring.borrow(), groups, self.shape.chunk_bytes / 4 * 3, &mut Layout::default())
     }
 
-    /// How many of the groups fit behind one another, the index of the chunk included. If any do, `layout` is theirs.
+    /// Returns how many of the write groups fit within `limit_bytes`, allowing for the chunk's index. If any fit,
+    /// `layout` is set to their layout.
     fn how_many_fit(
         &self,
         ring: &Ring<S::Log>,
@@ -243,7 +245,7 @@ impl<S: Storage> Log<S> {
         count
     }
 
-    /// Encodes the groups that were laid out behind the cursor, and moves it.
+    /// Encodes the write groups according to their layout, and advances the cursor.
     fn encode(&self, ring: &mut Ring<S::Log>, groups: &[Group], layout: &Layout) -> IoBuf {
         let chunk = ring.chunks.back().expect("a chunk is being written");
         let (chunk_at, lap, cursor) = (self.chunk_at(chunk.place), chunk.lap, &mut ring.cursor);
@@ -272,7 +274,7 @@ impl<S: Storage> Log<S> {
             }
             let mut slots = group.copies.slots();
             for lane in 0..block.lanes {
-                // States and items have one holder, in all their lanes.
+                // State and item blocks have a single holder, which is the same in all their lanes.
                 if let Some(slot) = slots.next() {
                     (header.node, header.sequence) = (self.shape.nodes[slot], cursor.node_blocks[slot]);
                     cursor.node_blocks[slot] += 1;
@@ -286,13 +288,14 @@ impl<S: Storage> Log<S> {
         let count = layout.blocks.last().map_or(0, |block| block.groups.end);
         let plain_bytes: usize = groups[..count].iter().map(|group| group.body.len()).sum();
         ring.cursor.appended_bytes += plain_bytes as u64;
-        // Unpacked bytes count too, so that the small, well-packed writes of a load still skip zero-filling.
+        // Uncompressed bytes count too, so that the small, highly compressed writes of a bulk load still skip
+        // zero-filling.
         ring.cursor.usual_write_bytes =
             (ring.cursor.usual_write_bytes * 15 + buffer.len().max(plain_bytes)) / 16;
         buffer
     }
 
-    /// Writes at the given offset of the current chunk, flushes, and notes what is durable.
+    /// Writes at the given offset of the current chunk, flushes, and advances the flushed position.
     async fn write_and_flush(&self, at: usize, buffer: IoBuf) -> Result<(), LogError> {
         let (device, lap) = {
             let ring = self.ring.borrow();
@@ -311,11 +314,11 @@ impl<S: Storage> Log<S> {
         Ok(())
     }
 
-    /// Begins a new lap, which starts with every node's state. `states` holds, per place in the list of
-    /// nodes, the parts of the state.
+    /// Starts a new generation in a free chunk, beginning with every node's state. `states` holds the parts of each
+    /// node's state, indexed by slot.
     ///
     /// # Errors
-    /// `Full` when no chunk is free and the file may not grow; otherwise as `append`.
+    /// `Full` when no chunk is free and the log cannot grow. Otherwise as `append`.
     pub async fn begin_lap(&self, states: &[Vec<Vec<u8>>]) -> Result<(), LogError> {
         assert_eq!(states.len(), self.shape.nodes.len(), "every node states where it stands");
         if self.ring.borrow().dead {
@@ -374,7 +377,7 @@ impl<S: Storage> Log<S> {
     /// Adds a file for one more chunk.
     ///
     /// # Errors
-    /// `Full` at the cap or when the device has no room.
+    /// `Full` when the log is at its size limit or the device is full.
     pub async fn grow(&self) -> Result<(), LogError> {
         let place = {
             let mut ring = self.ring.borrow_mut();
@@ -395,7 +398,7 @@ impl<S: Storage> Log<S> {
         self.ring.borrow_mut().is_device_full = is_full;
         let device = device?;
         let mut ring = self.ring.borrow_mut();
-        // Two tasks may have grown the log at once; the file is the same one then.
+        // Two tasks may have grown the log concurrently, in which case they created the same file.
         if let btree_map::Entry::Vacant(unused) = ring.devices.entry(place) {
             unused.insert(Rc::new(device));
             ring.free.push(place);
@@ -411,11 +414,11 @@ impl<S: Storage> Log<S> {
         self.storage.open_log(&name, bytes).await
     }
 
-    /// Writes the index of the oldest full chunk that has none on disk yet, and returns the chunk's busy pages with
-    /// the numbers of their records there; nothing when every full chunk has its index.
+    /// Writes the index of the oldest full chunk that has none on disk yet. Returns the chunk's hot pages with their
+    /// record counts, or `None` if every full chunk is already sealed.
     ///
     /// # Errors
-    /// When the device fails; the index stays in memory then.
+    /// When the device fails. The index then stays in memory.
     pub async fn seal_one(&self) -> Result<Option<Vec<(PageId, u32)>>, LogError> {
         let Some(chunk) = self.next_to_seal() else { return Ok(None) };
         let footer = Footer {
@@ -429,8 +432,8 @@ impl<S: Storage> Log<S> {
         };
         let Some((entries, ranges)) = chunk.sort_open_index().await else { return Ok(Some(Vec::new())) };
         let built = build(entries, ranges, self.shape.chunk_bytes, &footer).await;
-        // After damage a scan may find more entries than there is room for; such a chunk keeps its index in
-        // memory until it is recycled.
+        // After damage, a scan may find more entries than fit in the space left for the index. Such a chunk keeps its
+        // index in memory until it is recycled.
         let Some(built) = built else { return Ok(Some(Vec::new())) };
         let device = self.device(&chunk);
         let at = (self.shape.chunk_bytes - built.bytes.len()) as u64;
@@ -472,7 +475,7 @@ impl<S: Storage> Log<S> {
         ring.chunks.len() - usize::from(ring.writable)
     }
 
-    /// Bytes that were appended since the opening, before packing and without copies.
+    /// Returns the bytes appended since the log was opened, before compression and counting only one copy.
     pub fn appended_bytes(&self) -> u64 {
         self.ring.borrow().cursor.appended_bytes
     }
@@ -482,34 +485,35 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().chunks.iter().map(Rc::clone).collect()
     }
 
-    /// The lap that was begun last.
+    /// Returns the generation of the newest chunk.
     pub fn newest_lap(&self) -> Option<Lap> {
         self.ring.borrow().chunks.iter().next_back().map(|chunk| chunk.lap)
     }
 
-    /// Chunks that could still be begun: free ones and those the log may grow by, if the device has room.
+    /// Returns how many more chunks could be started: the free ones, plus those that the log may grow by if the device
+    /// has space.
     pub fn chunks_left(&self) -> usize {
         let ring = self.ring.borrow();
         ring.free.len() + (self.shape.max_chunks as usize).saturating_sub(ring.devices.len())
     }
 
-    /// Chunks that can be begun without making a file first, whatever room the device has.
+    /// Returns how many chunks can be started without creating a file, regardless of free disk space.
     pub fn free_chunks(&self) -> usize {
         self.ring.borrow().free.len()
     }
 
-    /// Whether the last file that was wanted could not be made for lack of space.
+    /// Whether the last attempt to create a file failed for lack of space.
     pub fn is_device_full(&self) -> bool {
         self.ring.borrow().is_device_full
     }
 
-    /// Whether so much of the current chunk is written that a file for the next one should be at hand.
+    /// Whether the current chunk is full enough that a file for the next one should be prepared.
     pub fn is_well_begun(&self) -> bool {
         self.ring.borrow().cursor.end >= self.shape.chunk_bytes / 8
     }
 
-    /// Makes files until so many chunks are free. Returns whether they are: the log may be at its cap, or the
-    /// device full.
+    /// Creates files until `count` chunks are free. Returns false if the log reaches its size limit or the device is
+    /// full first.
     ///
     /// # Errors
     /// When the device fails.
@@ -524,8 +528,8 @@ impl<S: Storage> Log<S> {
         Ok(true)
     }
 
-    /// Gives a full chunk's place back, unless someone is still reading in it. Nothing in it is needed any
-    /// more: whoever calls this has durable images of all it holds. Returns whether it was given back.
+    /// Frees a full chunk's file for reuse, unless a reader is still using the chunk. The caller guarantees that
+    /// durable images contain all its records. Returns whether the chunk was freed.
     pub fn recycle(&self, lap: Lap) -> bool {
         let mut ring = self.ring.borrow_mut();
         let full = ring.chunks.len() - usize::from(ring.writable);
@@ -544,7 +548,7 @@ impl<S: Storage> Log<S> {
         Rc::clone(&self.ring.borrow().devices[&chunk.place])
     }
 
-    /// Where a chunk begins in the log taken as one file, in bytes: what its blocks say of their place.
+    /// Returns a chunk's start offset if the log is viewed as a single file. Block headers store offsets of this kind.
     pub(super) fn chunk_at(&self, place: u32) -> u64 {
         u64::from(place) * self.shape.chunk_bytes as u64
     }
@@ -554,11 +558,11 @@ impl<S: Storage> Log<S> {
     }
 }
 
-/// Bytes of a state block's payload before the node's own: how many parts there are, and how many blocks each
-/// node had in the lap before.
+/// The size of a state block's own header, which holds the number of parts and each node's block count in the previous
+/// generation.
 pub const STATE_HEADER_BYTES: usize = 4 + 4 * MAX_NODES;
 
-/// One group per part of a node's state.
+/// Returns one write group for each part of each node's state.
 fn state_groups(states: &[Vec<Vec<u8>>], counts_before: &[u32; MAX_NODES]) -> Vec<Group> {
     let mut groups = Vec::new();
     for (slot, parts) in states.iter().enumerate() {

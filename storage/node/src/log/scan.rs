@@ -1,15 +1,14 @@
-//! Reading a chunk whose index is not there: block by block, trusting nothing but checksums.
+//! Scans a chunk that has no index, block by block, trusting only checksums.
 //!
-//! Three things look alike to a careless reader and are kept apart here. The **tail** is where writing
-//! stopped: whatever follows was never flushed. A **torn** block was being written when the process died,
-//! and nobody was told of it. A **rotten** block was flushed, perhaps acknowledged, and is now unreadable.
-//! The blocks that survive tell the last two apart, because each records how much of every node's part of
-//! the lap had been flushed when it was made.
+//! The scan distinguishes three cases that look alike. The **tail** is where writing stopped: nothing after it was ever
+//! flushed. A **torn** block was being written when the process died, and was never acknowledged. A **corrupt** block
+//! was flushed, perhaps acknowledged, and is now unreadable. The surviving blocks distinguish the last two cases,
+//! because each records how many of every node's blocks in the generation had been flushed when it was created.
 //!
-//! The scan does not stop at the first bad sector. The block behind it may be another node's copy of the
-//! same records, and the last batch before a crash is both flushed and recorded as flushed by nobody. It
-//! goes on sector by sector to the end of the chunk. A block of another lap is never accepted, and a lap
-//! is never written to by two openings of the log, so nothing stale can be found this way.
+//! The scan does not stop at the first bad sector. The next block may be another node's copy of the same records, and
+//! no block records that the last batch before a crash was flushed. So it continues sector by sector to the end of the
+//! chunk. It cannot find stale data, because it rejects blocks of other generations, and a generation is never appended
+//! to after the log is reopened.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -25,14 +24,14 @@ use super::packing::unpack;
 use super::position::{Lap, LogId, LogPosition};
 use super::ring::STATE_HEADER_BYTES;
 
-/// Which chunk the scanned bytes are said to be.
+/// The expected identity of the chunk being scanned.
 #[derive(Clone, Copy, Debug)]
 pub struct ChunkPlace {
-    /// The log's identity.
+    /// The log's ID.
     pub log_id: LogId,
-    /// The lap whose blocks are wanted.
+    /// The generation whose blocks are accepted.
     pub lap: Lap,
-    /// Where the chunk begins in the file, in bytes.
+    /// The offset of the scanned bytes in the log, viewed as a single file.
     pub file_offset: u64,
 }
 
@@ -41,23 +40,23 @@ pub struct ChunkPlace {
 pub struct FoundBlock {
     /// The block's header.
     pub header: BlockHeader,
-    /// Where its payload lies in the scanned bytes.
+    /// The range of the block's payload in the scanned bytes.
     pub payload: Range<usize>,
     /// Where the block begins in the scanned bytes.
     pub at: usize,
-    /// Some of its copies are torn or rotten.
+    /// Whether some of the block's copies are torn or corrupt.
     pub lacks_copies: bool,
 }
 
 impl FoundBlock {
-    /// The block's payload in the scanned bytes, its records unpacked. Nothing if they cannot be.
+    /// Returns the block's payload with its records decompressed, or `None` if decompression fails.
     pub fn contents<'a>(&self, bytes: &'a [u8]) -> Option<Cow<'a, [u8]>> {
         let payload = &bytes[self.payload.clone()];
         unpack(payload, records_at(&self.header, payload), self.header.plain_bytes)
     }
 }
 
-/// What one chunk's bytes were found to hold.
+/// The result of scanning one chunk.
 #[derive(Clone, Debug, Default)]
 pub struct Scan {
     /// The accepted blocks, in the order in which they were made.
@@ -72,7 +71,7 @@ pub struct Scan {
     pub flushed_blocks: [u32; MAX_NODES],
 }
 
-/// Reads every block of the lap in `bytes`, a chunk from its beginning.
+/// Scans `bytes`, the contents of a chunk, for all blocks of the expected generation.
 pub fn scan(bytes: &[u8], place: ChunkPlace) -> Scan {
     let mut found = Scan::default();
     let mut at = 0;
@@ -102,7 +101,7 @@ pub fn scan(bytes: &[u8], place: ChunkPlace) -> Scan {
     found
 }
 
-/// The block at the start of `bytes`, if it is one that was written here in this lap.
+/// Decodes the block at the start of `bytes`, if it was written at this offset in this generation.
 fn accepted(bytes: &[u8], place: ChunkPlace, at: usize) -> Option<(BlockHeader, usize)> {
     let (header, payload) = BlockHeader::decode(bytes).ok()?;
     let ours = header.log_id == place.log_id
@@ -112,7 +111,7 @@ fn accepted(bytes: &[u8], place: ChunkPlace, at: usize) -> Option<(BlockHeader, 
 }
 
 impl Scan {
-    /// Decrypts the payloads in the scanned bytes. A block that does not decrypt is missing, like a rotten one.
+    /// Decrypts the payloads in place. A block that fails to decrypt is treated as missing, like a corrupt one.
     pub(super) fn decrypt(&mut self, cipher: Option<&Cipher>, bytes: &mut [u8]) {
         self.blocks.retain_mut(|block| {
             let plain_bytes = decrypt(cipher, &mut bytes[block.at..block.payload.end]);
@@ -121,7 +120,8 @@ impl Scan {
         });
     }
 
-    /// Lets the first copy that was found of each block stand for every holder's. The scan began at `from` in its chunk.
+    /// Substitutes the first surviving copy of each block for every holder's copy. `from` is the chunk offset at which
+    /// the scan started.
     pub(super) fn share_copies(&mut self, nodes: &[NodeId], from: usize) {
         if self.blocks.iter().any(|block| block.header.holders.is_empty()) {
             return;
@@ -129,7 +129,7 @@ impl Scan {
         let mut found = std::mem::take(&mut self.blocks);
         found.sort_by_key(|block| block.header.first_and_stride());
         for write in found.chunk_by(|a, b| a.header.flushed == b.header.flushed) {
-            // If a block is lost altogether, the write's last number is missing.
+            // If all copies of a block are lost, the write's last sequence number will be missing.
             let mut sequences = write[0].header.flushed_blocks;
             for copies in write.chunk_by(|a, b| a.header.origin == b.header.origin) {
                 let header = copies[0].header;
@@ -144,10 +144,10 @@ impl Scan {
         }
     }
 
-    /// Whether a block of this node was flushed in this lap and cannot be read now.
+    /// Whether a block of this node was flushed in this generation but is now unreadable.
     ///
-    /// `slot` is the node's place in the log's list of nodes. `flushed_at_least` is what a later lap or a
-    /// footer knows of the number of its blocks; zero when nothing does.
+    /// `slot` is the node's index in the log's node list. `flushed_at_least` is the node's block count according to a
+    /// later generation or a footer, or zero if that is unknown.
     pub fn has_rot(&self, node: NodeId, slot: usize, flushed_at_least: u32) -> bool {
         let flushed = self.flushed_blocks[slot].max(flushed_at_least);
         let mut present = vec![false; flushed as usize];
@@ -159,7 +159,7 @@ impl Scan {
         present.contains(&false)
     }
 
-    /// The parts of the node's state at the beginning of the lap, unless one of them is missing.
+    /// Returns the parts of the node's state at the start of the generation, or `None` if any part is missing.
     pub fn state_of<'a>(&self, bytes: &'a [u8], node: NodeId) -> Option<Vec<&'a [u8]>> {
         let blocks = self.blocks_of(node).filter(|block| block.header.kind == BlockKind::State);
         let payloads: Vec<&[u8]> = blocks.map(|block| &bytes[block.payload.clone()]).collect();
@@ -169,8 +169,8 @@ impl Scan {
         parts.filter(|parts| parts.len() == count as usize)
     }
 
-    /// How many blocks each node had in the lap before this one, if any node's state can still be read. All of
-    /// them had been flushed when this lap began.
+    /// Returns each node's block count in the previous generation, if any node's state is still readable. All those
+    /// blocks were flushed before this generation started.
     pub fn counts_before(&self, bytes: &[u8]) -> Option<[u32; MAX_NODES]> {
         let block = self.blocks.iter().find(|block| block.header.kind == BlockKind::State)?;
         let counts = bytes[block.payload.clone()].get(4..STATE_HEADER_BYTES)?;

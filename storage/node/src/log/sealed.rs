@@ -1,8 +1,7 @@
-//! The index of a chunk that is full: sorted on disk, with fences and a Bloom filter in memory.
+//! The index of a full chunk: sorted entries on disk, with fence keys and a Bloom filter in memory.
 //!
-//! It lies at the end of its chunk: blocks of entries, a summary, and a footer in the last sector. All of
-//! it is derived from the records, so it is written once, not once per node: whatever of it cannot be
-//! read is made again from a scan.
+//! It is stored at the end of its chunk: blocks of entries, a summary, and a footer in the last sector. It is derived
+//! from the records, so it is written once rather than once per node, and any unreadable part is rebuilt by a scan.
 
 use redoubt_page::{Lsn, PageId, PgId};
 
@@ -14,23 +13,23 @@ use super::page_hash::page_bits;
 use super::position::{Lap, LogId};
 use crate::slice::yield_if_due;
 
-/// Bytes of an index block: what one look-up reads.
+/// The size of an index block, which is what one lookup reads.
 pub const INDEX_BLOCK_BYTES: usize = 4096;
 /// Entries in an index block, after its checksum, count and padding.
 const ENTRIES_PER_BLOCK: usize = (INDEX_BLOCK_BYTES - 32) / ENTRY_BYTES;
-/// Bits of the filter per page, and the most bytes it may take.
+/// The number of Bloom filter bits per page, subject to `FILTER_MAX_BYTES`.
 const FILTER_BITS_PER_PAGE: usize = 10;
 const FILTER_MAX_BYTES: usize = 32 * 1024;
 const FILTER_PROBES: u32 = 6;
 const SUMMARY_MAGIC: u32 = u32::from_le_bytes(*b"RdSm");
 const FOOTER_MAGIC: u32 = u32::from_le_bytes(*b"RdFt");
 
-/// What a full chunk's last sector says.
+/// The footer in a sealed chunk's last sector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footer {
-    /// The log's identity.
+    /// The log's ID.
     pub log_id: LogId,
-    /// The chunk's lap.
+    /// The chunk's generation.
     pub lap: Lap,
     /// Where the last block ends, in bytes from the chunk's start.
     pub data_end: u32,
@@ -44,7 +43,7 @@ pub struct Footer {
     pub node_blocks: [u32; MAX_NODES],
 }
 
-/// What is kept in memory of a full chunk's index.
+/// The in-memory part of a sealed chunk's index.
 #[derive(Debug)]
 pub struct SealedIndex {
     index_at: u32,
@@ -54,7 +53,7 @@ pub struct SealedIndex {
     ranges: LsnRanges,
 }
 
-/// The most bytes the index of a chunk can take with this many entries and groups, footer included.
+/// Returns the maximum size of a chunk's index, including the footer, for this many entries and protection groups.
 pub fn index_room(entries: usize, groups: usize) -> usize {
     let blocks = entries.div_ceil(ENTRIES_PER_BLOCK);
     let filter = filter_bytes(entries);
@@ -62,8 +61,8 @@ pub fn index_room(entries: usize, groups: usize) -> usize {
     blocks * INDEX_BLOCK_BYTES + summary + SECTOR_BYTES + INDEX_BLOCK_BYTES
 }
 
-/// The checksum of a part of a chunk's index. It covers the log and the lap as well: when a crash tears the writing of an
-/// index, parts of the one that was there in an earlier lap lie between its own, each of them undamaged.
+/// Computes the checksum of part of a chunk's index. It also covers the log ID and generation, because a torn index
+/// write can leave intact parts of an earlier generation's index among the new ones.
 fn checksum(log_id: LogId, lap: Lap, part: &[u8]) -> u32 {
     let whose = [log_id.get().to_le_bytes(), lap.get().to_le_bytes()];
     crc32c::crc32c_append(crc32c::crc32c(whose.as_flattened()), part)
@@ -76,18 +75,18 @@ fn filter_bytes(pages: usize) -> usize {
 /// The index of a full chunk, ready to be written.
 #[derive(Debug)]
 pub struct Built {
-    /// What to keep in memory.
+    /// The part of the index to keep in memory.
     pub index: SealedIndex,
-    /// What to write, so that it ends with the chunk.
+    /// The bytes to write at the very end of the chunk.
     pub bytes: Vec<u8>,
-    /// The pages with at least [`BUSY_RECORDS`] records in the chunk, and how many.
+    /// The pages with at least [`HOT_PAGE_RECORDS`] records in the chunk, and their record counts.
     pub busy: Vec<(PageId, u32)>,
 }
 
-/// A page with fewer records in a chunk is not counted among its busy ones.
+/// A page with at least this many records in a chunk counts as hot.
 pub const BUSY_RECORDS: u32 = 8;
 
-/// Makes the index of a full chunk from its sorted entries. Nothing when it does not fit behind the blocks.
+/// Builds the index of a full chunk from its sorted entries. Returns `None` if it does not fit after the blocks.
 pub async fn build(
     entries: Vec<IndexEntry>,
     ranges: LsnRanges,
@@ -146,7 +145,7 @@ fn push_index_block(bytes: &mut Vec<u8>, entries: &[IndexEntry], footer: &Footer
     block[0..4].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// The entries of one index block of a log's lap, or nothing when it is damaged or another's.
+/// Decodes the entries of an index block. Returns `None` if it is damaged or from another log or generation.
 pub fn read_index_block(log_id: LogId, lap: Lap, block: &[u8]) -> Option<impl Iterator<Item = IndexEntry>> {
     if block.len() != INDEX_BLOCK_BYTES || checksum(log_id, lap, &block[4..]) != u32_at(block, 0) {
         return None;
@@ -169,15 +168,15 @@ fn filter_add(filter: &mut [u64], page: PageId) {
 }
 
 impl SealedIndex {
-    /// The lowest and highest record of each group in the chunk.
+    /// Returns the lowest and highest LSN of each protection group in the chunk.
     pub fn ranges(&self) -> &LsnRanges {
         &self.ranges
     }
 
-    /// The index blocks in which entries of these pages may be.
+    /// Returns the index blocks that may contain entries for this range of pages.
     pub fn blocks_in(&self, pages: &std::ops::Range<u64>) -> std::ops::Range<usize> {
         let below = |page: u64| self.fences.partition_point(|fence| fence.get() < page);
-        // A page may begin in the last block whose first page is lower.
+        // A page's entries may start in the last block whose first page is lower.
         below(pages.start).saturating_sub(1)..below(pages.end)
     }
 
@@ -186,7 +185,7 @@ impl SealedIndex {
         self.index_at as usize + block * INDEX_BLOCK_BYTES
     }
 
-    /// The index blocks in which the page's entries may be; empty when the chunk has none.
+    /// Returns the index blocks that may contain the page's entries. Empty if the Bloom filter rules the page out.
     pub fn blocks_of(&self, page: PageId) -> std::ops::Range<usize> {
         let places = filter_places(page, self.filter.len() * 64);
         if places.into_iter().any(|place| self.filter[place / 64] & (1 << (place % 64)) == 0) {
@@ -214,7 +213,7 @@ impl SealedIndex {
         out
     }
 
-    /// Reads a summary, the bytes that follow the index blocks; nothing when it is damaged, or that of another lap.
+    /// Decodes the summary that follows the index blocks. Returns `None` if it is damaged or from another generation.
     pub fn decode_summary(footer: &Footer, bytes: &[u8]) -> Option<Self> {
         if bytes.len() < 32 || checksum(footer.log_id, footer.lap, &bytes[4..]) != u32_at(bytes, 0) {
             return None;
@@ -259,7 +258,7 @@ impl Footer {
         out
     }
 
-    /// Reads a chunk's last sector; nothing when it is no footer, or a damaged one.
+    /// Decodes a chunk's last sector. Returns `None` if it is not a valid footer.
     pub fn decode(bytes: &[u8], chunk_bytes: usize) -> Option<Self> {
         if bytes.len() != SECTOR_BYTES || u32_at(bytes, 4) != FOOTER_MAGIC {
             return None;

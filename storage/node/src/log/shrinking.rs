@@ -1,4 +1,4 @@
-//! The log's part in giving space back.
+//! Log operations for reclaiming disk space.
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
@@ -7,7 +7,7 @@ use super::error::LogError;
 use super::ring::{ChunkIndex, Log, chunk_name};
 
 impl<S: Storage> Log<S> {
-    /// The discard records that chunks without an index on disk have got since the last call.
+    /// Takes the discard records that have been added to unsealed chunks since the last call.
     pub fn take_discards(&self) -> Vec<(PgId, PageId, Lsn)> {
         let mut discards = Vec::new();
         for chunk in &self.ring.borrow().chunks {
@@ -18,14 +18,14 @@ impl<S: Storage> Log<S> {
         discards
     }
 
-    /// Removes the free file with the highest number. Returns whether that was possible now.
+    /// Removes the free file with the highest number. Returns whether a file was removed.
     ///
     /// # Errors
     /// When the storage fails.
     pub async fn remove_free_file(&self) -> Result<bool, LogError> {
         let place = {
             let mut ring = self.ring.borrow_mut();
-            // A task that is making a file may be about to add this very one.
+            // A task that is creating a file may be about to add this same file.
             let Some(place) = ring.free.iter().max().copied().filter(|_| ring.growing == 0) else {
                 return Ok(false);
             };
@@ -33,7 +33,7 @@ impl<S: Storage> Log<S> {
             place
         };
         self.storage.remove(&chunk_name(place)).await.map_err(LogError::Failed)?;
-        // Only now may its number be taken again.
+        // The file's number can be reused only after the removal.
         self.ring.borrow_mut().devices.remove(&place);
         Ok(true)
     }

@@ -8,9 +8,9 @@ use zstd::bulk::{Compressor, Decompressor};
 use crate::log::bytes::{u32_at, u64_at};
 use crate::log::packing::ZSTD_LEVEL;
 
-/// Bytes of a reference in a superblock.
+/// The size of a blob reference in a superblock.
 pub(super) const REF_BYTES: usize = 16;
-/// Fewer bytes are not worth compressing.
+/// Blobs smaller than this are not compressed.
 const MIN_COMPRESSED_BYTES: usize = 256;
 
 thread_local! {
@@ -21,31 +21,32 @@ thread_local! {
 /// How a blob's contents are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Encoding {
-    /// As they are.
+    /// Uncompressed.
     Plain = 1,
-    /// Compressed, from at most a page's length.
+    /// Compressed with zstd. The uncompressed size is at most one page.
     Zstd = 2,
-    /// As an 8 KiB slot of version 1, which begins with its own checksum.
+    /// An 8 KiB slot of format version 1, which starts with its own checksum.
     Slot = 3,
 }
 
 impl Encoding {
-    /// Zero stands for no blob.
+    /// Decodes an encoding tag. Zero means that there is no blob.
     pub(super) fn from_bits(bits: u8) -> Option<Self> {
         [Self::Plain, Self::Zstd, Self::Slot].into_iter().find(|encoding| *encoding as u8 == bits)
     }
 }
 
-/// Where a blob is, and the checksum it must have: what a lost write leaves there has another.
+/// A blob's location and expected checksum. The checksum detects a lost write, which leaves older data at that
+/// location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct BlobRef {
-    /// Its first byte in the file.
+    /// The blob's offset in the file.
     pub offset: u64,
-    /// Its length there, with the cipher's trailer.
+    /// The blob's stored length, including the cipher's trailer.
     pub len: u16,
     /// CRC-32C before encryption.
     pub checksum: u32,
-    /// How it is stored.
+    /// The blob's encoding.
     pub encoding: Encoding,
 }
 
@@ -85,14 +86,14 @@ impl Blob {
         Self { bytes, encoding: Encoding::Plain }
     }
 
-    /// Plain, unless compression saves an eighth.
+    /// Creates a compressed blob, or a plain one if compression saves less than an eighth.
     pub fn compressed(contents: &[u8]) -> Self {
         assert!(contents.len() <= PAGE_BYTES, "no more than a page is decompressed");
         compress(contents)
             .map_or_else(|| Self::plain(contents.to_vec()), |bytes| Self { bytes, encoding: Encoding::Zstd })
     }
 
-    /// Nothing when it does not decompress.
+    /// Returns the decompressed contents, or `None` if decompression fails.
     pub fn into_contents(self) -> Option<Vec<u8>> {
         if self.encoding != Encoding::Zstd {
             return Some(self.bytes);
@@ -103,7 +104,7 @@ impl Blob {
     }
 }
 
-/// For [`redoubt_protocol::served_page`].
+/// Decompresses a zstd frame into a page buffer. Passed to [`redoubt_protocol::served_page`].
 pub fn decompress(frame: &[u8], contents: &mut [u8; PAGE_BYTES]) -> Option<usize> {
     DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress_to_buffer(frame, &mut contents[..])).ok()
 }

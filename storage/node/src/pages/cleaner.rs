@@ -1,7 +1,8 @@
-//! Getting space back: the cleaner empties sparse extents, and surplus free ones become holes.
+//! Garbage collection of the page store: the cleaner empties sparse extents, and surplus free extents are punched out
+//! as holes.
 //!
-//! A *sweep* chooses the emptiest extents as victims and goes through the index once, copying every blob that lies in one.
-//! So blobs need no headers, and the copies lie in page order. Each step is an ordinary switch.
+//! A *sweep* chooses the emptiest extents as victims and walks the index once, copying every blob that is in a victim.
+//! Blobs therefore need no headers, and the copies end up in page order. Each step is an ordinary commit.
 
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::PageDevice;
@@ -16,16 +17,17 @@ use super::staging::{Action, PageUpdate, Staged};
 use super::store::{PageStore, READS_AT_ONCE};
 use crate::signal::step_back;
 
-/// A step looks at up to so many times so many entries,
+/// The maximum number of index scans, of `SCAN_ENTRIES` entries each, in one step of a sweep.
 const SCANS_PER_STEP: usize = 256;
 const SCAN_ENTRIES: usize = 256;
-/// and ends when it has so many extents' worth to copy.
+/// A step of a sweep ends once it has found this many extents' worth of blobs to copy.
 const STEP_EXTENTS: u64 = 16;
-/// Runs of free extents that are given back in one call.
+/// The maximum number of runs of free extents that one call returns to the file system.
 const HOLES_AT_ONCE: usize = 64;
 
 impl<D: PageDevice> PageStore<D> {
-    /// Whether a sweep is worth its writes: when garbage is half of what is live, an eighth if eager, any if no room.
+    /// Whether a sweep is worth its writes. That is when garbage exceeds half of the live data, or an eighth if
+    /// `is_eager`, or a small minimum if the disk is full.
     pub fn wants_sweep(&self, is_eager: bool) -> bool {
         self.release_retired();
         let extents = self.file.extents.borrow();
@@ -34,7 +36,7 @@ impl<D: PageDevice> PageStore<D> {
             true => least,
             false => least.max(extents.live_bytes / if is_eager { 8 } else { 2 }),
         };
-        // What the last sweep found no way to free does not count, until there is more.
+        // Do not retry for garbage that the last sweep could not free, until the store has changed.
         let is_news = self.fruitless_at.get() != Some(self.sequence());
         is_news && (self.is_migrating() || extents.garbage_bytes() > tolerated)
     }
@@ -44,17 +46,18 @@ impl<D: PageDevice> PageStore<D> {
         self.sweep.get().is_some()
     }
 
-    /// Whether the sweep must go before new pages: there is more garbage than data, or no room.
+    /// Whether the sweep takes priority over writing new pages, because there is more garbage than live data or the
+    /// disk is full.
     pub fn is_sweep_urgent(&self) -> bool {
         let extents = self.file.extents.borrow();
         self.is_sweeping() && (self.file.is_full.get() || extents.garbage_bytes() > extents.live_bytes)
     }
 
-    /// Takes a step of a sweep, beginning one that copies about `room_bytes` at most if none is under way.
-    /// Returns the damaged pages that it met, which stay where they are.
+    /// Performs one step of a sweep. If none is running, starts one that copies at most about `max_copy_bytes`. Returns
+    /// the damaged pages that it found, which are not moved.
     ///
     /// # Errors
-    /// As [`PageStore::switch`]. The sweep ends then.
+    /// As [`PageStore::commit_staged`]. The sweep is then abandoned.
     pub async fn sweep_some(&self, room_bytes: u64) -> Result<Vec<PageId>, StoreError> {
         self.file.keep_spares().await?;
         self.migrate_index().await?;
@@ -116,7 +119,8 @@ impl<D: PageDevice> PageStore<D> {
         self.file.extents.borrow().extent_bytes
     }
 
-    /// A victim may be empty only at the end of the sweep. So a sweep takes on no more than it has got room for.
+    /// Starts a sweep. A victim may not become empty until the sweep ends, so the sweep chooses only as many as it has
+    /// free space to copy.
     async fn begin_sweep(&self, room_bytes: u64) -> Result<Sweep, StoreError> {
         let extents = &self.file.extents;
         let budget_bytes =
@@ -165,7 +169,7 @@ impl<D: PageDevice> PageStore<D> {
         Ok(damaged)
     }
 
-    /// The next pages with a blob in a victim. Index nodes in victims are staged.
+    /// Returns the next pages that have a blob in a victim extent. Index nodes in victim extents are added to `staged`.
     async fn find_moving(
         &self,
         sweep: &mut Sweep,
@@ -202,11 +206,11 @@ impl<D: PageDevice> PageStore<D> {
     }
 }
 
-/// How far a sweep has come.
+/// The progress of a sweep.
 #[derive(Clone, Copy)]
 pub(super) struct Sweep {
-    /// Nothing at its end.
+    /// The next page to examine, or `None` when the sweep has finished.
     next_page: Option<u64>,
-    /// The switch that was current when it began.
+    /// The store's commit sequence number when the sweep started.
     sequence: u64,
 }

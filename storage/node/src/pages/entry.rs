@@ -1,4 +1,5 @@
-//! What a store knows of a page, and sorted lists of that. Index nodes, the journal and the table of applied LSNs are such lists.
+//! A page store's index entries, and sorted lists of them. Index nodes, the journal and the table of applied LSNs all
+//! use this list format.
 
 use redoubt_page::Lsn;
 
@@ -6,36 +7,37 @@ use super::blob::{Blob, BlobRef, Encoding};
 
 const MAGIC: &[u8] = b"RdLs";
 
-/// Entries by rising key: the number of a page, of an index node or of a segment.
+/// Entries in ascending key order. The key is a page number, an index node number or a segment ID.
 pub(super) type List = Vec<(u64, Entry)>;
 
-/// One stored page.
+/// The index entry of one stored page.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
     pub(super) lsn: Lsn,
-    /// Its image; nothing for a discarded page. In an inner node of the index, the child.
+    /// The page's image, or `None` for a discarded page. In an inner index node, this is the child node.
     pub image: Option<BlobRef>,
-    /// The records above the image, in order.
+    /// The log records to apply on top of the image, in order.
     pub delta: Option<BlobRef>,
 }
 
 impl Entry {
-    /// The LSN of the page with its delta applied. Of a slot of version 1 only the image tells.
+    /// Returns the page's LSN with its delta applied, or `None` for a version 1 slot, whose LSN is stored only in the
+    /// image.
     pub fn lsn(&self) -> Option<Lsn> {
         self.image.is_none_or(|image| image.encoding != Encoding::Slot).then_some(self.lsn)
     }
 
-    /// Equal in two stores when they have the same image and the same delta.
+    /// Returns a value that is equal in two stores when they have the same image and delta.
     pub fn fingerprint(&self) -> (Lsn, [Option<u32>; 2]) {
         (self.lsn, [self.image, self.delta].map(|blob| blob.map(|blob| blob.checksum)))
     }
 
-    /// The most bytes of records that its delta may have.
+    /// Returns the maximum size of the records in this entry's delta.
     pub fn max_delta_bytes(&self) -> usize {
         self.lsn().and(self.image).map_or(0, |image| usize::from(image.len) / 2)
     }
 
-    /// Image and delta, as far as it has them.
+    /// Returns the references to the image and the delta, where present.
     pub fn blobs(&self) -> impl Iterator<Item = BlobRef> + use<> {
         self.image.into_iter().chain(self.delta)
     }

@@ -1,22 +1,22 @@
-//! What can go wrong with a page store.
+//! Page store errors.
 
 use std::io;
 
 use redoubt_page::PageId;
 
-/// Why a page store did not do what it was asked.
+/// An error from a page store operation.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The image of one page is not what was written. A peer has it.
+    /// One page's stored data is corrupt. It can be repaired from a peer.
     #[error("the stored image of page {0} is damaged")]
     Rot(PageId),
-    /// Something without which no image can be found is damaged. Peers have everything.
+    /// The store's superblock or index is damaged, so no page can be found. The store can be rebuilt from peers.
     #[error("the page store is damaged: {0}")]
     Lost(&'static str),
-    /// The device has no room for another image. Nothing was changed.
+    /// The device has no space for another image. Nothing was changed.
     #[error("no space left for page images")]
     Full,
-    /// A flush failed: what was written before it may or may not be there, and nothing is tried again.
+    /// A flush failed. Earlier writes may or may not be durable, and nothing is retried.
     #[error("a flush of the page store failed: {0}")]
     FlushFailed(io::Error),
     /// Another operation of the device failed.

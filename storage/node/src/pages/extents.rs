@@ -1,6 +1,7 @@
-//! The space of a page file, in extents: each is filled from its start, and free again when no blob in it is needed.
+//! Space management for a page file. Each extent is filled from its start, and becomes free again when none of its
+//! blobs is needed.
 //!
-//! None of this is stored. It follows from a walk of the index.
+//! This state is not stored. It is rebuilt by walking the index.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -9,12 +10,12 @@ use redoubt_io::IO_ALIGNMENT;
 
 use super::blob::{BlobRef, Encoding};
 
-/// Free extents that new pages leave to the index and the cleaner, so that a full disk can be emptied.
+/// The number of free extents reserved for the index and the cleaner, so that space can be freed on a full disk.
 pub(super) const SPARE_EXTENTS: usize = 8;
-/// The most extents that are taken from the file system, or given back, in one call.
+/// The maximum number of extents allocated from or returned to the file system in one call.
 const MAX_RUN_EXTENTS: usize = 64;
 
-/// Blobs of a kind live about equally long, so each kind fills extents of its own.
+/// The kind of a blob. Blobs of one kind have similar lifetimes, so each kind fills its own extents.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stream {
     Images,
@@ -24,35 +25,36 @@ pub(super) enum Stream {
 
 #[derive(Clone, Copy, Default)]
 struct Extent {
-    /// Of blobs that are current, staged, or still visible to a reader.
+    /// The total size of the extent's blobs that are current, staged, or still visible to a reader.
     live_bytes: u32,
     has_slots: bool,
-    /// The cleaner is emptying it.
+    /// Whether the cleaner is emptying this extent.
     is_victim: bool,
 }
 
-/// Extent 0 begins with the superblocks, and is never free.
+/// The extent allocator of a page file. Extent 0 starts with the superblocks, and is never free.
 #[derive(Default)]
 pub(super) struct Extents {
     pub extent_bytes: u64,
     all: Vec<Extent>,
-    /// Empty, and with space on the disk.
+    /// Empty extents whose disk space is allocated.
     free: BTreeSet<usize>,
-    /// Empty, and given back to the file system.
+    /// Empty extents whose disk space has been returned to the file system.
     holes: BTreeSet<usize>,
-    /// Free when the store opened, and so perhaps holes.
+    /// Extents that were free when the store was opened, and so may be holes.
     pub doubtful: BTreeSet<usize>,
-    /// Per stream, the extent that is being filled and the bytes taken of it.
+    /// For each stream, the extent being filled and the bytes used in it.
     open: [Option<(usize, u64)>; 3],
-    /// The oldest first: a switch, and the blobs it made superfluous. They belong to readers that began before it.
+    /// Each commit's sequence number and the blobs that it made obsolete, oldest first. Readers that started before the
+    /// commit may still use them.
     retired: VecDeque<(u64, Vec<BlobRef>)>,
     pub live_bytes: u64,
-    /// The part of that in slots of version 1.
+    /// The part of `live_bytes` that is in version 1 slots.
     pub slot_bytes: u64,
 }
 
 impl Extents {
-    /// Nothing is free before [`Self::free_unmarked`].
+    /// Creates the allocator. No extent is free until [`Self::free_unmarked`] is called.
     pub fn new(extent_bytes: u64, file_bytes: u64) -> Self {
         let all = vec![Extent::default(); file_bytes.div_ceil(extent_bytes).max(1) as usize];
         Self { extent_bytes, all, ..Self::default() }
@@ -63,7 +65,7 @@ impl Extents {
         self.doubtful = self.free.clone();
     }
 
-    /// An extent that may be a hole, and is in use or among those taken next. The lowest are taken first.
+    /// Returns an extent that may be a hole and is either in use or about to be. Extents are used lowest first.
     pub fn next_doubtful(&self) -> Option<usize> {
         let is_near = |extent: &usize| self.free.range(..extent).nth(2 * SPARE_EXTENTS).is_none();
         self.doubtful.first().copied().filter(|extent| !self.free.contains(extent) || is_near(extent))
@@ -77,13 +79,13 @@ impl Extents {
         self.free.len()
     }
 
-    /// Bytes that only the cleaner can free, at least.
+    /// Returns a lower bound on the bytes that only the cleaner can free.
     pub fn garbage_bytes(&self) -> u64 {
         let closed = self.used_count().saturating_sub(1 + self.open.len());
         (closed as u64 * self.extent_bytes).saturating_sub(self.live_bytes)
     }
 
-    /// Counts a blob, which lies within the file, as live.
+    /// Marks a blob as live. It must lie within the file.
     pub fn mark(&mut self, blob: BlobRef) {
         let is_slot = blob.encoding == Encoding::Slot;
         for (extent, bytes) in self.parts(blob) {
@@ -94,7 +96,7 @@ impl Extents {
         self.slot_bytes += u64::from(blob.len) * u64::from(is_slot);
     }
 
-    /// Frees blobs that nobody can look at.
+    /// Frees blobs that no reader can access any more.
     pub fn release(&mut self, blobs: impl IntoIterator<Item = BlobRef>) {
         for blob in blobs {
             for (extent, bytes) in self.parts(blob) {
@@ -111,7 +113,7 @@ impl Extents {
         self.retired.push_back((sequence, blobs));
     }
 
-    /// Frees what the switches up to `sequence` have retired.
+    /// Frees the blobs retired by commits up to `sequence`.
     pub fn release_retired(&mut self, sequence: u64) {
         while self.retired.front().is_some_and(|(switch, _)| *switch <= sequence) {
             let (_, blobs) = self.retired.pop_front().expect("the queue has a front");
@@ -119,14 +121,15 @@ impl Extents {
         }
     }
 
-    /// Goes on to the next block of the device: no write touches one that holds something durable.
+    /// Advances a stream to the next device block, so that no write touches a block that holds durable data.
     pub fn align(&mut self, stream: Stream) {
         if let Some((_, taken)) = &mut self.open[stream as usize] {
             *taken = taken.next_multiple_of(IO_ALIGNMENT as u64);
         }
     }
 
-    /// The offset of the stream's next blob, unless fewer than `spare` extents would stay free.
+    /// Allocates `len` bytes in a stream and returns their offset, or `None` if fewer than `spare` extents would stay
+    /// free.
     pub fn take(&mut self, stream: Stream, len: u64, spare: usize) -> Option<u64> {
         let open = self.open[stream as usize];
         let (extent, taken) = match open.filter(|(_, taken)| taken + len <= self.extent_bytes) {
@@ -144,12 +147,12 @@ impl Extents {
         Some(extent as u64 * self.extent_bytes + taken)
     }
 
-    /// How many extents are taken from the file system at a time.
+    /// Returns how many extents to allocate from the file system at a time.
     pub fn growth(&self) -> usize {
         (self.used_count() / 8).clamp(4, MAX_RUN_EXTENTS)
     }
 
-    /// Up to `most` extents to ask the file system for: the first hole, or more at the end.
+    /// Returns up to `limit` extents to allocate from the file system next: the first hole, or new extents at the end.
     pub fn next_to_allocate(&self, most: usize) -> Range<usize> {
         let Some(&first) = self.holes.first() else { return self.all.len()..self.all.len() + most };
         first..first + (first..first + most).take_while(|extent| self.holes.contains(extent)).count()
@@ -163,12 +166,12 @@ impl Extents {
         }
     }
 
-    /// Free extents beyond those that will soon be wanted again.
+    /// Returns the number of free extents beyond those that will soon be needed again.
     pub fn surplus(&self) -> usize {
         self.free.len().saturating_sub(SPARE_EXTENTS + 2 * self.growth())
     }
 
-    /// The last run of surplus extents, which count as a hole from now on.
+    /// Removes and returns the last run of surplus extents, which is treated as a hole from now on.
     pub fn take_surplus(&mut self) -> Option<Range<usize>> {
         let (end, most) = (self.free.last()? + 1, self.surplus().min(MAX_RUN_EXTENTS));
         let start = (0..end).rev().take(most).take_while(|extent| self.free.contains(extent)).last()?;
@@ -223,7 +226,7 @@ impl Extents {
         }
     }
 
-    /// The extents of a blob, with its bytes in each. An encrypted slot may lie in two.
+    /// Returns the extents that a blob occupies, with its bytes in each. An encrypted slot may span two.
     fn parts(&self, blob: BlobRef) -> impl Iterator<Item = (usize, u32)> + use<> {
         let size = self.extent_bytes;
         let bytes = move |at: u64| blob.end().min((at + 1) * size) - blob.offset.max(at * size);

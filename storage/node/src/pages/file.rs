@@ -1,4 +1,5 @@
-//! A page store's file: two slots with the superblocks, then blobs. Each is encrypted by itself, for its place.
+//! A page store's file: two slots for the superblocks, followed by blobs. Each is encrypted separately, and bound to
+//! its location.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -15,7 +16,7 @@ use crate::log::block::{SECTOR_BYTES, trailer_bytes};
 use crate::log::bytes::u32_at;
 use crate::unreadable::salvage;
 
-/// The file is flushed after so many bytes, so that a commit never waits behind very much on the device.
+/// The file is flushed after this many bytes, so that a commit never queues behind much data on the device.
 const FLUSH_BYTES: usize = 1 << 20;
 
 pub(super) struct BlobFile<D> {
@@ -24,17 +25,17 @@ pub(super) struct BlobFile<D> {
     pub cipher: Option<Cipher>,
     pub extents: RefCell<Extents>,
     pub unflushed_bytes: Cell<usize>,
-    /// The file system refused the last request for space.
+    /// Whether the last request for space from the file system failed.
     pub is_full: Cell<bool>,
 }
 
 impl<D: PageDevice> BlobFile<D> {
-    /// Nothing when it is damaged.
+    /// Reads a blob. Returns `None` if it is damaged.
     pub async fn read(&self, at: BlobRef) -> Result<Option<Blob>, StoreError> {
         Ok(self.check(at, self.read_stored(at).await?))
     }
 
-    /// Reads by what the device has for peers that are catching up.
+    /// Reads several blobs through the device's bulk read path, which is meant for peers that are catching up.
     pub async fn read_many(&self, blobs: &[BlobRef]) -> Result<Vec<Option<Blob>>, StoreError> {
         let stretches: Vec<_> = blobs.iter().map(|at| self.stretch(*at)).collect::<Result<_, _>>()?;
         match self.device.read_stretches(&stretches).await {
@@ -43,7 +44,8 @@ impl<D: PageDevice> BlobFile<D> {
         }
     }
 
-    /// Writes blobs behind one another into free space, of which `spare` extents must stay. All or none.
+    /// Writes blobs consecutively into free space, leaving at least `spare` extents free. Either all are written or
+    /// none.
     pub async fn append(
         &self,
         stream: Stream,
@@ -70,13 +72,13 @@ impl<D: PageDevice> BlobFile<D> {
         self.device.flush().await.map_err(StoreError::FlushFailed)
     }
 
-    /// The place of an 8 KiB slot. An encrypted one has a sector more, for the cipher's trailer.
+    /// Returns a reference to an 8 KiB slot. An encrypted slot has an extra sector for the cipher's trailer.
     pub fn slot(&self, number: u32, checksum: u32) -> BlobRef {
         let len = (PAGE_BYTES + self.cipher.map_or(0, |_| SECTOR_BYTES)) as u16;
         BlobRef { offset: u64::from(number) * u64::from(len), len, checksum, encoding: Encoding::Slot }
     }
 
-    /// Nothing when it does not decrypt.
+    /// Reads one of the two superblocks. Returns `None` if it cannot be decrypted.
     pub async fn read_superblock(&self, turn: u32) -> Result<Option<Vec<u8>>, StoreError> {
         let at = self.slot(turn, 0);
         Ok(self.decrypt(at, self.read_stored(at).await?))
@@ -96,7 +98,7 @@ impl<D: PageDevice> BlobFile<D> {
         Ok(Stretch { offset: at.offset, len: at.len.into() })
     }
 
-    /// Takes more free extents from the file system; a single one if it has no room for the usual number.
+    /// Allocates more free extents from the file system, or a single one if there is no space for the usual number.
     pub async fn allocate(&self) -> Result<(), StoreError> {
         let growth = self.extents.borrow().growth();
         let allocated = match self.allocate_up_to(growth).await {
@@ -114,7 +116,7 @@ impl<D: PageDevice> BlobFile<D> {
         Ok(())
     }
 
-    /// Sees to it, while the disk has room, that the spare extents exist and are no holes.
+    /// Ensures, as long as the disk has space, that the spare extents exist and are not holes.
     pub async fn keep_spares(&self) -> Result<(), StoreError> {
         loop {
             let doubtful = self.extents.borrow().next_doubtful();
@@ -167,7 +169,7 @@ impl<D: PageDevice> BlobFile<D> {
             let (start, end) =
                 (run[0].offset, run[run.len() - 1].end().next_multiple_of(IO_ALIGNMENT as u64));
             if end > self.device.len_bytes() {
-                // A file of version 1 ends within an extent.
+                // A version 1 file may end in the middle of an extent.
                 let file_bytes = self.extents.borrow().file_bytes();
                 self.device.grow(file_bytes).await?;
             }
@@ -178,7 +180,7 @@ impl<D: PageDevice> BlobFile<D> {
             self.unflushed_bytes.set(self.unflushed_bytes.get() + buffer.len());
             writes.push(self.device.write_at(start, buffer));
         }
-        // All are waited for, whatever becomes of one: no write is under way when its space is given back.
+        // Wait for all writes even if one fails, so that none is in flight when its space is freed.
         join_all(writes).await.into_iter().collect::<Result<(), _>>()?;
         if self.unflushed_bytes.get() >= FLUSH_BYTES { self.flush().await } else { Ok(()) }
     }
@@ -192,7 +194,7 @@ impl<D: PageDevice> BlobFile<D> {
     fn check(&self, at: BlobRef, stored: Vec<u8>) -> Option<Blob> {
         let bytes = self.decrypt(at, stored)?;
         let checksum = match at.encoding {
-            // Whoever decodes a slot compares this with its contents.
+            // The code that decodes a slot verifies this checksum against its contents.
             Encoding::Slot => u32_at(bytes.get(..PAGE_BYTES)?, 0),
             Encoding::Plain | Encoding::Zstd => crc32c::crc32c(&bytes),
         };

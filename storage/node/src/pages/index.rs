@@ -1,6 +1,7 @@
-//! The index from page number to entry: a radix tree whose nodes are blobs, never changed in place.
+//! The index from page number to entry: a copy-on-write radix tree whose nodes are blobs.
 //!
-//! Leaves are level 1. The node with number `n` of its level has keys from `n * FANOUT` on: pages, or nodes of the level below.
+//! Leaves are level 1. Node `n` of a level holds the keys from `n * FANOUT` on, which are pages or nodes of the level
+//! below.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,14 +19,14 @@ use super::store::{PageStore, READS_AT_ONCE};
 use super::switch::Change;
 use crate::signal::step_back;
 
-/// Small, because in a very large store each changed page costs a leaf of its own.
+/// The number of keys per node. It is small, because in a very large store each changed page rewrites a separate leaf.
 pub(super) const FANOUT: u64 = 64;
 /// Levels needed for 2^48 pages.
 pub(super) const MAX_HEIGHT: u32 = 8;
 
-/// A key with its new entry, or with none if it goes.
+/// A key with its new entry, or with `None` to remove it.
 pub(super) type Edit = (u64, Option<Entry>);
-/// Levels and numbers of nodes that are written again even if nothing in them changes.
+/// The levels and numbers of the nodes that must be rewritten even if their entries do not change.
 pub(super) type Moved = BTreeSet<(u32, u64)>;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,7 +41,7 @@ impl Tree {
     }
 }
 
-/// A node's place in the tree and in the file.
+/// An index node's position in the tree and in the file.
 #[derive(Clone, Copy)]
 pub(super) struct NodeRef {
     pub level: u32,
@@ -48,7 +49,7 @@ pub(super) struct NodeRef {
     pub blob: BlobRef,
 }
 
-/// Visits once each node over a range of pages, the leaves in rising order.
+/// A traversal that visits each node covering a range of pages once, with the leaves in ascending order.
 pub(super) struct Walk {
     tree: Tree,
     pages: Range<u64>,
@@ -61,7 +62,7 @@ impl Walk {
         Self { tree, pages, pending: root.into_iter().collect() }
     }
 
-    /// An inner node, or leaves for about `wanted` pages, which are read together.
+    /// Returns the next inner node, or the next leaves covering about `page_count` pages, which are read concurrently.
     pub async fn next<D: PageDevice>(
         &mut self,
         store: &PageStore<D>,
@@ -90,7 +91,7 @@ impl Walk {
 }
 
 impl<D: PageDevice> PageStore<D> {
-    /// The entry of a node, or at level 0 of a page.
+    /// Looks up the entry of an index node, or of a page if `level` is 0.
     pub(super) async fn descend(
         &self,
         tree: Tree,
@@ -112,7 +113,7 @@ impl<D: PageDevice> PageStore<D> {
         Ok(entry)
     }
 
-    /// Writes the nodes of a level that sorted edits change. Returns the edits for the level above.
+    /// Applies sorted edits to one level of the tree, writing the changed nodes. Returns the edits for the level above.
     pub(super) async fn rewrite_level(
         &self,
         tree: Tree,
@@ -124,7 +125,7 @@ impl<D: PageDevice> PageStore<D> {
         let mut nodes: Vec<(u64, &[Edit])> =
             edits.chunk_by(|a, b| a.0 / FANOUT == b.0 / FANOUT).map(|run| (run[0].0 / FANOUT, run)).collect();
         nodes.extend(moved.range((level, 0)..(level + 1, 0)).map(|(_, number)| (*number, &edits[..0])));
-        // The sort is stable, so of a node that is both edited and moved the edits stay.
+        // The sort is stable, so a node that is both edited and moved keeps its edits.
         nodes.sort_by_key(|(number, _)| *number);
         nodes.dedup_by_key(|(number, _)| *number);
         let mut parents = Vec::with_capacity(nodes.len());
@@ -153,7 +154,7 @@ impl<D: PageDevice> PageStore<D> {
         let mut height = 1;
         while height < tree.height || edits.last().is_some_and(|(number, _)| *number > 0) {
             if height == tree.height && edits[0].0 > 0 {
-                // The tree grows, and its unchanged root becomes a first child.
+                // The tree grows by a level, and its unchanged root becomes the first child.
                 edits.insert(0, (0, tree.root.map(Entry::leading_to)));
             }
             height += 1;
@@ -166,7 +167,7 @@ impl<D: PageDevice> PageStore<D> {
         })
     }
 
-    /// Where a node is, if it exists, and its entries after the edits.
+    /// Returns a node's current location, if it exists, and its entries after the edits.
     async fn edit_node(
         &self,
         tree: Tree,
@@ -198,7 +199,7 @@ impl<D: PageDevice> PageStore<D> {
             |(key, _): &(u64, Entry)| key / tree.fanout() == at.number && PageId::try_new(*key).is_some();
         let node = self.read_list(at.blob).await?.filter(|node| node.iter().all(belongs));
         let node = Rc::new(node.ok_or(StoreError::Lost("a node of the page index"))?);
-        // A leaf of version 1 would take the memory of sixteen.
+        // Do not cache a version 1 leaf, which takes sixteen times as much memory.
         if is_kept && (at.level > 1 || tree.fanout() == FANOUT) {
             self.nodes.borrow_mut().insert(at.blob.offset, Rc::clone(&node));
         }

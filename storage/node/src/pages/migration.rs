@@ -1,7 +1,7 @@
-//! Stores of version 1 (formats 2 and 3), which are files of 8 KiB slots.
+//! Migration of version 1 page stores (formats 2 and 3), which are files of 8 KiB slots.
 //!
-//! They are read as they are. Before the first change, one switch replaces the index by one that refers to the same slots.
-//! The cleaner then compresses those, a part at a time, so the disk never has to hold the store twice.
+//! They can be read as they are. Before the first change, one commit replaces the index with a new one that refers to
+//! the same slots. The cleaner then compresses the slots incrementally, so the disk never has to hold the store twice.
 
 use std::collections::BTreeSet;
 
@@ -19,16 +19,16 @@ use super::superblock::{Superblock, is_sealed};
 use super::switch::Change;
 use crate::log::bytes::{u32_at, u64_at};
 
-/// References in an index node of version 1.
+/// The number of references in a version 1 index node.
 pub(super) const SLOT_FANOUT: u64 = 1016;
 
 impl<D: PageDevice> BlobFile<D> {
-    /// The reference that the bytes begin with.
+    /// Decodes the slot reference at the start of `bytes`.
     pub(super) fn slot_ref(&self, bytes: &[u8]) -> Option<BlobRef> {
         (u32_at(bytes, 0) != 0).then(|| self.slot(u32_at(bytes, 0), u32_at(bytes, 4)))
     }
 
-    /// An index node or a page of the table of applied LSNs.
+    /// Decodes a version 1 index node, or a page of the table of applied LSNs.
     pub(super) fn decode_slot_list(&self, bytes: &[u8]) -> Option<List> {
         if is_sealed(bytes, b"RdAp") {
             let rows = bytes[16..].chunks(16).take(u32_at(bytes, 8) as usize);
@@ -41,7 +41,7 @@ impl<D: PageDevice> BlobFile<D> {
 }
 
 impl<D: PageDevice> PageStore<D> {
-    /// Whether anything of version 1 is left.
+    /// Whether any version 1 slots remain.
     pub fn is_migrating(&self) -> bool {
         self.file.extents.borrow().slot_bytes > 0
     }
@@ -74,7 +74,7 @@ impl<D: PageDevice> PageStore<D> {
             if self.has_bug(StoreBug::MigrationFreesEarly) {
                 self.file.extents.borrow_mut().release(change.superfluous.drain(..));
             }
-            // The last leaf may get more pages.
+            // Hold back the last leaf, which may get more pages.
             let last = pages.last().map_or(0, |(page, _)| page / FANOUT);
             let whole = pages.partition_point(|(page, _)| page / FANOUT < last);
             leaves.extend(self.rewrite_level(empty, 1, &pages[..whole], &none, change).await?);

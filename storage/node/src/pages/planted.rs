@@ -1,17 +1,17 @@
-//! Wrong variants of the page store, which the simulator must catch.
+//! Deliberate bugs in the page store, which the simulator must detect.
 
 use super::store::PageStore;
 
-/// A mistake. Only a build with the feature `planted-bugs` can make it.
+/// A bug to inject. It takes effect only in builds with the `planted-bugs` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreBug {
     /// A merged delta has only the new records.
     MergeForgetsOlderRecords,
-    /// The superblock is written before what it refers to is flushed.
+    /// The superblock is written before the blobs that it refers to are flushed.
     SuperblockBeforeFlush,
     /// The cleaner drops a page that it cannot read.
     CleanerDropsRot,
-    /// A switch that finds no room frees what it would have replaced.
+    /// A commit that runs out of space frees the blobs that it would have replaced.
     FullSwitchFrees,
     /// Space is freed although a reader may still look at it.
     ReadersIgnored,
@@ -20,7 +20,7 @@ pub enum StoreBug {
 }
 
 impl<D> PageStore<D> {
-    /// Makes the store wrong.
+    /// Injects a bug into this store, or removes it.
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&mut self, bug: Option<StoreBug>) {
         self.bug = bug;

@@ -1,4 +1,4 @@
-//! Writing images and deltas to free space, where nobody sees them before a switch.
+//! Staging: writing images and deltas to free space, where they stay invisible until a commit.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use super::planted::StoreBug;
 use super::store::PageStore;
 use crate::signal::step_back;
 
-/// Images that are compressed before the shard's other work has its turn.
+/// The number of images compressed before yielding to the shard's other work.
 const IMAGES_PER_TURN: usize = 4;
 
-/// What becomes of a page's entry.
+/// How an update changes a page's index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Replace,
-    /// The entry, which is at this LSN, keeps the blobs that the update has none for.
+    /// Update the existing entry, which has this LSN, keeping the blobs that the update does not replace.
     Amend(Lsn),
     Remove,
 }
@@ -37,38 +37,38 @@ pub struct PageUpdate {
 }
 
 impl PageUpdate {
-    /// Replaces a page by a sealed image.
+    /// Creates an update that replaces a page with a sealed image.
     pub fn image(sealed: &Page) -> Self {
         let (page, lsn) = (sealed.page_id(), sealed.lsn());
         let is_blank = sealed.is_blank() && sealed.bytes()[4..] == Page::blank(page, lsn).bytes()[4..];
         Self { image: (!is_blank).then(|| Blob::compressed(sealed.bytes())), ..Self::discard(page, lsn) }
     }
 
-    /// Replaces a page by a blank one, which takes no space but its entry.
+    /// Creates an update that replaces a page with a blank one, which takes no space except its entry.
     pub fn discard(page: PageId, lsn: Lsn) -> Self {
         Self { page, action: Action::Replace, lsn, image: None, delta: None }
     }
 
-    /// Makes a page absent.
+    /// Creates an update that removes a page from the store.
     pub fn remove(page: PageId) -> Self {
         Self { action: Action::Remove, ..Self::discard(page, Lsn::ZERO) }
     }
 
-    /// Whether it writes records.
+    /// Whether the update writes a delta.
     pub fn is_delta(&self) -> bool {
         self.delta.is_some()
     }
 
-    /// The bytes that it writes.
+    /// Returns the number of bytes that the update writes.
     pub fn stored_bytes(&self) -> usize {
         self.image.iter().chain(&self.delta).map(|blob| blob.bytes.len()).sum()
     }
 }
 
-/// Updates that no superblock knows yet. Must be given to `switch` or `abandon`.
+/// Updates that have been written but not committed. Must be passed to `commit_staged` or `abandon`.
 #[derive(Debug, Default)]
 pub struct Staged {
-    /// The entries have only the blobs that were written for them.
+    /// The staged pages. Each entry has only the blobs that were newly written for it.
     pub(super) pages: BTreeMap<u64, (Action, Entry)>,
     pub(super) nodes: Moved,
 }
@@ -81,19 +81,20 @@ impl Staged {
 }
 
 impl<D: PageDevice> PageStore<D> {
-    /// Merges the records that follow a page's current entry into its delta, without reading the image. Nothing when the page
-    /// should get an image instead. The update suits every store whose entry has the same fingerprint.
+    /// Merges the records that follow a page's current entry into its delta, without reading the image. Returns `None`
+    /// if the page should get a new image instead. The update is valid for every store whose entry has the same
+    /// fingerprint.
     ///
     /// # Errors
-    /// `Rot` when the present delta is damaged.
+    /// `Corrupt` when the current delta is damaged.
     pub async fn merge_delta(
         &self,
         page: PageId,
         entry: Entry,
         new: &[u8],
     ) -> Result<Option<PageUpdate>, StoreError> {
-        // A delta is written whole each time. Grown to `len` in steps of `new`, it has cost `len² / (2 * new)`. The bytes
-        // per change are fewest if an image is made when that reaches the image's length.
+        // A delta is rewritten in full each time, so growing it to `len` in steps of `new` costs `len² / (2 * new)`
+        // bytes. Writing an image when that cost reaches the image's size minimises the bytes written per change.
         let image_bytes = entry.image.map_or(0, |image| usize::from(image.len));
         let len = entry.delta.map_or(0, |delta| usize::from(delta.len)) + new.len();
         if new.is_empty() || len > entry.max_delta_bytes() || len * len > 2 * new.len() * image_bytes {
@@ -132,15 +133,15 @@ impl<D: PageDevice> PageStore<D> {
         self.stage_updates(staged, &updates).await
     }
 
-    /// Writes updates. Each takes the place of what was staged for its page.
+    /// Writes updates. Each replaces any update already staged for its page.
     ///
     /// # Errors
-    /// `Full` when there is no room; what was staged before stays staged.
+    /// `Full` when there is no space. Previously staged updates stay staged.
     pub async fn stage_updates(&self, staged: &mut Staged, updates: &[PageUpdate]) -> Result<(), StoreError> {
         self.stage_leaving(SPARE_EXTENTS, staged, updates).await
     }
 
-    /// Gives up what was staged.
+    /// Discards staged updates and frees their space.
     pub fn abandon(&self, staged: Staged) {
         self.file
             .extents

@@ -1,8 +1,8 @@
-//! One node's pages: read by many, changed by one, never in place.
+//! The copy-on-write store of one node's pages, with one writer and many readers.
 //!
-//! A page is a compressed image and perhaps a delta, the records above it. New blobs go to free space; then one superblock
-//! makes all of them current, together with how far each segment's records are contained in them. Whatever was current
-//! before stays whole until that superblock is durable.
+//! A page is a compressed image and an optional delta of later records. New blobs are written to free space. Then a
+//! single superblock write, the *commit*, makes them all current, together with each segment's applied LSN. The
+//! previous state stays intact until that superblock is durable.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -27,28 +27,28 @@ use super::superblock::Superblock;
 use crate::lru::Lru;
 use crate::page_work::PageWork;
 
-/// Reads that background work keeps in flight.
+/// The number of reads that background work keeps in flight.
 pub(crate) const READS_AT_ONCE: usize = 64;
 const MIN_EXTENT_BYTES: usize = 64 << 10;
 const MAX_EXTENT_BYTES: usize = 256 << 10;
 
-/// How a store works. Only the cipher is fixed when it is made.
+/// Options for a page store. Only the cipher is fixed at creation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StoreOptions {
     /// How many nodes of the index are kept in memory.
     pub cached_nodes: usize,
-    /// The unit in which space is taken and freed; rounded to a power of two from 64 to 256 KiB.
+    /// The unit in which space is allocated and freed. Rounded to a power of two from 64 to 256 KiB.
     pub extent_bytes: usize,
-    /// What the file is encrypted with.
+    /// The cipher for the file, if it is encrypted.
     pub cipher: Option<Cipher>,
 }
 
 /// How many pages a store has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PageCounts {
-    /// All of them.
+    /// All pages, including discarded ones.
     pub pages: u64,
-    /// Those that are not discarded.
+    /// The pages that have an image, that is, are not discarded.
     pub images: u64,
 }
 
@@ -65,21 +65,21 @@ pub struct PageStore<D> {
     pub(super) file: BlobFile<D>,
     pub(super) current: RefCell<Superblock>,
     pub(super) applied: RefCell<BTreeMap<SegmentId, Lsn>>,
-    /// The journal's newest entry of each page. The tree's entry of such a page may refer to space that is free.
+    /// The journal's newest entry for each page. The tree's entry for such a page may refer to freed space.
     pub(super) journal: RefCell<BTreeMap<u64, Entry>>,
-    /// Nodes of the tree by offset.
+    /// The cache of index nodes, by file offset.
     pub(super) nodes: RefCell<Lru<u64, Rc<List>>>,
     pub(super) counts: Cell<PageCounts>,
     pub(super) sweep: Cell<Option<Sweep>>,
-    /// The switch as of which a sweep found nothing to move.
+    /// The commit sequence number at which a sweep last found nothing to move.
     pub(super) fruitless_at: Cell<Option<u64>>,
-    /// False once the file system has said that it makes no holes.
+    /// False once the file system has reported that it does not support holes.
     pub(super) can_punch: Cell<bool>,
     pub(super) bug: Option<StoreBug>,
     readers: Rc<RefCell<BTreeMap<u64, u32>>>,
 }
 
-/// A reader at work: the blobs current when it began are not overwritten before it is dropped.
+/// A read guard. The blobs that were current when it was created are not overwritten until it is dropped.
 pub struct Reading {
     sequence: u64,
     readers: Rc<RefCell<BTreeMap<u64, u32>>>,
@@ -97,14 +97,14 @@ impl Drop for Reading {
 }
 
 impl<D: PageDevice> PageStore<D> {
-    /// Makes an empty store on a device whose contents do not matter.
+    /// Creates an empty store on a device, overwriting any previous contents.
     ///
     /// # Errors
-    /// When the device fails or has no room.
+    /// When the device fails or is full.
     pub async fn create(device: D, store_id: u64, options: StoreOptions) -> Result<Self, StoreError> {
         let store = Self::empty(device, store_id, options);
         store.file.device.grow(store.file.slot(1, 0).end()).await?;
-        // The other superblock may be left from an earlier life of the file; it must not win.
+        // The other superblock may be left over from an earlier use of the file, and must not be chosen.
         store.file.write_superblock(1, &[0; PAGE_BYTES]).await?;
         store.file.write_superblock(0, &Superblock::default().encode(store_id)).await?;
         store.file.flush().await?;
@@ -112,10 +112,11 @@ impl<D: PageDevice> PageStore<D> {
         Ok(store)
     }
 
-    /// Opens a store as of its last switch. Reading works at once; changing needs `find_free_space` first.
+    /// Opens a store as of its last commit. It can be read immediately, but `find_free_space` must be called before
+    /// changing it.
     ///
     /// # Errors
-    /// `Lost` when neither superblock is whole or it belongs to another store, `Io` when the device fails.
+    /// `Lost` when neither superblock is valid for this store, and `Io` when the device fails.
     pub async fn open(device: D, store_id: u64, options: StoreOptions) -> Result<Self, StoreError> {
         let store = Self::empty(device, store_id, options);
         let both = try_join_all([0, 1].map(|turn| store.file.read_superblock(turn))).await?;
@@ -158,7 +159,7 @@ impl<D: PageDevice> PageStore<D> {
         }
     }
 
-    /// The store's identity.
+    /// Returns the store's ID.
     pub fn store_id(&self) -> u64 {
         self.file.store_id
     }
@@ -180,15 +181,15 @@ impl<D: PageDevice> PageStore<D> {
         }
     }
 
-    /// The numbers of the stored pages in a range, ascending, but no more than so many.
+    /// Returns the IDs of up to `limit` stored pages in a range, in ascending order.
     ///
     /// # Errors
-    /// `Lost` when a node of the index cannot be read.
+    /// `Lost` when an index node cannot be read.
     pub async fn page_ids_in(&self, range: Range<u64>, most: usize) -> Result<Vec<PageId>, StoreError> {
         Ok(self.scan(range, most).await?.0.into_iter().map(|(page, _)| page).collect())
     }
 
-    /// The first entries of a range, and the nodes of the tree that were read for them.
+    /// Returns the first `limit` entries in a range, and the index nodes that were read to find them.
     pub(super) async fn scan(
         &self,
         range: Range<u64>,
@@ -213,7 +214,7 @@ impl<D: PageDevice> PageStore<D> {
                 visited.push(at);
             }
         }
-        // The sort is stable, so the journal's entry of a page stays.
+        // The sort is stable, so the journal's entry for a page wins over the tree's.
         entries.sort_by_key(|(page, _)| *page);
         entries.dedup_by_key(|(page, _)| *page);
         Ok((
@@ -222,51 +223,52 @@ impl<D: PageDevice> PageStore<D> {
         ))
     }
 
-    /// The number of the switch that is current and durable.
+    /// Returns the sequence number of the latest durable commit.
     pub fn sequence(&self) -> u64 {
         self.current.borrow().sequence
     }
 
-    /// Up to where a segment's records are contained in the images; zero for one never heard of.
+    /// Returns the LSN up to which a segment's records are applied to the stored pages, or zero for an unknown segment.
     pub fn applied(&self, segment: SegmentId) -> Lsn {
         self.applied.borrow().get(&segment).copied().unwrap_or(Lsn::ZERO)
     }
 
-    /// Whether a tail segment's records count as applied because they were shed: its images lack them.
+    /// Whether a tail segment is log-only: its records count as applied because they were trimmed, and its images do
+    /// not contain them.
     pub fn is_bare(&self, segment: SegmentId) -> bool {
         self.applied.borrow().get(&shed_key(segment)).is_some_and(|shed| *shed >= self.applied(segment))
     }
 
-    /// How many pages it has; none before `find_free_space`.
+    /// Returns the page counts, which are zero until `find_free_space` has run.
     pub fn counts(&self) -> PageCounts {
         self.counts.get()
     }
 
-    /// Bytes of the blobs that are current, staged or kept for a reader.
+    /// Returns the total size of the blobs that are current, staged or retained for a reader.
     pub fn live_bytes(&self) -> u64 {
         self.release_retired();
         self.file.extents.borrow().live_bytes
     }
 
-    /// A page with its delta applied, checked and unsealed, or nothing when there is none.
+    /// Reads a page with its delta applied, verified and unsealed. Returns `None` if the page is not stored.
     ///
     /// # Errors
-    /// `Rot` when what is there is not what was written; it is never taken for absent.
+    /// `Corrupt` when the stored data is damaged. That is never reported as a missing page.
     pub async fn read(&self, page: PageId) -> Result<Option<Page>, StoreError> {
         self.read_by(PageWork::INLINE, page).await
     }
 
-    /// As [`PageStore::read`], where `work` decompresses the page.
+    /// Like [`PageStore::read`], but uses `work` to decompress the page.
     pub(crate) async fn read_by(&self, work: &PageWork, page: PageId) -> Result<Option<Page>, StoreError> {
         let _reading = self.begin_reading();
         let Some(entry) = self.entry(page).await? else { return Ok(None) };
         self.read_entry(work, page, entry).await.map(Some)
     }
 
-    /// What the index says of a page.
+    /// Returns a page's index entry.
     ///
     /// # Errors
-    /// `Lost` when a node of the index cannot be read.
+    /// `Lost` when an index node cannot be read.
     pub async fn entry(&self, page: PageId) -> Result<Option<Entry>, StoreError> {
         if let Some(entry) = self.journal.borrow().get(&page.get()) {
             return Ok(Some(*entry));
@@ -275,14 +277,14 @@ impl<D: PageDevice> PageStore<D> {
         self.descend(tree, 0, page.get()).await
     }
 
-    /// Keeps every blob that is current now from being overwritten while the result exists.
+    /// Returns a guard that keeps all currently live blobs from being overwritten.
     pub fn begin_reading(&self) -> Reading {
         let sequence = self.sequence();
         *self.readers.borrow_mut().entry(sequence).or_insert(0) += 1;
         Reading { sequence, readers: Rc::clone(&self.readers) }
     }
 
-    /// Frees what the switches that no reader can look behind have made superfluous.
+    /// Frees the blobs made obsolete by commits that are older than all active readers.
     pub(super) fn release_retired(&self) {
         let oldest =
             self.readers.borrow().keys().next().copied().filter(|_| !self.has_bug(StoreBug::ReadersIgnored));
@@ -300,7 +302,7 @@ impl<D: PageDevice> PageStore<D> {
         work.run(move || assemble(page, entry, image, delta)).await
     }
 
-    /// A page's image or delta, if it has one.
+    /// Reads a page's image or delta blob, if `at` refers to one.
     pub(super) async fn read_part(
         &self,
         page: PageId,
@@ -310,7 +312,7 @@ impl<D: PageDevice> PageStore<D> {
         self.file.read(at).await?.ok_or(StoreError::Rot(page)).map(Some)
     }
 
-    /// Nothing when it is damaged.
+    /// Reads a list of entries. Returns `None` if it is damaged.
     pub(super) async fn read_list(&self, at: BlobRef) -> Result<Option<List>, StoreError> {
         Ok(self.file.read(at).await?.and_then(|blob| match blob.encoding {
             Encoding::Slot => self.file.decode_slot_list(&blob.bytes),
@@ -318,10 +320,11 @@ impl<D: PageDevice> PageStore<D> {
         }))
     }
 
-    /// Walks the index to learn which space is free. Once, before the first change; it reads about 20 bytes for each page.
+    /// Walks the index to find the free space, reading about 20 bytes per page. Must be called once, before the first
+    /// change.
     ///
     /// # Errors
-    /// `Lost` when a node of the index cannot be read.
+    /// `Lost` when an index node cannot be read.
     pub async fn find_free_space(&self) -> Result<(), StoreError> {
         let mut extents = Extents::new(self.file.extents.borrow().extent_bytes, self.file.device.len_bytes());
         let mut mark = |blob: BlobRef| self.file.stretch(blob).map(|_| extents.mark(blob));
@@ -350,7 +353,7 @@ impl<D: PageDevice> PageStore<D> {
     }
 }
 
-/// The page that an entry's blobs make, unsealed.
+/// Builds the unsealed page from an entry's image and delta.
 pub(super) fn assemble(
     id: PageId,
     entry: Entry,
@@ -371,7 +374,7 @@ pub(super) fn assemble(
     make().ok_or(StoreError::Rot(id))
 }
 
-/// Under this key the table of applied LSNs says how far a segment has shed.
+/// Returns the key under which the table of applied LSNs stores the LSN up to which a segment has been trimmed.
 pub(crate) fn shed_key(segment: SegmentId) -> SegmentId {
     SegmentId::new(segment.get() | 1 << 63)
 }

@@ -1,7 +1,7 @@
-//! The two superblocks: the one write that makes a set of new pages, and the records they contain, current together.
+//! The two superblocks. Writing one atomically commits a set of new pages and the applied LSNs that they reflect.
 //!
-//! They take turns. The one with the higher number whose checksum matches is current; the other is what
-//! was current before, and stays untouched until the next turn.
+//! They are written alternately. The valid one with the higher sequence number is current. The other holds the previous
+//! state, and is not touched until the next commit.
 
 use redoubt_io::PageDevice;
 use redoubt_page::PAGE_BYTES;
@@ -14,22 +14,24 @@ use crate::log::bytes::{u32_at, u64_at};
 const MAGIC: &[u8; 4] = b"RdSb";
 const VERSION: u32 = 2;
 const REFS_AT: usize = 64;
-/// The blobs of table and journal that a superblock has room for.
+/// The maximum number of table and journal blobs that a superblock can refer to.
 pub(super) const MAX_REFS: usize = (PAGE_BYTES - REFS_AT) / REF_BYTES;
 
-/// What the store holds as of one switch.
+/// The root of the store's state as of one commit.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Superblock {
-    /// The number of the switch; zero for a store just made.
+    /// The commit's sequence number. Zero for a new store.
     pub sequence: u64,
     pub tree: Tree,
     /// The table of applied LSNs.
     pub table: Vec<BlobRef>,
-    /// Entries that take precedence over the tree's, the oldest first.
+    /// The journal's blobs, oldest first. Their entries take precedence over the tree's.
     pub journal: Vec<BlobRef>,
 }
 
 impl Superblock {
+    /// Encodes the superblock in its on-disk format.
+    ///
     /// # Panics
     /// When there are more than a million segments in one store.
     pub fn encode(&self, store_id: u64) -> Vec<u8> {
@@ -51,7 +53,7 @@ impl Superblock {
         out
     }
 
-    /// Nothing when the bytes are no superblock of this store, or are damaged.
+    /// Decodes a superblock. Returns `None` if it is damaged or does not belong to this store.
     pub fn decode<D: PageDevice>(bytes: &[u8], file: &BlobFile<D>) -> Option<Self> {
         if !is_sealed(bytes, MAGIC) || u64_at(bytes, 16) != file.store_id {
             return None;
@@ -74,13 +76,13 @@ impl Superblock {
         is_sound.then_some(Self { sequence: u64_at(bytes, 24), tree, table, journal })
     }
 
-    /// The blobs of table and journal.
+    /// Returns the blobs of the table of applied LSNs and of the journal.
     pub fn lists(&self) -> impl Iterator<Item = BlobRef> {
         self.table.iter().chain(&self.journal).copied()
     }
 }
 
-/// Whether bytes are a whole, undamaged slot with this magic number.
+/// Whether `bytes` is a complete slot with this magic number and a valid checksum.
 pub(super) fn is_sealed(bytes: &[u8], magic: &[u8; 4]) -> bool {
     bytes.len() == PAGE_BYTES && bytes[4..8] == *magic && crc32c::crc32c(&bytes[4..]) == u32_at(bytes, 0)
 }

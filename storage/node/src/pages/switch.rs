@@ -1,7 +1,7 @@
-//! The switch: one superblock makes what was staged current.
+//! The page store's commit: one superblock write makes all staged updates current.
 //!
-//! New entries are appended to the journal. When that is long, a checkpoint writes them all into the tree, so a leaf is
-//! written once for many switches.
+//! New entries are appended to the journal. When it gets long, a checkpoint writes them all into the tree, so a leaf is
+//! written once for many commits.
 
 use futures_util::future::try_join_all;
 use redoubt_io::PageDevice;
@@ -19,16 +19,17 @@ use super::store::{PageCounts, PageStore, READS_AT_ONCE};
 use super::superblock::{MAX_REFS, Superblock};
 use crate::signal::step_back;
 
-/// Entries in a blob of the journal.
+/// The maximum number of entries in one journal blob.
 const JOURNAL_BLOB_ENTRIES: usize = 512;
-/// A checkpoint is due beyond so many blobs. It bounds the store's memory, and what opening reads.
+/// A checkpoint is due when the journal exceeds this many blobs. This bounds the store's memory use, and how much is
+/// read when it is opened.
 const JOURNAL_BLOBS: usize = 256;
-/// Segments in a blob of the table of applied LSNs.
+/// The maximum number of segments in one blob of the table of applied LSNs.
 const TABLE_BLOB_ENTRIES: usize = 2048;
-/// Entries that are copied before the shard's other work has its turn.
+/// The number of entries copied before yielding to the shard's other work.
 const ENTRIES_PER_TURN: usize = 4096;
 
-/// The blobs of a switch under way, besides the staged ones.
+/// The blobs that a commit in progress has written, apart from the staged ones, and those that it makes obsolete.
 #[derive(Default)]
 pub(super) struct Change {
     pub written: Vec<BlobRef>,
@@ -36,11 +37,10 @@ pub(super) struct Change {
 }
 
 impl<D: PageDevice> PageStore<D> {
-    /// Makes the staged updates current, together with how far segments' records are contained in them.
-    /// Durable when it returns.
+    /// Commits the staged updates, together with the segments' new applied LSNs. They are durable on return.
     ///
     /// # Errors
-    /// `Full` when there is no room for the index (no page is changed then), `FlushFailed` after which this
+    /// `Full` when there is no space for the index, in which case no page is changed. `FlushFailed`, after which the
     /// store must not be used.
     pub async fn switch(&self, staged: Staged, applied: &[(SegmentId, Lsn)]) -> Result<(), StoreError> {
         self.release_retired();
@@ -63,7 +63,7 @@ impl<D: PageDevice> PageStore<D> {
             }
         };
         self.commit(next, change).await?;
-        // Nothing is awaited from here on: readers see tree, journal and table change together.
+        // There is no await from here on, so readers see the tree, journal and table change atomically.
         if self.current.borrow().journal.is_empty() {
             self.journal.borrow_mut().clear();
         } else {
@@ -74,7 +74,7 @@ impl<D: PageDevice> PageStore<D> {
         Ok(())
     }
 
-    /// Writes the next superblock. If that fails nothing is freed, since it may be on the disk all the same.
+    /// Writes the next superblock. If that fails nothing is freed, because it may have reached the disk anyway.
     pub(super) async fn commit(&self, mut next: Superblock, change: Change) -> Result<(), StoreError> {
         next.sequence += 1;
         self.file.keep_spares().await?;
@@ -105,7 +105,7 @@ impl<D: PageDevice> PageStore<D> {
         Ok(written)
     }
 
-    /// The new entries of the staged pages, and what the store will hold with them.
+    /// Returns the new entries of the staged pages, and the store's page counts after they are committed.
     async fn resolve(
         &self,
         staged: &Staged,
@@ -164,12 +164,12 @@ impl<D: PageDevice> PageStore<D> {
         let can_journal = next.table.len() + blobs <= MAX_REFS
             && edits.iter().all(|(_, entry)| entry.is_some())
             && self.move_journal(next, change).await?;
-        // A blob takes a block of the device, as four leaves do: a journal is not to outgrow a small tree.
+        // A journal blob takes a device block, as much as four leaves. Keep the journal from outgrowing a small tree.
         let most_blobs = ((self.counts.get().pages / (4 * FANOUT)) as usize).clamp(4, JOURNAL_BLOBS);
         if !can_journal || blobs > most_blobs {
             let (written, superfluous) = (change.written.len(), change.superfluous.len());
             match self.checkpoint(next, edits, moved, change).await {
-                // On a full disk the journal grows on, for these edits may be what frees space.
+                // On a full disk, let the journal keep growing, because these edits may be the ones that free space.
                 Err(StoreError::Full) if can_journal => self.undo(Change {
                     written: change.written.split_off(written),
                     superfluous: change.superfluous.split_off(superfluous),
@@ -187,7 +187,7 @@ impl<D: PageDevice> PageStore<D> {
         Ok(())
     }
 
-    /// Copies the journal's blobs out of the cleaner's victims. Returns whether they were undamaged.
+    /// Copies the journal's blobs out of the cleaner's victim extents. Returns whether they were undamaged.
     async fn move_journal(&self, next: &mut Superblock, change: &mut Change) -> Result<bool, StoreError> {
         let moving: Vec<&mut BlobRef> =
             next.journal.iter_mut().filter(|at| self.is_in_victim(**at)).collect();

@@ -1,5 +1,5 @@
-//! Pages on their way from one store to another. Image and delta travel as they are stored, and are decompressed only
-//! for the receiver's check.
+//! Transfer of pages between stores. Images and deltas are sent in their stored form, and are decompressed only so that
+//! the receiver can verify them.
 
 use futures_util::future::join;
 use redoubt_io::{PageDevice, SHIPMENT_BYTES};
@@ -13,11 +13,11 @@ use super::staging::PageUpdate;
 use super::store::{PageStore, assemble};
 
 impl<D: PageDevice> PageStore<D> {
-    /// Those of these pages that are stored with an LSN above the given one, in the same order. Read by whatever the device
-    /// has for peers that are catching up, so that no commit waits behind them.
+    /// Reads, in their stored form and in the given order, those of `pages` whose LSN is above `above`. Uses the
+    /// device's bulk read path, so that commits do not wait behind the reads.
     ///
     /// # Errors
-    /// As [`PageStore::read`], for the first page that has something wrong.
+    /// As [`PageStore::read`], for the first page that fails.
     pub async fn read_stored(&self, pages: &[PageId], above: Lsn) -> Result<Vec<StoredPage>, StoreError> {
         let _reading = self.begin_reading();
         let mut entries = Vec::with_capacity(pages.len());
@@ -44,8 +44,9 @@ impl<D: PageDevice> PageStore<D> {
         Ok(stored)
     }
 
-    /// An entry's image and delta, and `later` records up to `lsn`, as encoded [`PageParts`]. The caller holds a `Reading` from
-    /// before it got the entry. Nothing if a blob is damaged, or the page would be no longer than its parts.
+    /// Returns an entry's image and delta, and the `later` records up to `lsn`, as encoded [`PageParts`]. The caller
+    /// must hold a `StoreReadGuard` from before it got the entry. Returns `None` if a blob is damaged, or if the whole
+    /// page would be no larger than its parts.
     pub(crate) async fn read_parts(
         &self,
         page: PageId,
@@ -64,14 +65,14 @@ impl<D: PageDevice> PageStore<D> {
     }
 }
 
-/// How a store would keep a page.
+/// Converts a page to the form in which a store would keep it.
 pub fn stored_form(mut page: Page) -> StoredPage {
     page.seal(page.page_id());
     let PageUpdate { page, lsn, image, .. } = PageUpdate::image(&page);
     StoredPage { page, lsn, image: image.map(sent), delta: None }
 }
 
-/// The page with its delta applied, sealed. Nothing when it is damaged.
+/// Returns the sealed page with its delta applied, or `None` if it is damaged.
 pub fn whole_form(stored: &StoredPage) -> Option<Page> {
     let mut page = checked(stored)?;
     page.seal(stored.page);
@@ -79,10 +80,10 @@ pub fn whole_form(stored: &StoredPage) -> Option<Page> {
 }
 
 impl PageUpdate {
-    /// Replaces a page by a peer's. Nothing when that is damaged.
+    /// Creates an update that replaces a page with a peer's copy. Returns `None` if that copy is damaged.
     pub(crate) fn of_peer(stored: &StoredPage) -> Option<Self> {
         if stored.image.as_ref().is_some_and(|image| !image.is_compressed) {
-            // Release 0.3.0 sends every page so.
+            // Release 0.3.0 sends every page uncompressed.
             return whole_form(stored).as_ref().map(Self::image);
         }
         checked(stored)?;
@@ -121,7 +122,7 @@ mod tests {
     };
     use redoubt_protocol::served_page;
 
-    /// Of a page with a plain delta.
+    /// Checks the `PageParts` encoding of a page that has an uncompressed delta.
     fn check_parts(stored: &StoredPage) {
         let [image, records] =
             [&stored.image, &stored.delta].map(|blob| &blob.as_ref().expect("stored").bytes[..]);

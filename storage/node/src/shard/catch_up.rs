@@ -1,6 +1,6 @@
-//! The driver of `CatchUp`: it reports the shard's events and carries out the machine's actions.
+//! Drives the `CatchUp` state machine: reports the shard's events to it, and performs its actions.
 //!
-//! `storage/protocol/CATCH_UP.md` describes the protocol. `donating.rs` and `receiving.rs` do the I/O of page transfers.
+//! `storage/protocol/CATCH_UP.md` describes the protocol. `donor.rs` and `receiver.rs` do the I/O of page transfers.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,16 +18,16 @@ use super::read_loop::Job;
 use super::receiving::{StagedPages, StagingJob};
 use super::{PEERS, Shard};
 
-/// Statuses are published one round of gossip less often for each so many groups.
+/// For each this many protection groups, one more gossip round passes between two publications of the segment statuses.
 const PUBLISHED_GROUPS: u64 = 512;
 
-/// Records and pages on their way between the disk and a peer. No decision of the protocol depends on them.
+/// Buffers for records and pages in transit between the disk and a peer. No protocol decision depends on them.
 #[derive(Default)]
 pub(super) struct TransferBuffers {
     pub(super) listings: RefCell<KeptListings>,
     pub(super) read_ahead: RefCell<BTreeMap<DonationId, ReadAhead>>,
     pub(super) staging_jobs: RefCell<VecDeque<StagingJob>>,
-    /// By the node's slot and its segment.
+    /// The staged pages of incoming transfers, by node slot and segment.
     pub(super) staged: RefCell<BTreeMap<(usize, SegmentId), StagedPages>>,
 }
 
@@ -55,7 +55,8 @@ impl<S: Storage> LocalSegments for Shard<S> {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Reports an event and carries out what follows. `CatchUp::handle` says with which events a segment may be borrowed.
+    /// Reports an event to `CatchUp`, and performs the resulting actions. `CatchUp::handle` documents the events during
+    /// which a segment may be borrowed.
     pub(super) fn report(&self, event: CatchUpEvent) {
         let actions = self.catch_up.borrow_mut().handle(self.handle.now_ms(), event, self);
         for action in actions {
@@ -63,7 +64,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Ends a turn of the write loop.
+    /// Runs the catch-up timers. Called at the end of each iteration of the write loop.
     pub(super) fn tick_catch_up(&self) {
         self.report(CatchUpEvent::Tick);
         let has_pins = self.catch_up.borrow().has_pins();
@@ -99,7 +100,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Lets other threads see where the segments stand.
+    /// Publishes the segments' statuses to other threads.
     pub(super) fn publish_statuses(&self) {
         let of_node = |node: &super::Node<S>| {
             let segments = node.segments.borrow();
@@ -114,7 +115,7 @@ impl<S: Storage> Shard<S> {
         self.handle.publish(self.nodes.iter().flat_map(of_node).collect(), taking);
     }
 
-    /// Counts whose records come in.
+    /// Updates the counters of record bytes received from writers and from peers.
     pub(super) fn count_records(&self, messages: &[Message]) {
         self.count(|counters| {
             for message in messages {

@@ -1,11 +1,12 @@
-//! Pages that change all the time get images early.
+//! Writes images of frequently changed (hot) pages early.
 //!
-//! A page's records wait in the log until its oldest chunk is made into images, which may be after gigabytes. For most
-//! pages that is a few records. For some it is every transaction's, and whoever reads them first after a start would
-//! wait until hundreds of thousands had been gathered and applied. So the records of busy pages are counted as
-//! chunks fill up, and a page with many has an image made then. The records stay where they are.
+//! A page's records stay only in the log until its oldest chunk is coalesced, which may be gigabytes later. For most
+//! pages that is a few records. Some pages are changed by every transaction, and their first read after a restart would
+//! have to collect and apply hundreds of thousands. So the records of hot pages are counted as chunks fill up, and a
+//! page with many gets an image at that time. The records stay in the log.
 //!
-//! So does a page whose records had to be applied for a second read, if they were some dozens or hardly anything is written.
+//! A page also gets an image when a second read has had to apply its records, if there were a few dozen of them or
+//! there are hardly any writes.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -19,32 +20,33 @@ use super::pacing::Priority;
 use crate::error::ShardError;
 use crate::log::page_hash::PageHash;
 
-/// A page with so many records above its image gets a new one.
+/// A page with this many records above its image gets a new image.
 const LONG_CHAIN: u32 = 512;
-/// With so many, the image must not wait behind coalescing that pauses.
+/// With this many records, a page's image is urgent, and coalescing does not pause before it.
 const OVERDUE_CHAIN: u32 = 16 * LONG_CHAIN;
-/// Under writes, fewer records are applied more cheaply than an image is stored.
+/// While writes are arriving, a read must apply at least this many records to justify storing an image. Fewer are
+/// cheaper to apply again.
 const READ_CHAIN: usize = 32;
-/// Pages that were read get their images when there are so many, or at the next nudge.
+/// Pages materialised by reads are stored once this many have accumulated, or at the next periodic tick.
 const IMAGES_TOGETHER: usize = 1024;
 
-/// Busy pages, and how many records of theirs have been counted since their last image. It knows no page that the log has
-/// no records of, which bounds it.
+/// Tracks hot pages, and the number of records that each has had since its last image. It contains only pages with
+/// records in the log, which bounds its size.
 #[derive(Debug, Default)]
 pub(super) struct Chains {
     records: HashMap<PageId, u32, PageHash>,
-    /// Pages whose chain is long.
+    /// The pages whose record chain has reached `LONG_CHAIN`.
     long: Vec<PageId>,
-    /// One of those chains has reached [`OVERDUE_CHAIN`].
+    /// Whether any page's record chain has reached [`OVERDUE_CHAIN`].
     pub(super) is_overdue: bool,
     /// Pages that a read has applied records to since their last image.
     read_once: HashSet<PageId, PageHash>,
-    /// What a second such read made: images that only have to be stored.
+    /// The pages materialised by a second such read, which only need to be stored as images.
     made: BTreeMap<PageId, Page>,
 }
 
 impl Chains {
-    /// Counts records of a page.
+    /// Adds to a page's record count.
     pub(super) fn add(&mut self, page: PageId, records: u32) {
         let counted = self.records.entry(page).or_insert(0);
         let was_long = *counted >= LONG_CHAIN;
@@ -59,29 +61,30 @@ impl Chains {
         !self.made.is_empty()
     }
 
-    /// What a read made of a page, if it will do as its image.
+    /// Takes the page as materialised by a read, if its LSN makes it usable as the new image.
     pub(super) fn take_made(&mut self, page: PageId, wanted: Wanted) -> Option<Page> {
         self.made.remove(&page).filter(|made| (wanted.needed..=wanted.limit).contains(&made.lsn()))
     }
 
-    /// The page has a new image.
+    /// Stops tracking a page, because it has a new image.
     pub(super) fn forget(&mut self, page: PageId) {
         self.records.remove(&page);
         self.read_once.remove(&page);
     }
 
-    /// Takes the pages whose chain is long; counting begins anew for them.
+    /// Takes the pages with long record chains, and resets their counts.
     fn take_long(&mut self) -> Vec<PageId> {
         let mut long = std::mem::take(&mut self.long);
         self.is_overdue = false;
-        // Some have had an image made since.
+        // Skip the pages that have since got an image.
         long.retain(|page| self.records.remove(page).is_some_and(|records| records >= LONG_CHAIN));
         long
     }
 }
 
 impl<S: Storage> Shard<S> {
-    /// Somebody's read of a page took so many records. If they are many, the next one should not need them.
+    /// Records that a read applied `records` records to a page. If that is many, schedules an image so that the next
+    /// read need not.
     pub(super) fn note_read(&self, made: &Page, records: usize) {
         let page = made.page_id();
         self.count(|counters| counters.records_applied += records as u64);
@@ -99,12 +102,13 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Whether a read that takes so many records leads to an image, for which the page has to be made here.
+    /// Whether a read that needs this many records will lead to a new image, so that the page must be materialised on
+    /// this node.
     pub(super) fn should_apply_for_read(&self, page: PageId, records: usize) -> bool {
         records >= READ_CHAIN || self.chains.borrow().read_once.contains(&page) && !self.handle.is_written()
     }
 
-    /// The reader of a page was sent so many records to apply.
+    /// Records that a page's reader was sent `records` records to apply itself.
     pub(super) fn note_records_served(&self, page: PageId, records: usize) {
         self.count(|counters| counters.records_applied += records as u64);
         if records > 0 && !self.handle.is_written() {
@@ -112,7 +116,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Makes images of the pages whose chains are long, as far as images may go.
+    /// Writes images of the pages with long record chains, up to the coalescing limit.
     pub(super) async fn shorten_chains(&self) -> Result<(), ShardError> {
         let long = self.chains.borrow_mut().take_long();
         let made: Vec<(PageId, Lsn)> =
@@ -132,13 +136,14 @@ impl<S: Storage> Shard<S> {
             .chain(long.into_iter().map(|page| (page, Lsn::MAX)))
             .filter_map(with_limit)
             .collect();
-        // Whatever keeps images from being made is none of the log's concern here: it keeps the records.
+        // It does not matter here if the images cannot be written, because the log still has the records.
         self.make_images(pages, BTreeMap::new(), usize::MAX, Priority::Normal).await?;
         made.iter().for_each(|(page, _)| drop(self.chains.borrow_mut().made.remove(page)));
         Ok(())
     }
 
-    /// How far a group's images may go now, if some node can make any.
+    /// Returns the highest LSN that a protection group's images may contain now, or `None` if no node can write images
+    /// for it.
     pub(super) fn present_limit(&self, pg: PgId) -> Option<Lsn> {
         let held = self.furthest(pg, Lsn::ZERO, Waiting::Kept).ok()?.filter(|_| !self.is_bare(pg))?;
         let known = self.nodes.iter().filter_map(|node| self.known_to_stay(node, pg)).min()?;

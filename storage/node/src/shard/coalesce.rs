@@ -1,9 +1,9 @@
-//! The background: indexes of full chunks, chunks made ahead, records into the page stores, chunks given back.
+//! The background loop: indexes full chunks, preallocates new ones, coalesces records into the page stores, and
+//! recycles chunks.
 //!
-//! Chunks go oldest first. Every page with a record in the chunk is brought up to the limit with all its
-//! records, those in later chunks included: when their turn comes, the store has them already. So a page
-//! that changes all the time is written about once per round of the ring, and the lazier the round, the less
-//! is written.
+//! Chunks are coalesced oldest first. Every page with a record in the chunk is brought up to the limit with all its
+//! records, including those in later chunks, which then need no work for that page. A frequently changed page is
+//! therefore written about once per cycle of the log, and the longer the cycle, the less is written.
 
 use std::collections::BTreeMap;
 
@@ -21,45 +21,45 @@ use crate::signal::step_back;
 use crate::slice::yield_if_due;
 use crate::state::put_store;
 
-/// How far records may be made into images, per group of a chunk.
+/// For each protection group in a chunk, the highest LSN that may be coalesced into images.
 type Limits = BTreeMap<PgId, Lsn>;
 
-/// What a node in a process of its own makes between two nudges when nothing presses. It cannot see whether an engine on its
-/// machine is busy.
+/// How many images a node in its own process writes per periodic tick when it is idle. The limit exists because it
+/// cannot see whether an engine on the same machine is busy.
 const LEISURE_IMAGES: usize = 1024;
 
-/// Entries of a chunk that are looked at before the shard's other work has its turn.
+/// The number of a chunk's index entries examined before yielding to the shard's other work.
 const ENTRIES_PER_TURN: usize = 512;
 
-/// Why images are made.
+/// The reason for coalescing a chunk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Urge {
-    /// The log is as full as it should get.
+    /// The log has reached its coalescing threshold, or is out of space.
     Room,
-    /// There is time for so many.
+    /// Coalescing is optional, and may write up to this many images.
     Leisure(usize),
 }
 
-/// Why the oldest chunk cannot be made into images yet.
+/// The reason why the oldest chunk cannot be coalesced yet.
 pub(super) enum Blocked {
-    /// VDL and read floor are not known to have reached this.
+    /// VDL and the read floor are not known to have reached this LSN.
     Positions(Lsn),
-    /// Every segment lacks records.
+    /// Every segment of a protection group is missing records.
     Gap,
-    /// A peer is being given pages as of a point below what would have to be contained.
+    /// A page transfer to a peer has pinned an LSN below the one that the images would have to reach.
     Pin,
 }
 
-/// What has become of the records that wait for a gap to close.
+/// The state of out-of-order records, which are waiting for a gap to be filled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waiting {
     Kept,
-    /// Those that are left wait for space, and no part of them is in the chunk.
+    /// They were dropped. Any that remain are still waiting for log space, and no part of them is in the chunk.
     Forgotten,
 }
 
 impl<S: Storage> Shard<S> {
-    /// Works whenever there is something to do in the background, until the handle is closed.
+    /// Runs background work whenever it is signalled, until the handle is closed.
     pub(super) async fn background_loop(&self) -> Result<(), ShardError> {
         self.learn_free_space().await?;
         self.settle_lost_stores().await?;
@@ -82,7 +82,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// One chunk at a time: a backlog lasts as long as a bulk load, and repair must not wait for its end.
+    /// Coalesces at most one chunk, because a backlog can last as long as a bulk load, and repair must not wait for it
+    /// to end.
     async fn coalesce_if_due(&self) -> Result<(), ShardError> {
         let urge = self.take_urge().filter(|_| !self.closed.get());
         self.reclaim.is_coalescing.set(urge.is_some());
@@ -96,7 +97,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Indexes of full chunks, and a chunk in stock.
+    /// Writes the indexes of full chunks, and keeps a spare chunk file ready.
     pub(super) async fn keep_house(&self) -> Result<(), ShardError> {
         loop {
             self.collect_discards();
@@ -105,13 +106,13 @@ impl<S: Storage> Shard<S> {
             imaged.for_each(|(page, records)| self.chains.borrow_mut().add(page, records));
             step_back().await;
         }
-        // Not at once: after a start, filling a file with zeroes would hold up the recovery's flushes.
+        // Do not preallocate immediately after startup, when zero-filling a file would delay recovery's flushes.
         let wants_stock = self.log.is_well_begun() && !self.reclaim.is_disk_low.get();
         self.log.keep_free(RESERVED_CHUNKS + usize::from(wants_stock)).await?;
         Ok(())
     }
 
-    /// Lets every page store learn which of its space is free, before the first change.
+    /// Determines the free space of every page store, which is required before its first change.
     pub(super) async fn learn_free_space(&self) -> Result<(), ShardError> {
         for (slot, node) in self.nodes.iter().enumerate() {
             if node.knows_space.get() || node.needs_rebuild.get() {
@@ -132,11 +133,12 @@ impl<S: Storage> Shard<S> {
         if full > self.lazy_chunks() || full > 0 && self.starved.get() {
             return Some(Urge::Room);
         }
-        // Others on this disk may need the space. A tail does not stand in for that, which would take more.
+        // Other users of this disk may need the space. This does not make a tail segment act as a full one, which would
+        // take more space.
         if full > 0 && self.reclaim.is_disk_low.get() {
             return Some(Urge::Leisure(usize::MAX));
         }
-        // With nothing else to do, reads and the next start are spared the records.
+        // When idle, coalesce so that reads and the next startup have fewer records to apply.
         match self.nodes.len() {
             _ if full <= 1 || !self.handle.is_quiet() => None,
             1 => self.leisure_left().map(Urge::Leisure),
@@ -144,7 +146,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// How many more pages a node with a shard of its own may write before the next nudge.
+    /// Returns how many more pages a node that is alone in its shard may write before the next periodic tick.
     fn leisure_left(&self) -> Option<usize> {
         let nudges = self.handle.nudges();
         if self.idle_work_left.get().0 != nudges {
@@ -153,8 +155,9 @@ impl<S: Storage> Shard<S> {
         Some(self.idle_work_left.get().1).filter(|left| *left > 0)
     }
 
-    /// Gives back full chunks that hold nothing but what newer ones say as well: those of a short life. The
-    /// newest of the full ones stays, in case the memory of a node at the beginning of the current lap rots.
+    /// Recycles the full chunks whose contents are all stored elsewhere too, such as those left by a short-lived
+    /// process. The newest full chunk is kept, in case a node's state at the start of the current generation becomes
+    /// corrupt.
     fn recycle_empty(&self) {
         let mut full = self.log.full_chunks();
         full.pop();
@@ -167,7 +170,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// A chunk was given back.
+    /// Updates the counters and wakes the write loop after a chunk has been recycled.
     fn note_recycled(&self) {
         self.note_room();
         let in_use = self.log.chunks().len() as u64;
@@ -178,8 +181,7 @@ impl<S: Storage> Shard<S> {
         self.write_wanted.set();
     }
 
-    /// Makes images of everything in the oldest full chunk and gives it back. Returns whether that was possible
-    /// yet.
+    /// Coalesces all records in the oldest full chunk, and recycles it. Returns false if that is not possible yet.
     pub(super) async fn coalesce_oldest(&self, urge: Urge) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
         let mut limits = self.limits(&chunk, Waiting::Kept);
@@ -191,7 +193,7 @@ impl<S: Storage> Shard<S> {
         let mut limits = match limits {
             Ok(limits) => limits,
             Err(Blocked::Positions(lsn)) => {
-                // A newer VDL or read floor is needed. When it has been persisted, this is tried again.
+                // A newer VDL or read floor is needed. Coalescing is retried once it has been persisted.
                 self.awaits_progress.set(true);
                 self.handle.want_positions(lsn);
                 if self.starved.get() {
@@ -199,7 +201,7 @@ impl<S: Storage> Shard<S> {
                 }
                 return Ok(false);
             }
-            // It is tried again when the pin is gone.
+            // Coalescing is retried when the pin is released.
             Err(Blocked::Pin) => return Ok(false),
             Err(Blocked::Gap) => {
                 self.awaits_progress.set(true);
@@ -222,13 +224,13 @@ impl<S: Storage> Shard<S> {
         if is_free {
             self.note_recycled();
         } else {
-            // A read still holds the chunk. The next write has this tried again.
+            // A read is still using the chunk. The next write triggers a retry.
             self.awaits_progress.set(true);
         }
         Ok(is_free)
     }
 
-    /// Whether the end of all transfers of pages may free space. Under a load that is merely faster than coalescing it does not.
+    /// Whether aborting all page transfers might free space. It does not if writes are merely outpacing coalescing.
     pub(super) fn may_pins_hold_space(&self) -> bool {
         let is_pinned = |chunk: &Chunk| matches!(self.limits(chunk, Waiting::Forgotten), Err(Blocked::Pin));
         self.reclaim.is_disk_low.get()
@@ -236,7 +238,8 @@ impl<S: Storage> Shard<S> {
             || self.log.full_chunks().first().is_some_and(|chunk| is_pinned(chunk))
     }
 
-    /// Bare segments get no images. Returns whether they have shed all that counts in the chunk.
+    /// Removes log-only segments, which get no images, from `limits`. Returns whether they have trimmed all their valid
+    /// records in the chunk.
     fn leave_out_shed(&self, chunk: &Chunk, limits: &mut Limits, urge: Urge) -> bool {
         let mut is_shed = true;
         for (pg, _, high) in
@@ -252,7 +255,7 @@ impl<S: Storage> Shard<S> {
         is_shed
     }
 
-    /// Newer positions may have been heard beside records that have no room: they are written before these.
+    /// Persists newer positions that arrived with records for which there is no space, ahead of those records.
     fn persist_heard(&self) {
         for (slot, node) in self.nodes.iter().enumerate() {
             for core in node.segments.borrow_mut().values_mut() {
@@ -265,8 +268,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// The log is full, and what waits in it for a gap to close keeps it so, although closing the gap takes space as
-    /// well.
+    /// Drops the out-of-order records. They keep the log full, while filling the gap that they wait for also needs log
+    /// space.
     fn forget_waiting(&self) {
         let mut any = false;
         for node in &self.nodes {
@@ -275,7 +278,7 @@ impl<S: Storage> Shard<S> {
         self.is_cramped.set(self.is_cramped.get() || any);
     }
 
-    /// Half of the log is free: there is room again for records that wait.
+    /// Accepts out-of-order records again once half of the log is free.
     fn note_room(&self) {
         if self.is_cramped.get() && self.log.chunks_left() >= self.log.full_chunks().len() {
             self.is_cramped.set(false);
@@ -285,15 +288,16 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// How far each group in the chunk may be made into images, if that is as far as the chunk goes.
+    /// Returns the coalescing limit of each protection group in the chunk, provided that the limits cover the whole
+    /// chunk.
     ///
-    /// A segment that holds less than its neighbours in the shard does not hold them up: it is given their images,
-    /// and counts from there.
+    /// A segment that is behind the other segments in the shard does not block them. It receives their images, and
+    /// continues from there.
     fn limits(&self, chunk: &Chunk, waiting: Waiting) -> Result<Limits, Blocked> {
         let mut limits = Limits::new();
         for (pg, _, high) in chunk.ranges() {
             let Some(best) = self.furthest(pg, high, waiting)? else { continue };
-            // Above that there is nothing but what was voided, or never counted anywhere.
+            // Records above this were truncated by a recovery, or were never acknowledged by any node.
             let needed = high.min(best);
             for node in &self.nodes {
                 let Some(known) = self.known_to_stay(node, pg) else { continue };
@@ -313,8 +317,8 @@ impl<S: Storage> Shard<S> {
         Ok(limits)
     }
 
-    /// The highest SCL of a group among the nodes whose images can be gone on from. Nothing when no node holds the
-    /// group; blocked while somebody holds records up to `high` that none of these can link.
+    /// Returns a protection group's highest SCL among the nodes with usable page stores, or `None` if no node holds the
+    /// group. Returns `Gap` if some node has records up to `high` that are beyond all those SCLs.
     pub(super) fn furthest(&self, pg: PgId, high: Lsn, waiting: Waiting) -> Result<Option<Lsn>, Blocked> {
         let (mut best, mut top): (Option<Lsn>, Lsn) = (None, Lsn::ZERO);
         for node in self.nodes.iter().filter(|node| !node.has_retired(pg)) {
@@ -332,32 +336,32 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Up to where no recovery can void a group's records, and no reader asks for less, as a node knows durably; nothing
-    /// of one that is to have no part in the images.
+    /// Returns the LSN up to which, by this node's state, no recovery can truncate the group's records and no reader
+    /// needs an older page version. Returns `None` if the node takes no part in the group's images.
     pub(super) fn known_to_stay(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
         let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment))?;
         if core.is_retired() || core.scl() < self.contained_anywhere(pg) {
-            // It is adrift, and serves nothing of the group until it has all of it.
+            // The segment is behind the images, and serves nothing of the group until it has caught up completely.
             return None;
         }
-        // The floor is the living readers' promise, good from when it is heard. A node that restarts without it may
-        // be asked for less, and finds its images too new to answer.
+        // The read floor is a promise by the current readers, so it is valid as soon as it is received. A node that
+        // restarts without it may get an older read, and then finds its images too new to serve it.
         let floor = core.status(RequestId::new(0)).read_floor.max(self.handle.read_floor());
         let persisted = core.persisted_positions().vdl;
-        // Under a recovery nobody's read points are left: reads of older epochs are refused, and the next writer
-        // begins at a VDL not below this one. Waiting for it to raise the floor would be for ever when its copies are
-        // what the space is wanted for. While there is room, the floor holds: it also keeps log that is not archived.
+        // During a recovery no read points remain: reads from older epochs are rejected, and the next writer starts at
+        // or above this VDL. Waiting for that writer to raise the floor would deadlock if the space is needed for its
+        // own copies. While there is space the floor still applies, because it also retains unarchived log.
         let is_short = || self.starved.get() || self.log.chunks_left() <= self.log.full_chunks().len();
         let is_recovering = core.control().volume_epoch > core.control().history.epoch();
         Some(if is_recovering && is_short() { persisted } else { persisted.min(floor) })
     }
 
-    /// The pages with records in the chunk, and what will be contained in the images once they all are up to
-    /// their limits: per group the chunk's last record that counts.
+    /// Returns the pages with records in the chunk, and each protection group's applied LSN once those pages reach
+    /// their limits, which is the group's last valid record in the chunk.
     ///
-    /// A gap that was closed late, or a repair, put lower records into later chunks. Their pages belong to what
-    /// must be done before that can be said.
+    /// A gap that was filled late, or a repair, puts records with lower LSNs in later chunks. Their pages must be
+    /// updated too before the applied LSN can advance.
     async fn pages_of(
         &self,
         chunk: &std::rc::Rc<Chunk>,
@@ -370,7 +374,7 @@ impl<S: Storage> Shard<S> {
             wanted.needed = wanted.needed.max(needed);
         };
         let group_of = |page: PageId| self.pg_of(page).filter(|pg| limits.contains_key(pg));
-        // A record that begins to count from now on has been written again, to a later chunk.
+        // A record that becomes valid after this point has been written again, to a later chunk.
         let scls: BTreeMap<PgId, Vec<Lsn>> = limits
             .keys()
             .map(|pg| (*pg, (0..self.nodes.len()).map(|slot| self.scl_of(slot, *pg)).collect()))
@@ -381,7 +385,7 @@ impl<S: Storage> Shard<S> {
             }
             let Some(pg) = group_of(entry.page) else { continue };
             if entry.lsn > limits[&pg] {
-                // Giving up the chunk would lose it.
+                // Recycling the chunk would lose this record.
                 let is_counted = entry
                     .copies
                     .slots()
@@ -415,7 +419,7 @@ impl<S: Storage> Shard<S> {
         Ok((pages, applied))
     }
 
-    /// Up to where a node's segment holds all records: whoever asks it is promised them.
+    /// Returns a node's SCL for a protection group: the LSN up to which its segment is guaranteed to have every record.
     fn scl_of(&self, slot: usize, pg: PgId) -> Lsn {
         let node = &self.nodes[slot];
         let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
@@ -423,11 +427,11 @@ impl<S: Storage> Shard<S> {
         core.map_or(Lsn::ZERO, SegmentCore::scl)
     }
 
-    /// Has it written to the log how far the page stores have come, before the records are given up that an older
-    /// superblock would need.
+    /// Records the page stores' commit sequence numbers in the log, and waits for that. Required before recycling
+    /// records that an older superblock would need.
     pub(super) async fn note_switches(&self) {
         if !self.is_running.get() || self.closed.get() {
-            // The lap that is about to begin says it.
+            // The state at the start of the next generation will record them.
             return;
         }
         for (slot, node) in self.nodes.iter().enumerate() {
@@ -446,7 +450,7 @@ impl<S: Storage> Shard<S> {
         self.nodes.iter().find_map(of_node)
     }
 
-    /// Whether a record is voided by the history of the nodes that hold its group.
+    /// Whether a record is in a truncated LSN range according to any node that holds its protection group.
     pub(super) fn is_voided_anywhere(&self, pg: PgId, lsn: Lsn) -> bool {
         (0..self.nodes.len()).any(|slot| self.is_voided(slot, pg, lsn))
     }

@@ -1,6 +1,7 @@
-//! Reporting a node's own copies of pages, for the writer to compare (decision 95).
+//! Reports on a node's own copies of pages, for the writer to compare (decision 95).
 //!
-//! Nothing here uses the page cache or leads to an image. The nodes of a shard share both, so either would hide a difference.
+//! This code neither uses the page cache nor triggers new images. The nodes of a shard share both, so either would hide
+//! a difference.
 
 use std::rc::Rc;
 
@@ -16,7 +17,7 @@ use crate::page_work::PageWork;
 use crate::signal::step_back;
 use crate::slice::yield_if_due;
 
-/// Pages of one request that may wait for the device together.
+/// The maximum number of pages of one request that are read concurrently.
 const PAGES_AT_ONCE: usize = 4;
 
 impl<S: Storage> Shard<S> {
@@ -42,7 +43,7 @@ impl<S: Storage> Shard<S> {
                 Err(error) => return self.refuse_unmade(slot, to, ReadPage { page, ..first }, error),
             }
             last = page;
-            // Commits and readers go first.
+            // Yield to commits and readers.
             step_back().await;
         }
         match self.next_stored_page(slot, pg, last).await {
@@ -54,7 +55,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// The node's stored image, with its records up to `upto` as far as they apply.
+    /// Replays the node's records up to `upto` on its stored image, as far as they apply.
     async fn replay_own_copy(
         &self,
         slot: usize,
@@ -74,7 +75,7 @@ impl<S: Storage> Shard<S> {
             yield_if_due().await;
             let contained = self.contained(slot, pg);
             let replayed = attempt().await;
-            // Rule 21.
+            // Check that no records were recycled during the read (README, rule 21).
             if self.nodes[slot].needs_rebuild.get() {
                 return Err(MakeError::LostStore);
             }

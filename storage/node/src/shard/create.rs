@@ -1,4 +1,4 @@
-//! Making a shard: its identity, an empty log, empty page stores.
+//! Creates a shard: its identity, an empty log, and empty page stores.
 
 use std::rc::Rc;
 
@@ -18,20 +18,20 @@ use crate::pages::store::PageStore;
 
 pub(super) const IDENTITY_NAME: &str = "shard";
 const MAGIC: u32 = u32::from_le_bytes(*b"RdSh");
-/// Version 1 has no count of stores behind its nodes: each has its own.
+/// The identity's format version. Version 1 has no store count after the nodes, because each node has its own store.
 const VERSION: u32 = 2;
 
-/// What a shard is, for good: written once when it is made.
+/// A shard's persistent identity and layout, written when it is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardIdentity {
-    /// The log's random identity.
+    /// The log's random ID.
     pub log_id: u64,
     /// Bytes of a chunk of the log.
     pub chunk_bytes: usize,
-    /// The nodes, and the random identity of each one's page store. One that was lost is replaced under a
-    /// new identity, so that an old file is never taken for it.
+    /// The nodes, each with the random ID of its page store. A lost store is replaced under a new ID, so that an old
+    /// file is never mistaken for it.
     pub nodes: Vec<(NodeId, u64)>,
-    /// How many page stores there are. The first nodes have one each; the others use these, in turn.
+    /// The number of page stores. The first nodes have one each, and the others share these round-robin.
     pub stores: usize,
 }
 
@@ -75,7 +75,7 @@ impl ShardIdentity {
     /// Reads the identity of the shard in a storage, if there is one.
     ///
     /// # Errors
-    /// When the storage fails, or what is there is damaged.
+    /// When the storage fails, or the identity is damaged.
     pub async fn read<S: Storage>(storage: &S) -> Result<Option<Self>, ShardError> {
         let Some(bytes) = storage.read_control(IDENTITY_NAME).await? else { return Ok(None) };
         let identity = Self::decode(&bytes);
@@ -99,7 +99,7 @@ impl ShardIdentity {
         }
     }
 
-    /// The file and the identity of the page store that the node in this place uses.
+    /// Returns the file name and ID of the page store that the node in `slot` uses.
     pub(crate) fn store_of(&self, slot: usize) -> (String, u64) {
         let (keeper, store_id) = self.nodes[slot % self.stores];
         (pages_name(keeper, store_id), store_id)
@@ -112,13 +112,14 @@ pub(super) fn pages_name(node: NodeId, store_id: u64) -> String {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Makes a shard without segments. Its identity is written last, so that one half made is made again.
+    /// Creates a shard without segments. Its identity is written last, so an interrupted creation starts again from
+    /// scratch.
     ///
     /// # Errors
     /// `Exists`, or when the storage fails.
     ///
     /// # Panics
-    /// When the identity names no node or too many, or its chunks are too small or not aligned.
+    /// When the identity has no nodes or too many, or its chunk size is too small or unaligned.
     pub async fn create(
         storage: Rc<S>,
         identity: ShardIdentity,
@@ -225,7 +226,7 @@ impl<S: Storage> Node<S> {
         }
     }
 
-    /// Adds, to the nodes that have a page store, those that use one of theirs.
+    /// Appends the nodes that share a page store with one of the nodes already in `nodes`.
     pub(super) fn add_sharing(nodes: &mut Vec<Self>, identity: &ShardIdentity) {
         for (slot, (id, _)) in identity.nodes.iter().enumerate().skip(identity.stores) {
             let keeper = &nodes[slot % identity.stores];
@@ -242,14 +243,15 @@ impl<S: Storage> Node<S> {
         }
     }
 
-    /// Whether the node's segment of a group has left it, so that its records need not be kept.
+    /// Whether the node's segment has left its protection group, so that its records need not be kept.
     pub(super) fn has_retired(&self, pg: redoubt_page::PgId) -> bool {
         let segment = self.by_group.borrow().get(&pg).copied();
         segment
             .is_some_and(|segment| self.segments.borrow().get(&segment).is_some_and(SegmentCore::is_retired))
     }
 
-    /// Takes in a segment. One of the same group that was made earlier, and that the group has given up since, goes.
+    /// Adds a segment to the node. It replaces any earlier segment of the same protection group, which the group has
+    /// since dropped.
     pub(super) fn adopt(&self, core: SegmentCore) {
         let address = core.control().address;
         let before = self.by_group.borrow_mut().insert(address.pg, address.segment);

@@ -1,4 +1,4 @@
-//! Telling writers and the log that records wait because the disk is full.
+//! Notifies writers, and logs a message, when records are blocked because the disk is full.
 
 use redoubt_io::Storage;
 use redoubt_protocol::{
@@ -9,7 +9,7 @@ use redoubt_protocol::{
 use super::Shard;
 
 impl<S: Storage> Shard<S> {
-    /// Says it at once, and again after every nudge for as long as it is so.
+    /// Reports a full disk immediately, and again after every periodic tick for as long as it stays full.
     pub(super) fn report_disk_full(&self) {
         let nudges = self.handle.nudges();
         if self.disk_checked_at.replace(Some(nudges)) != Some(nudges) {
@@ -35,9 +35,11 @@ impl<S: Storage> Shard<S> {
         self.tell_writers(DISK_FULL_NOTICE);
     }
 
-    /// The writer holds back everything but what frees space for as long as the reserve is open.
+    /// Unlocks reserved space if the writer requests it. While it is unlocked, the writer sends only records that free
+    /// space.
     ///
-    /// The log's own reserve comes first. The disk's may be shared with other nodes, and be gone before a quorum has its part.
+    /// The log's own reserve is used first. The disk's reserve may be shared with other nodes, and could run out before
+    /// a quorum has stored the records.
     pub(super) fn open_reserve_if_asked(&self, message: &Message) {
         if !matches!(message, Message::AskStatus(ask) if ask.request == USE_RESERVE_REQUEST) {
             return;
@@ -53,19 +55,20 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Then records may have most of one reserved chunk.
+    /// Whether the log's reserve is unlocked, so that records may use most of one reserved chunk.
     pub(super) fn is_log_reserve_open(&self) -> bool {
         let asked_at = self.reclaim.reserve_asked_at.get();
         asked_at.is_some_and(|nudge| self.handle.nudges() < nudge + USE_RESERVE_FOR.as_secs())
     }
 
-    /// Then records get no new chunk, not even a free one: its space pays back what the page files have borrowed.
+    /// Whether the page files have used part of the disk's reserve. Records then get no new chunk, not even a free one,
+    /// because its space is needed to restore the reserve.
     pub(super) fn is_reserve_overdrawn(&self) -> bool {
         self.storage.reserve().is_some_and(|reserve| reserve.is_overdrawn())
     }
 
     fn is_room_coming(&self) -> bool {
-        // Coalescing ends with a note in the log, which may need a chunk.
+        // Coalescing ends with a write to the log, which may need a free chunk.
         let can_finish = !self.is_store_full.get() && self.log.free_chunks() > 0;
         self.reclaim.is_coalescing.get() && can_finish || self.has_surplus_log()
     }
@@ -74,9 +77,9 @@ impl<S: Storage> Shard<S> {
         self.send_notice(|from| Message::Refused(Refused { from, request, reason: Refusal::OutOfSpace }));
     }
 
-    /// Sends a message about the whole shard, in the name of one segment, to all who are connected.
+    /// Sends a notice about the whole shard to all connected senders, using one segment as its source address.
     pub(super) fn send_notice(&self, notice: impl Fn(Address) -> Message) {
-        // A writer does not know retired segments.
+        // Prefer an active segment, because a writer does not recognise retired ones.
         let any_segment = |node: &super::Node<S>| {
             let segments = node.segments.borrow();
             let member = segments.values().find(|core| !core.is_retired());

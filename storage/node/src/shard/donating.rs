@@ -1,6 +1,7 @@
-//! Reading pages for a peer that is further behind than this node's log reaches back.
+//! Sends page images to a peer that is too far behind to catch up from this node's log.
 //!
-//! `CatchUp` decides when a message is served, and holds the pin. The read loop makes the pages here, one message ahead.
+//! `CatchUp` decides when a message is served, and holds the pin. The read loop materialises the pages here, one
+//! message ahead.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -19,29 +20,29 @@ use crate::log::changed::ChangedPages;
 use crate::pages::error::StoreError;
 use crate::pages::transfer::stored_form;
 
-/// The most pages in a message; no more than an eighth of what is kept in memory, either.
+/// The maximum number of pages in a message. It is also limited to an eighth of the page cache's size.
 const MESSAGE_PAGES: usize = 128;
-/// The most of them that have to be made of records: that takes much longer than to read an image.
+/// The maximum number of pages in a message that need log records applied, which is much slower than reading an image.
 const MADE_PAGES: usize = 32;
-/// So many are made side by side, since each waits for its image and its records.
+/// How many pages are materialised concurrently, since each waits for its image and records to be read.
 const MADE_AT_ONCE: usize = 16;
-/// The most stored pages that are looked at for one.
+/// The maximum number of stored pages examined for one message.
 const LOOK_PAGES: usize = 1024;
-/// A segment that lacks records of more than so many chunks is given pages, even if all of the records are left: a page
-/// that changes all the time is sent once.
+/// A segment that is missing records from more than this many chunks is sent pages, even if the log still has all the
+/// records. A frequently changed page is then sent only once.
 const RECORD_CHUNKS: usize = 8;
 
-/// What has been read for a donation before it was requested.
+/// Data that was read ahead for an outgoing page transfer.
 #[derive(Default)]
 pub(super) struct ReadAhead {
     /// The message after the one that was sent last.
     message: Option<Images>,
-    /// As of a point, the next pages with records in the log that are no part of the images.
+    /// An LSN, and the next pages that have records in the log, up to that LSN, which are not in their images yet.
     in_log: Option<(Lsn, Rc<ChangedPages>)>,
 }
 
 impl<S: Storage> Shard<S> {
-    /// Pages in the place of records that a peer asked for, when the log has them no more.
+    /// Offers page images to a peer that requested records which are no longer in the log.
     pub(super) fn offer_images(
         &self,
         slot: usize,
@@ -57,13 +58,13 @@ impl<S: Storage> Shard<S> {
         self.take_outputs(slot, core);
     }
 
-    /// Whether a peer that lacks records above this one is better off with pages: the records are still here, but
-    /// those that have been made into images fill many chunks.
+    /// Whether a peer that is missing the records above `above` should be sent pages instead, because the already
+    /// coalesced records span many chunks, even though they are still in the log.
     pub(super) fn is_far_behind(&self, pg: PgId, above: Lsn, coalesced: Lsn) -> bool {
         above < coalesced && self.log.chunks_with(pg, above, coalesced).len() > RECORD_CHUNKS
     }
 
-    /// Sends a message, and makes the next one while that is on its way.
+    /// Sends a message of pages, and prepares the next one while it is in transit.
     pub(super) async fn serve_images(&self, to: Origin, request: Images) -> Result<(), ShardError> {
         let id = DonationId::of(&request);
         if let Some(slot) = self.slot_of_segment(request.from) {
@@ -101,8 +102,8 @@ impl<S: Storage> Shard<S> {
         Ok(made.map(|(images, next_page)| Images { images: PageImages::Stored(images), next_page, ..offer }))
     }
 
-    /// The images of one message, and where the next goes on. Nothing when they cannot be made any more as of the
-    /// point that was asked for, or are damaged: the peer asks again, or elsewhere.
+    /// Returns the images for one message, and the page at which the next message starts. Returns `None` if they are
+    /// damaged or no longer available at the requested LSN; the peer then retries or uses another donor.
     async fn collect_images(
         &self,
         slot: usize,
@@ -145,7 +146,7 @@ impl<S: Storage> Shard<S> {
             let (some, later) = rest.split_at(rest.iter().take(room).take_while(may_be_made).count());
             made_count = made_count.min(MADE_PAGES);
             let made = self.images_of(slot, offer, some, in_log).await;
-            // Nothing held newer images back while nobody asked.
+            // Images may have advanced past the transfer's LSN while it was not pinned.
             if self.contained(slot, pg) > offer.at {
                 return Ok(None);
             }
@@ -163,8 +164,8 @@ impl<S: Storage> Shard<S> {
         Ok(Some((images, (stop < end).then(|| PageId::new(stop)))))
     }
 
-    /// The pages that the asker lacks, as of a point that no image has passed, in their order. Those without records in the log are read together,
-    /// by what the device has for peers that are catching up. With an error comes the page that has it.
+    /// Returns the pages that the receiver is missing, in order, as of an LSN that no image has passed. Pages without
+    /// records in the log are read together through the bulk read path. An error includes the page that caused it.
     async fn images_of(
         &self,
         slot: usize,
@@ -198,7 +199,8 @@ impl<S: Storage> Shard<S> {
         Ok(images)
     }
 
-    /// From the offer's first page on, enough for some messages of those with records above the images and at or below the point.
+    /// Returns the pages with records above the applied LSN and at or below the transfer's LSN, starting at the offer's
+    /// first page. Looks up enough for several messages.
     async fn changed_in_log(
         &self,
         slot: usize,
@@ -222,7 +224,8 @@ impl<S: Storage> Shard<S> {
         Ok(pages)
     }
 
-    /// The lowest point as of which any node gives pages of a group: images stay at or below it.
+    /// Returns the lowest LSN pinned by any outgoing page transfer of a protection group. Images must stay at or below
+    /// it.
     pub(super) fn pinned(&self, pg: PgId) -> Option<Lsn> {
         self.catch_up.borrow().pin(pg)
     }

@@ -1,4 +1,4 @@
-//! Which segment of a group a node holds.
+//! Looks up which segment of a protection group a node holds.
 
 use redoubt_io::Storage;
 use redoubt_page::PgId;
@@ -12,7 +12,7 @@ impl<S: Storage> Shard<S> {
         self.outgoing.borrow_mut().push(from, Message::Held(Box::new(held)));
     }
 
-    /// Whether the segment would displace one that has to stay.
+    /// Whether creating the segment would replace one that must be kept.
     pub(super) fn is_creation_blocked(&self, create: &CreateSegment) -> bool {
         let member = create.membership.member(create.to.segment);
         let held = member.and_then(|member| self.held_segment(member.node, create.to.pg));

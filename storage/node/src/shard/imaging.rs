@@ -1,4 +1,4 @@
-//! Bringing pages up to date in every store of the shard, each by a new image or by a delta.
+//! Brings pages up to date in every store of the shard, by writing either a new image or a delta.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -20,54 +20,55 @@ use crate::pages::store::READS_AT_ONCE;
 use crate::signal::step_back;
 use crate::slice::yield_if_due;
 
-/// Updates are written to the stores when they have so many bytes, or are so many.
+/// Updates are written to the stores when they reach this size, or `STAGE_PAGES` pages.
 const STAGE_BYTES: usize = 128 << 10;
 const STAGE_PAGES: usize = 1024;
-/// A page with more new records gets an image.
+/// A page with more new records than this gets an image instead of a delta.
 const MAX_DELTA_RECORDS: usize = 32;
-/// The shard's other work has its turn after each image that is compressed inline, and after so many other pages.
+/// The task yields to the shard's other work after each image compressed inline, and otherwise after this many pages.
 const PAGES_PER_TURN: usize = 8;
 
-/// Coalescing a chunk may also make the scattered pages of so many later ones.
+/// While coalescing a chunk, pages with scattered records in up to this many later chunks may be updated too.
 const CHUNKS_AHEAD: usize = 16;
-/// From this fill of the log on, in thousandths, it does not: commits may be waiting for the chunk.
+/// At or above this log fill, in thousandths, coalescing does not look ahead, because commits may be waiting for the
+/// chunk.
 const MAX_FILL_TO_LOOK_AHEAD: u16 = 950;
 
-/// How making images ended.
+/// The result of writing page images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// Every node whose store is whole has them.
+    /// Every node with a usable store has all the updates.
     All,
-    /// There was no room or time, or a page has no undamaged copy: the records are still needed.
+    /// Space or the image budget ran out, or a page has no undamaged copy. The records are still needed.
     NotAll,
 }
 
-/// The image that a page is to get.
+/// The LSN range that a page's stored image should reach.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
     pub pg: PgId,
-    /// An image that contains this record will do.
+    /// An existing image is sufficient if it contains the record with this LSN.
     pub needed: Lsn,
-    /// A new one goes as far as this.
+    /// A new image includes all records up to this LSN.
     pub limit: Lsn,
 }
 
-/// Images on their way into the stores.
+/// The state of one pass of writing page updates to the stores.
 struct Imaging {
-    /// Per node, what is staged; nothing when its store is lost, or kept by another.
+    /// The staged updates of each node, or `None` if its store is lost or owned by another node.
     staged: Vec<Option<Staged>>,
     updates: Vec<PageUpdate>,
     bytes: usize,
     /// How many more pages may be updated in this pass.
     images_left: usize,
-    /// Some page has no undamaged copy.
+    /// Whether some page has no undamaged copy.
     has_unmakable: bool,
 }
 
 impl<S: Storage> Shard<S> {
-    /// Brings the images of these pages up to their limits on every node, and says in the same switch what is
-    /// contained in them. After `most_images` it keeps those, and leaves the rest for another time. It goes on past
-    /// pages that cannot be made, so that one pass finds all damage and the next has only those pages to make.
+    /// Brings these pages up to their limits on every node, and records the applied LSNs in the same commit. After
+    /// `max_images` updates it commits those, and leaves the rest for later. It continues past pages that cannot be
+    /// materialised, so that one pass finds all damage and the next has only those pages left.
     pub(super) async fn make_images(
         &self,
         pages: BTreeMap<PageId, Wanted>,
@@ -85,7 +86,8 @@ impl<S: Storage> Shard<S> {
             images_left: most_images,
             has_unmakable: false,
         };
-        // Only the first batch looks ahead: it has room for that only if it is the last too, so no page is made twice.
+        // Only the first batch looks ahead. It has space for that only if it is also the last, so no page is updated
+        // twice.
         let is_for_room = !applied.is_empty()
             && most_images == usize::MAX
             && self.log_fill_permille() < MAX_FILL_TO_LOOK_AHEAD
@@ -120,7 +122,7 @@ impl<S: Storage> Shard<S> {
         self.switch(imaging.staged, &applied).await
     }
 
-    /// Makes the updates of some pages, and stages them whenever enough have gathered.
+    /// Computes the updates for a batch of pages, and stages them whenever enough have accumulated.
     async fn make_batch(
         &self,
         pages: Vec<(PageId, Wanted)>,
@@ -129,7 +131,7 @@ impl<S: Storage> Shard<S> {
     ) -> Result<Outcome, ShardError> {
         let mut outcome = Outcome::All;
         let make = async |(page, wanted)| {
-            // While one page waits for the device, all those behind it would be made in the same turn.
+            // Otherwise all pages queued behind one that waits for the device would be processed without yielding.
             yield_if_due().await;
             (page, self.update_for_all(page, wanted).await)
         };
@@ -166,9 +168,9 @@ impl<S: Storage> Shard<S> {
         Ok(outcome)
     }
 
-    /// The page as of the limit, unless all stores have what is needed. Made of the first node's
-    /// copies that are undamaged; nodes at the same LSN hold identical bytes. That one node has nothing newer to make
-    /// says nothing of the others: a crash may have come when some stores had switched, or one may have been full.
+    /// Computes the update that brings a page to its limit, unless all stores are already up to date. Uses the first
+    /// node with undamaged copies, since nodes at the same LSN hold identical bytes. One store being up to date does
+    /// not imply that the others are: a crash may have come between their commits, or one may have been full.
     async fn update_for_all(&self, page: PageId, wanted: Wanted) -> Result<Made, ShardError> {
         let Wanted { pg, limit, .. } = wanted;
         let mut any_damage = false;
@@ -176,14 +178,15 @@ impl<S: Storage> Shard<S> {
             if self.nodes[slot].needs_rebuild.get() || !self.holds(slot, pg, limit) {
                 continue;
             }
-            // Where the stores differ, one may be ahead of this node's: only an image as of the limit may replace it.
+            // If the stores differ, one may be ahead of this node's, and only a full image at the limit can safely
+            // replace its page.
             let made = if !any_damage && self.is_alike(page).await? {
                 self.update_from(slot, page, wanted).await
             } else {
                 self.image_from(slot, page, wanted).await.map(Made::Image)
             };
             match made {
-                // The others went on without this store, and were not compared with it.
+                // This store was lost meanwhile, so the others were not compared with it.
                 Ok(_) if self.nodes[slot].needs_rebuild.get() => any_damage = true,
                 Ok(made) => return Ok(made),
                 Err(MakeError::Shard(error)) => return Err(error),
@@ -197,7 +200,7 @@ impl<S: Storage> Shard<S> {
         Ok(Made::Unmakable)
     }
 
-    /// Whether a node's segment holds every record of a group up to here.
+    /// Whether a node's segment has every record of a protection group up to `upto`.
     fn holds(&self, slot: usize, pg: PgId, upto: Lsn) -> bool {
         let node = &self.nodes[slot];
         let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
@@ -209,7 +212,7 @@ impl<S: Storage> Shard<S> {
         })
     }
 
-    /// Whether every whole store has the same image and delta of a page.
+    /// Whether all usable stores have the same image and delta for a page.
     async fn is_alike(&self, page: PageId) -> Result<bool, ShardError> {
         let mut known = None;
         for (slot, store) in self.whole_stores() {
@@ -223,7 +226,8 @@ impl<S: Storage> Shard<S> {
         Ok(true)
     }
 
-    /// What stores that are alike need for a page. The image is read only if a new one is made.
+    /// Computes a page's update from one node, for stores that agree on the page. The old image is read only if a new
+    /// one is needed.
     async fn update_from(&self, slot: usize, page: PageId, wanted: Wanted) -> Result<Made, MakeError> {
         let (store, failed) =
             (Rc::clone(&self.nodes[slot].store.borrow()), |error| self.store_failed(slot, error));
@@ -250,13 +254,13 @@ impl<S: Storage> Shard<S> {
         Ok(if count > 0 { Made::Image(image) } else { Made::Same })
     }
 
-    /// The page as of the limit from one node.
+    /// Materialises the page at the target's limit from one node's image and records.
     async fn image_from(&self, slot: usize, page: PageId, wanted: Wanted) -> Result<Page, MakeError> {
         let image = self.stored_image(&self.handle.work, slot, page).await?;
         Ok(self.apply_records(&self.handle.work, slot, wanted.pg, image, Lsn::ZERO, wanted.limit).await?.0)
     }
 
-    /// Writes updates to all stores, where nobody sees them yet.
+    /// Stages the pending updates in all stores, where they stay invisible until the commit.
     async fn stage(&self, imaging: &mut Imaging) -> Result<Outcome, ShardError> {
         let updates = &std::mem::take(&mut imaging.updates);
         imaging.bytes = 0;
@@ -279,7 +283,7 @@ impl<S: Storage> Shard<S> {
         Ok(outcome)
     }
 
-    /// Makes staged images current on every node.
+    /// Commits the staged updates in every node's store.
     async fn switch(
         &self,
         staged: Vec<Option<Staged>>,
@@ -289,7 +293,7 @@ impl<S: Storage> Shard<S> {
             applied.keys().map(|pg| (*pg, self.contained_anywhere(*pg))).collect();
         let work = self.nodes.iter().zip(staged).map(|(node, staged)| {
             let store = node.store.borrow().clone();
-            // A store that was lost meanwhile may lack what the deltas follow.
+            // A store that was lost meanwhile may lack the images that the deltas build on.
             let staged = staged.filter(|_| !node.needs_rebuild.get());
             let applied: Vec<_> = self
                 .sharing(node.keeper)
@@ -311,7 +315,8 @@ impl<S: Storage> Shard<S> {
         Ok(outcome)
     }
 
-    /// Tells segments what their durable images contain now, be it of their own records or of a neighbour's.
+    /// Notifies segments of the LSNs that their durable images now contain, whether from their own records or from
+    /// another node's.
     pub(super) fn note_applied(&self, applied: Vec<(SegmentId, Lsn)>) {
         for (segment, lsn) in applied {
             let Some(slot) = self.slot_of_segment(segment) else { continue };
@@ -325,8 +330,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Up to where the images of any node contain a group's records: what the log may have given up. A segment that
-    /// does not reach it is adrift: images of what is left in the log do not complete it.
+    /// Returns a protection group's highest applied LSN on any node. The log may have dropped records up to it, so a
+    /// segment whose SCL is lower cannot be completed from the remaining log.
     pub(super) fn contained_anywhere(&self, pg: PgId) -> Lsn {
         let whole = self.nodes.iter().filter(|node| !node.needs_rebuild.get());
         let contained = whole.filter_map(|node| {
@@ -336,8 +341,8 @@ impl<S: Storage> Shard<S> {
         contained.max().unwrap_or(Lsn::ZERO)
     }
 
-    /// What the results of all nodes amount to. Nodes are independent: what one has no room for, or has lost,
-    /// is none of the others' concern.
+    /// Combines the results of an operation on all nodes' stores. Nodes are independent: one store being full or lost
+    /// does not affect the others.
     fn judge<T>(&self, results: Vec<Result<T, StoreError>>) -> Result<(Outcome, Vec<Option<T>>), ShardError> {
         let mut outcome = Outcome::All;
         let mut done = Vec::with_capacity(results.len());
@@ -359,7 +364,7 @@ impl<S: Storage> Shard<S> {
         Ok((outcome, done))
     }
 
-    /// A node's page store cannot be used any more: it serves nothing until it has been made anew.
+    /// Marks a node's page store as lost. The node serves no pages until the store has been rebuilt.
     pub(super) fn lose_store(&self, slot: usize) {
         let node = &self.nodes[slot];
         if node.needs_rebuild.replace(true) {
@@ -372,7 +377,7 @@ impl<S: Storage> Shard<S> {
             "its segments are replaced once the other nodes can do without them"
         };
         tracing::error!(node = node.id.get(), file, "the index of a page store is damaged; {remedy}");
-        // After a start, `settle_lost_stores` has yet to decide.
+        // During startup, leave this decision to `handle_lost_stores`.
         for (_, node) in self.sharing(slot).filter(|_| self.are_stores_settled.get()) {
             node.segments.borrow_mut().values_mut().for_each(|core: &mut SegmentCore| core.set_clean(false));
         }
@@ -390,11 +395,11 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// What became of a page.
+/// The update computed for a page.
 enum Made<Image = Page> {
     Image(Image),
     Delta(PageUpdate),
-    /// The stores have it all.
+    /// The stores are already up to date.
     Same,
     /// Every node's copies are damaged.
     Unmakable,
@@ -418,8 +423,8 @@ impl Made {
 }
 
 impl<S: Storage> Node<S> {
-    /// How far its segments' records will be contained in its images, where that is news, given how far they were
-    /// in those of any node.
+    /// Returns the new applied LSN of each of the node's segments for which it advances. `contained` is each protection
+    /// group's previous highest applied LSN on any node.
     fn newly_applied(
         &self,
         applied: &BTreeMap<PgId, Lsn>,

@@ -1,7 +1,8 @@
-//! Where a segment's records lie in the log, in the order of their LSNs.
+//! Lists the log locations of a segment's records in LSN order.
 //!
-//! A chunk's index is ordered by page, so a listing reads and sorts all of it. A chunk of packed records makes a hundred
-//! messages. What one message leaves of a listing is therefore kept for the peer's next question.
+//! A chunk's index is ordered by page, so a listing has to read and sort all of it, and a chunk of compressed records
+//! can fill a hundred messages. The rest of a listing after one message is therefore cached for the peer's next
+//! request.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -19,17 +20,18 @@ use crate::log::lookup::Found;
 use crate::log::ring::Chunk;
 use crate::slice;
 
-/// No record is shorter than this.
+/// A lower bound on the size of a record.
 const LEAST_RECORD_BYTES: usize = 16;
-/// The entries of all kept listings together, of 48 bytes each. The newest listing is kept whatever its length.
+/// The maximum total number of entries, of 48 bytes each, in cached listings. The newest listing is cached regardless
+/// of its length.
 const MAX_KEPT_ENTRIES: usize = 1 << 21;
-/// A listing is dropped if nobody has gone on with it for this long.
+/// A cached listing is dropped if it has not been used for this long.
 const KEPT_MS: u64 = 6_000;
 
-/// Consecutive records. Their chunks are not recycled while it exists.
+/// The locations of consecutive records. Their chunks are not recycled while this exists.
 pub(super) struct Listing {
     chunks: Vec<Rc<Chunk>>,
-    /// Each with its chunk's position in `chunks`.
+    /// The index entries, each with its chunk's position in `chunks`.
     entries: VecDeque<(usize, IndexEntry)>,
 }
 
@@ -43,7 +45,7 @@ impl Listing {
     }
 }
 
-/// A listing between two questions. It holds no chunk back.
+/// A listing cached between two requests. It does not keep its chunks from being recycled.
 struct Kept {
     segment: SegmentId,
     after: Lsn,
@@ -52,7 +54,8 @@ struct Kept {
     entries: VecDeque<(usize, IndexEntry)>,
 }
 
-/// The rests of listings, oldest first. They end at or below the SCL, so no record can come in between.
+/// The unsent remainders of listings, oldest first. They end at or below the SCL, so no new record can fall within
+/// them.
 #[derive(Default)]
 pub(super) struct KeptListings(VecDeque<Kept>);
 
@@ -70,8 +73,8 @@ impl KeptListings {
         }
     }
 
-    /// The listing that goes on behind a record, unless one of its chunks has been recycled. Another node may have
-    /// answered some questions meanwhile.
+    /// Takes the cached listing that continues after LSN `after`, unless one of its chunks has been recycled. Another
+    /// node may have served some of the requests in between.
     pub(super) fn take(&mut self, segment: SegmentId, after: Lsn) -> Option<Listing> {
         let covers = |kept: &Kept| {
             kept.segment == segment
@@ -90,8 +93,8 @@ impl KeptListings {
 }
 
 impl<S: Storage> Shard<S> {
-    /// A node's records in a range, from its start on: at least enough of them for so many bytes. Chunks are looked into
-    /// from the one with the lowest record on, and no more of them than needed.
+    /// Lists a node's records from the start of an LSN range, at least enough to fill `max_bytes`. Reads only as many
+    /// chunks as needed, starting with the one that has the lowest LSN.
     pub(super) async fn list_records(
         &self,
         slot: usize,
@@ -111,14 +114,14 @@ impl<S: Storage> Shard<S> {
             let all = self.log.entries_in(chunk, pages).await?;
             self.count(|counters| counters.records_listed += all.len() as u64);
             entries.extend(all.into_iter().filter(is_wanted).map(|entry| (at, entry)));
-            // What the next chunk begins with may come before some of these.
+            // The next chunk's first records may sort before some of these.
             let complete_below = chunks.get(at + 1).map_or(Lsn::MAX, low);
             if entries.iter().filter(|(_, entry)| entry.lsn < complete_below).count() >= enough {
                 entries.retain(|(_, entry)| entry.lsn < complete_below);
                 break;
             }
         }
-        // Of several places of one record the newest: an older one may have been replaced for being damaged.
+        // If a record has several locations, use the newest, because an older one may have been replaced after damage.
         slice::sort_by_key(&mut entries, |(at, entry)| (entry.lsn, Reverse(chunks[*at].lap))).await;
         entries.dedup_by_key(|(_, entry)| entry.lsn);
         Ok(Listing { chunks, entries: entries.into() })

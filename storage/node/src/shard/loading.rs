@@ -1,5 +1,5 @@
-//! The pages that a large load fills get their images while their records are still in memory. When their chunk is
-//! coalesced, nothing has to be read back. Pages that miss their turn wait for that, like any other.
+//! Writes images of the pages that a bulk load fills while their records are still in memory, so that nothing has to be
+//! read back when their chunk is coalesced. Pages that miss this chance are coalesced normally.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,15 @@ use crate::error::ShardError;
 use crate::log::fresh::FilledPage;
 
 impl<S: Storage> Shard<S> {
-    /// Whether there are such pages, and images may go as far as their records.
+    /// Whether a bulk load has filled pages that are ready to be stored, with their records within the coalescing
+    /// limit.
     pub(super) fn are_filled_pages_due(&self) -> bool {
         let Some(last) = self.log.last_filled_page().filter(|_| !self.reclaim.is_disk_low.get()) else {
             return false;
         };
         let is_ready = self.present_limit(last.pg).is_none_or(|limit| last.lsn <= limit);
-        // A group that the load has left gets no further batch that would tell it.
+        // Request a position update, because a protection group that the load has moved past gets no further batch that
+        // would carry one.
         if !is_ready && self.load_awaits.replace(last.lsn) != last.lsn {
             self.handle.want_positions(last.lsn);
         }

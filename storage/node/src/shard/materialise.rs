@@ -1,4 +1,4 @@
-//! A page as of a read point: its newest durable image, and the records above it.
+//! Materialises a page as of a read point, from its newest durable image and the later log records.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -21,31 +21,32 @@ use crate::page_work::PageWork;
 use crate::pages::error::StoreError;
 use crate::signal::step_back;
 
-/// Bytes of blocks that are read at a time for the records in them.
+/// How many bytes of log blocks are read ahead at a time.
 const AHEAD_BYTES: usize = 1 << 20;
-/// Up to so many blocks of a chunk are read one by one.
+/// Up to this many blocks of a chunk are read individually, rather than with a bulk read.
 const SINGLE_BLOCKS: usize = 8;
-/// Records that are applied before the shard's other work has its turn.
+/// The number of records applied before yielding to the shard's other work.
 const RECORDS_PER_TURN: usize = 256;
-/// Fewer records are applied sooner than they are handed to another thread.
+/// Fewer records than this are faster to apply inline than to hand to another thread.
 const MIN_SHARED_RECORDS: usize = 16;
 
-/// Why a page could not be made from what one node holds.
+/// The reason why a page could not be materialised from one node's data.
 #[derive(Debug)]
 pub(super) enum MakeError {
     /// The node's image is damaged.
     DamagedImage,
-    /// It is as of this LSN, above the read point: the read is late, or the node has forgotten its floor.
+    /// The stored image has this LSN, which is above the read point. Either the read is late, or the node has lost its
+    /// read floor.
     NewerImage(Lsn),
     /// The node's copy of a block is damaged.
     DamagedBlock(Box<Found>),
     /// A record is missing, or cannot be applied.
     BrokenChain,
-    /// The node's page store is lost, and is being made anew.
+    /// The node's page store is lost, and is being rebuilt.
     LostStore,
-    /// The segment is a tail, and has shed records meanwhile.
+    /// The segment is a tail, and has trimmed its records in the meantime.
     Shed,
-    /// Something that is no matter of one page.
+    /// A shard-wide error that is not specific to this page.
     Shard(ShardError),
 }
 
@@ -56,10 +57,10 @@ impl From<ApplyError> for MakeError {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Makes a page of what the node in `slot` holds: every record up to `upto` is in it, none above.
+    /// Materialises a page from the data of the node in `slot`, with every record up to `upto` and none above.
     ///
     /// # Errors
-    /// What is wrong with the node's copies; another node has others.
+    /// When this node's copies are unusable. Another node's copies may still work.
     pub(super) async fn make_page(
         &self,
         work: &PageWork,
@@ -71,18 +72,19 @@ impl<S: Storage> Shard<S> {
         loop {
             let contained = self.contained(slot, pg);
             let made = self.try_make_page(work, slot, pg, page, upto, contained).await;
-            // Others go on without a node whose store is lost, and give up records that its old images lack.
+            // The other nodes continue without a node whose store is lost, and drop records that its old images lack.
             if self.nodes[slot].needs_rebuild.get() {
                 return Err(MakeError::LostStore);
             }
             if self.is_bare(pg) {
                 return Err(MakeError::Shed);
             }
-            // Once images contain more, the records that went into them may be recycled, under a search that has
-            // begun as well: what it made could lack some. Then again, from the newer image.
+            // If the applied LSN advanced, the coalesced records may have been recycled during the search, and the page
+            // could be missing some. In that case retry from the newer image.
             if self.contained(slot, pg) == contained {
                 let (made, records) = made?;
-                // An image that needed no record is passed on without a copy: the kernel's cache has it.
+                // A page that needed no records is not copied into the cache, because the kernel's page cache has its
+                // image.
                 if records > 0 {
                     self.note_read(&made, records);
                     self.remember(page, &made, upto);
@@ -92,14 +94,16 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Up to where the images of a node contain a group's records. All above is in the log.
+    /// Returns the LSN up to which a node's images contain a protection group's records. All later records are in the
+    /// log.
     pub(super) fn contained(&self, slot: usize, pg: PgId) -> Lsn {
         let node = &self.nodes[slot];
         let segment = node.by_group.borrow().get(&pg).copied();
         segment.map_or(Lsn::ZERO, |segment| node.store.borrow().applied(segment))
     }
 
-    /// A page that is complete to less than the images cannot be brought on: what it lacks may be gone.
+    /// Returns the cached page if it can be brought up to `upto`. One older than the applied LSN cannot, because the
+    /// records that it needs may have been recycled.
     pub(super) fn cached_page(&self, page: PageId, contained: Lsn, upto: Lsn) -> Option<Rc<CachedPage>> {
         self.cache
             .borrow_mut()
@@ -126,7 +130,7 @@ impl<S: Storage> Shard<S> {
             if made.is_ok() {
                 return made;
             }
-            // Perhaps the node has records that its older image would not need. From the beginning, then.
+            // Starting from the stored image may not need the records that failed, so fall back to that.
         }
         let image = self.stored_image(work, slot, page).await?;
         let above = image.lsn();
@@ -136,7 +140,8 @@ impl<S: Storage> Shard<S> {
         self.apply_records(work, slot, pg, image, above, upto).await
     }
 
-    /// The durable image on one node; a page that was never stored has none of its records in.
+    /// Reads a page's durable image on one node. A page that was never stored is returned as absent, with no records
+    /// applied.
     pub(super) async fn stored_image(
         &self,
         work: &PageWork,
@@ -167,9 +172,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Applies the node's records in `(above, upto]` that are not voided. A record that the log has for
-    /// another node and not for this one is missing: a segment is only asked about what it holds whole. Says as well how
-    /// many there were.
+    /// Applies the node's untruncated records in `(above, upto]`, and also returns how many there were. A record that
+    /// the log has only for another node counts as lost, because a segment is read only in ranges where it is complete.
     pub(super) async fn apply_records(
         &self,
         work: &PageWork,
@@ -183,7 +187,7 @@ impl<S: Storage> Shard<S> {
         self.apply_found(work, slot, pg, page, &found).await
     }
 
-    /// Applies those of these records that are not voided, and counts them.
+    /// Applies the given records, except truncated ones, and also returns how many were applied.
     pub(super) async fn apply_found(
         &self,
         work: &PageWork,
@@ -196,7 +200,7 @@ impl<S: Storage> Shard<S> {
         Ok((replay.finish().ok_or(MakeError::BrokenChain)?, count))
     }
 
-    /// As `apply_found`, but a record that does not apply is no error.
+    /// Like `apply_records_at`, but a record that does not apply is not an error.
     pub(super) async fn replay_found(
         &self,
         work: &PageWork,
@@ -207,7 +211,7 @@ impl<S: Storage> Shard<S> {
     ) -> Result<(PageReplay, usize), MakeError> {
         let (mut replay, mut count) = (PageReplay::new(page), 0);
         while work.is_shared() && found.len() >= MIN_SHARED_RECORDS {
-            // The places of one record stay together.
+            // Keep all locations of one record in the same batch.
             let places = found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).take(RECORDS_PER_TURN);
             let (some, rest) = found.split_at(places.map(<[Found]>::len).sum());
             let (bytes, gathered) = self.gather_records(slot, pg, some).await?;
@@ -228,7 +232,7 @@ impl<S: Storage> Shard<S> {
         Ok((replay, count))
     }
 
-    /// The bytes of those of these records that are not voided, and their number.
+    /// Returns the concatenated bytes of the given records, except truncated ones, and their count.
     pub(super) async fn gather_records(
         &self,
         slot: usize,
@@ -254,7 +258,8 @@ impl<S: Storage> Shard<S> {
         self.log.find(pg, page, above, upto).await.map_err(|error| MakeError::Shard(error.into()))
     }
 
-    /// Reads the node's copies of the records that are not voided, in order, and counts them.
+    /// Visits the node's copies of the given records in order, skipping truncated ones, and returns how many were
+    /// visited.
     pub(super) async fn for_each_record(
         &self,
         slot: usize,
@@ -295,8 +300,8 @@ impl<S: Storage> Shard<S> {
         Ok(count)
     }
 
-    /// The block of one of the places at which the node has a record, and where in its payload the record begins. A
-    /// damaged place may have been replaced by a newer one.
+    /// Returns an undamaged block that holds the node's copy of a record, and the record's offset in its payload. Tries
+    /// each location, because a damaged one may have been replaced by a newer one.
     async fn read_any<'a>(
         &self,
         slot: usize,
@@ -318,12 +323,12 @@ impl<S: Storage> Shard<S> {
         found.ok_or_else(|| MakeError::DamagedBlock(Box::new(places[0].clone())))
     }
 
-    /// Reads a block, and those that are wanted next if it is one that was foreseen.
+    /// Reads a block. If it is in the read-ahead plan, also reads the blocks that follow it there.
     async fn read_block(&self, slot: usize, place: &Found, ahead: &mut ReadAhead) -> Result<(), LogError> {
         let window = ahead.window(place, slot);
         let read = async |places: &[Found]| {
             if places.len() <= SINGLE_BLOCKS {
-                // Neighbouring pages will want them too: these are remembered.
+                // Read these through the block cache, because neighbouring pages will need them too.
                 let copies = places.iter().map(|place| self.log.read_copy(&place.chunk, &place.entry, slot));
                 return Ok(join_all(copies).await);
             }
@@ -346,7 +351,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Whether a recovery voided a record, as the node's segment knows it.
+    /// Whether a record was truncated by a recovery, according to the node's segment.
     pub(super) fn is_voided(&self, slot: usize, pg: PgId, lsn: Lsn) -> bool {
         let node = &self.nodes[slot];
         let by_group = node.by_group.borrow();
@@ -356,26 +361,26 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// A block: the lap of its chunk, and where it lies in it.
+/// A block's address: its chunk's generation, and its offset in the chunk.
 type BlockAt = (Lap, usize);
 
 fn block_of(place: &Found, slot: usize) -> BlockAt {
     (place.chunk.lap, place.entry.block_at(slot))
 }
 
-/// The blocks that a page's records lie in, read some at a time: a page that changes all the time has thousands between
-/// two images, each in another block.
+/// Reads the blocks that hold a page's records in batches. A hot page can have thousands of records between two images,
+/// each in a different block.
 struct ReadAhead {
-    /// A place of every block, in the order in which they are wanted.
+    /// One record location in each block, in the order in which the blocks are needed.
     foreseen: Vec<Found>,
-    /// The first of them that was not read.
+    /// The index in `planned` of the first block that has not been read.
     next: usize,
-    /// What was read last; nothing where it was damaged.
+    /// The most recently read blocks, with `None` for those that were damaged.
     blocks: BTreeMap<BlockAt, Option<Rc<BlockCopy>>>,
 }
 
 impl ReadAhead {
-    /// For records with these places each, in order.
+    /// Plans the reads for a sequence of records, each given as its list of locations.
     fn new<'a>(records: impl Iterator<Item = &'a [Found]>, slot: usize) -> Self {
         let first = |places: &[Found]| places.iter().find(|place| place.entry.copies.contains(slot)).cloned();
         let mut foreseen: Vec<Found> = records.filter_map(first).collect();
@@ -383,7 +388,8 @@ impl ReadAhead {
         Self { foreseen, next: 0, blocks: BTreeMap::new() }
     }
 
-    /// What to read when the block at a place is wanted: at least that, chunk by chunk.
+    /// Returns the blocks to read when the block at `location` is needed: that one and the next planned ones, grouped
+    /// by chunk.
     fn window(&mut self, place: &Found, slot: usize) -> Vec<Found> {
         let rest = &self.foreseen[self.next..];
         let Some(skipped) = rest.iter().position(|next| block_of(next, slot) == block_of(place, slot)) else {

@@ -1,7 +1,9 @@
-//! Repair from other shards: a node that is alone in its shard asks its peers for the pages that it cannot make.
+//! Repair from other shards: a node that is alone in its shard requests the pages that it cannot materialise from its
+//! peers.
 //!
-//! A peer's page takes the place of a damaged image, and of the page's records in a damaged block: nobody looks for records
-//! below an image. It holds nothing that a recovery can void, and becomes the image once images may go that far here.
+//! A peer's page replaces a damaged image, and also the page's records in a damaged block, because records below an
+//! image are never read. It contains nothing that a recovery could truncate, and is stored as the image once the local
+//! coalescing limit reaches its LSN.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,17 +21,17 @@ use crate::log::lookup::Found;
 use crate::pages::blob::decompress;
 use crate::pages::error::StoreError;
 
-/// Pages that are asked for in a round of gossip, or wait to be stored.
+/// The maximum number of pages per gossip round that are requested or waiting to be stored.
 const PAGES_AT_ONCE: usize = 128;
 
-/// Pages that are wanted of peers.
+/// The pages that are being repaired from peers.
 pub(super) type Mending = BTreeMap<PageId, Wanted>;
 
 pub(super) struct Wanted {
     pg: PgId,
-    /// The peer's page must have every record up to here.
+    /// The peer's page must contain every record up to this LSN.
     needed: Lsn,
-    /// A sealed page that has, and up to where.
+    /// The sealed page received from a peer, and the LSN up to which it is complete.
     given: Option<(Page, Lsn)>,
 }
 
@@ -40,7 +42,7 @@ impl<S: Storage> Shard<S> {
         wanted.needed = wanted.needed.max(needed);
     }
 
-    /// Wants every page that has a record in a block.
+    /// Queues a repair from peers for every page that has a record in a block.
     pub(super) async fn want_block_of_peers(&self, pg: PgId, block: &Found) -> Result<(), ShardError> {
         let geometry = self.with_lone(pg, |core| core.control().geometry);
         for entry in self.log.entries(&block.chunk).await? {
@@ -52,7 +54,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Asks the peers whose turn it is. The request's number says up to where the answer is complete.
+    /// Requests the damaged pages from this round's peers. The request ID carries the LSN up to which the response must
+    /// be complete.
     pub(super) fn ask_for_pages(&self, round: u64) {
         let (by_group, segments) = (self.nodes[0].by_group.borrow(), self.nodes[0].segments.borrow());
         for (page, wanted) in self.mending.borrow().iter().take(PAGES_AT_ONCE) {
@@ -70,7 +73,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Gives a peer a page as of the highest point that stays. One that is not served asks the next.
+    /// Sends a peer a page as of the highest LSN that cannot be truncated. If the request cannot be served, the peer
+    /// tries another node.
     pub(super) fn give_page(&self, slot: usize, to: Origin, core: &SegmentCore, read: ReadPage) {
         let read_point = core.coalesce_limit();
         if read_point >= read.pg_tail && core.admit_read(&read).is_ok() {
@@ -87,14 +91,14 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Makes images of the pages that peers gave, as far as that may be done yet.
+    /// Stores the pages received from peers as images, where the coalescing limit allows it.
     pub(super) async fn store_given_pages(&self) -> Result<(), ShardError> {
         if self.mending.borrow().is_empty() {
             return Ok(());
         }
         let mut ready = Vec::new();
         self.mending.borrow_mut().retain(|_, wanted| {
-            // The log may have given up records since the peer was asked.
+            // The log may have dropped records since the page was requested.
             wanted.given.take_if(|(_, complete_to)| *complete_to < self.contained(0, wanted.pg));
             let given = wanted.given.take_if(|(image, _)| self.present_limit(wanted.pg) >= Some(image.lsn()));
             let is_done = given.is_some() || self.nodes[0].needs_rebuild.get() || self.is_bare(wanted.pg);

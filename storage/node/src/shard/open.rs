@@ -1,4 +1,4 @@
-//! Opening a shard: from the newest lap of its log and the superblocks of its page stores.
+//! Opens a shard, recovering its state from the newest generation of its log and the superblocks of its page stores.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -25,22 +25,22 @@ use crate::pages::error::StoreError;
 use crate::pages::store::PageStore;
 use crate::state::{MISSING_HISTORY, NodeState, SegmentState};
 
-/// A node's memory as far as the log gives it back.
+/// A node's state, as far as it could be recovered from the log.
 pub(crate) struct Remembered {
     pub(crate) state: NodeState,
-    /// Something of the node that had been flushed cannot be read.
+    /// Whether some of the node's flushed data is unreadable.
     has_rot: bool,
-    /// The lap in which its state begins. None when no lap has it whole any more: the node has forgotten its
-    /// promises, so it holds no segment.
+    /// The log generation that the node's state was read from. `None` if no generation has its complete state: the node
+    /// has then lost its control state, and holds no segments.
     pub(crate) since: Option<Lap>,
 }
 
 impl<S: Storage> Shard<S> {
-    /// Opens a shard. Nothing is replayed: images, indexes and positions are as they were, and a recovery
-    /// of the volume decides what of the newest records counts.
+    /// Opens a shard. Nothing is replayed: images, indexes and positions are used as they are, and volume recovery
+    /// decides which of the newest records are valid.
     ///
     /// # Errors
-    /// `Absent`, or when the storage fails or so much is damaged that no node remembers anything.
+    /// `Absent`, or when the storage fails or is so damaged that no node's state can be read.
     pub async fn open(
         storage: Rc<S>,
         options: ShardOptions,
@@ -56,7 +56,7 @@ impl<S: Storage> Shard<S> {
         Ok(shard)
     }
 
-    /// Reads a shard's state back. Returns it with the oldest lap that holds some of that.
+    /// Reads a shard's state from disk. Also returns the oldest log generation that holds part of that state.
     pub(super) async fn load(
         storage: Rc<S>,
         options: ShardOptions,
@@ -92,7 +92,8 @@ impl<S: Storage> Shard<S> {
         Ok((shard, oldest_needed))
     }
 
-    /// Nobody can give a group's only segment what it has lost, and a new lap would hide the loss from the next opening.
+    /// Fails if a protection group's only segment is damaged. No peer can repair it, and starting a new generation
+    /// would hide the loss from the next startup.
     fn check_sole_copies(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         let segments = node.segments.borrow();
@@ -116,12 +117,12 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Has the records of blocks that lack copies written again, before any new ones.
+    /// Queues the records of blocks that have lost copies to be written again, ahead of any new records.
     fn replace_lost_copies(&self, chunk: &Scanned) {
         let blocks = chunk.scan.blocks.chunk_by(|a, b| a.at == b.at).map(|holders| &holders[0]);
         let mut rotten = 0;
         for block in blocks.filter(|block| block.lacks_copies) {
-            // The last write may only be torn.
+            // Missing copies in the last write may just be a torn write, not corruption.
             rotten += u64::from(block.header.flushed < chunk.scan.flushed);
             if block.header.kind == BlockKind::Records
                 && let Some(contents) = block.contents(&chunk.bytes)
@@ -146,8 +147,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Nodes whose page store is lost are no clean voters. A store that several share is made anew before anybody asks:
-    /// without all of them a recovery might find no quorum.
+    /// Marks the segments of nodes with a lost page store as not clean. A shared store is first rebuilt, before any
+    /// request is served, because a recovery might find no quorum without all the nodes that share it.
     pub(super) async fn settle_lost_stores(&self) -> Result<(), ShardError> {
         if self.identity.borrow().stores < self.nodes.len() {
             self.rebuild_lost_stores().await?;
@@ -158,7 +159,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Sees to it that a lap can be begun. The chunks with the nodes' memory must stay until it has.
+    /// Frees space so that a new generation can be started. Chunks from generation `keep` on hold the nodes' state, and
+    /// must stay until then.
     async fn make_first_room(&self, keep: Lap) -> Result<(), ShardError> {
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.lap < keep;
         for chunk in self.log.full_chunks() {
@@ -189,7 +191,7 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// Reads a node's memory back: the newest lap that has all of its state, and what changed since.
+/// Recovers a node's state from the newest generation that has all of it, plus the changes logged since.
 pub(crate) async fn remember<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<Scanned>,
@@ -198,7 +200,8 @@ pub(crate) async fn remember<S: Storage>(
     slot: usize,
 ) -> Result<Remembered, ShardError> {
     let (mut has_rot, mut chunks) = (false, log.chunks());
-    // A chunk gets its index while the next lap begins, so the newest state may be in one that was not scanned.
+    // A chunk is sealed concurrently with the start of the next generation, so the newest state may be in a chunk that
+    // was not scanned.
     let since = loop {
         let Some(chunk) = chunks.pop() else {
             return Ok(Remembered { state: NodeState::default(), has_rot: true, since: None });
@@ -210,7 +213,7 @@ pub(crate) async fn remember<S: Storage>(
         if scanned[at].scan.state_of(&scanned[at].bytes, node).is_some() {
             break at;
         }
-        // The beginning of any other lap may have been torn.
+        // In an unsealed chunk, the missing state may just be a torn write.
         has_rot |= chunk.is_sealed();
     };
     let mut state = NodeState::default();
@@ -231,25 +234,27 @@ pub(crate) async fn remember<S: Storage>(
         }
         for block in chunk.scan.blocks_of(node) {
             if block.header.kind == BlockKind::Items {
-                // A history is written once in a lap. A torn write may lose it and keep an item that names it.
+                // A history is written once per generation. A torn write may lose it but keep an item that refers to
+                // it.
                 let may_be_torn = block.header.flushed == chunk.scan.flushed;
                 let taken = state.take(&chunk.bytes[block.payload.clone()]);
                 has_rot |= taken.is_err_and(|error| error != MISSING_HISTORY || !may_be_torn);
             }
         }
     }
-    // The checkpoint may still have a segment that has made way for a newer one of its group.
+    // The checkpoint may still contain a segment that a newer one of the same protection group has replaced.
     let newest: BTreeMap<_, _> =
         state.segments.iter().map(|(segment, kept)| (kept.control.address.pg, *segment)).collect();
     state.segments.retain(|segment, kept| newest[&kept.control.address.pg] == *segment);
     Ok(Remembered { state, has_rot, since: Some(scanned[since].lap) })
 }
 
-/// Lets nodes that have forgotten something of their memory learn it from the others.
+/// Restores the control state that nodes have lost from the other nodes in the shard.
 ///
-/// Only rot in the log makes a node forget, and it is no voter until it has been repaired. But it would
-/// acknowledge and refuse under what it remembers, so it must not fall behind what it had promised. Whatever a
-/// quorum promised is known to enough of the others; what no quorum promised, nobody went on from.
+/// Only log corruption causes such a loss, and the node does not vote until it has been repaired. But it would still
+/// acknowledge and reject requests based on its recovered epochs, so they must not be older than those it had promised.
+/// Anything that a quorum promised is known to enough of the other nodes, and nothing depends on a promise that no
+/// quorum made.
 fn remind(memories: &mut [Remembered], identity: &ShardIdentity) {
     if !memories.iter().any(|memory| memory.has_rot) {
         return;
@@ -280,7 +285,7 @@ fn remind(memories: &mut [Remembered], identity: &ShardIdentity) {
     }
 }
 
-/// Opens a node's page store, or begins an empty one in the place of one that was lost.
+/// Opens a node's page store. If the store is lost, creates an empty placeholder.
 async fn open_node<S: Storage>(
     storage: &S,
     identity: &ShardIdentity,
@@ -297,7 +302,7 @@ async fn open_node<S: Storage>(
     match opened {
         Ok(store) if Some(store.sequence()) >= known_sequence => Ok(Node::new(id, slot, store)),
         Ok(_) | Err(StoreError::Lost(_)) => {
-            // A place-holder: the store that replaces it is made from a peer's, under a new identity.
+            // This is only a placeholder. The real replacement is copied from a peer's store, under a new ID.
             let device = storage.open_pages(&format!("pages/lost-{}", id.get())).await?;
             let store = PageStore::create(device, store_id, options.store()).await?;
             let node = Node::new(id, slot, store);
@@ -308,7 +313,7 @@ async fn open_node<S: Storage>(
     }
 }
 
-/// Records above a segment's restore point may lie in chunks that are full and were not scanned. Adds those parts.
+/// Scans the parts of sealed chunks that hold records above a segment's restore point, and adds them to `scanned`.
 async fn scan_tails<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<Scanned>,
@@ -333,7 +338,7 @@ async fn scan_tails<S: Storage>(
     Ok(())
 }
 
-/// Restores the machines of a node's segments from its memory and the records in the log.
+/// Restores the state machines of a node's segments from its recovered state and the records in the log.
 fn restore_segments<S: Storage>(scanned: &[Scanned], node: &Node<S>, slot: usize, remembered: &Remembered) {
     let mut cores = BTreeMap::new();
     for (segment, state) in &remembered.state.segments {
@@ -354,19 +359,19 @@ fn restore_segments<S: Storage>(scanned: &[Scanned], node: &Node<S>, slot: usize
     }
 }
 
-/// A segment's machine while its records are being fed to it.
+/// A segment's state machine while its records are being restored from the log.
 struct Restoring {
     core: SegmentCore,
-    /// Up to where its records are in images.
+    /// The LSN up to which the segment's records are in page images.
     applied: Lsn,
-    /// Whether everything read so far made sense.
+    /// Whether everything read so far was valid.
     is_sound: bool,
 }
 
-/// A restore point that takes into account that the images may be newer than the lap's beginning.
+/// Adjusts a restore point to the page store's applied LSN, which may be newer than the start of the generation.
 fn with_images(point: RestorePoint, applied: Lsn) -> RestorePoint {
     if applied <= point.linked {
-        // Only a store that was lost contains less than was collected.
+        // Only a store that was lost can have an applied LSN below the collected one.
         return RestorePoint { coalesced: applied, collected: point.collected.min(applied), ..point };
     }
     RestorePoint {
@@ -374,13 +379,13 @@ fn with_images(point: RestorePoint, applied: Lsn) -> RestorePoint {
         persisted_vdl: point.persisted_vdl.max(applied),
         pg_tail: point.pg_tail.max(applied),
         coalesced: applied,
-        // They may have come in the place of records, and then there is no older version of their pages.
+        // The images may have come from a page transfer, in which case no older page versions exist.
         collected: applied,
         ..point
     }
 }
 
-/// Feeds the records of one node in a chunk to the machines of its segments, in log order.
+/// Feeds one node's records in a chunk to the state machines of its segments, in log order.
 fn restore_records(cores: &mut BTreeMap<SegmentId, Restoring>, chunk: &Scanned, node: NodeId, slot: usize) {
     for block in chunk.scan.blocks_of(node).filter(|block| block.header.kind == BlockKind::Records) {
         let contents = block.contents(&chunk.bytes).unwrap_or_default();

@@ -1,10 +1,10 @@
-//! Answers gathered until the end of a step: one delivery per origin and step.
+//! Buffers outgoing messages until the end of a step, so that each destination gets one delivery per step.
 
 use redoubt_protocol::{Message, Origin};
 
 use crate::inbox::Outbound;
 
-/// Messages not delivered yet, by origin. There are few origins.
+/// Undelivered messages, grouped by destination. There are only a few destinations.
 #[derive(Default)]
 pub struct Outgoing {
     by_origin: Vec<(Origin, Vec<Message>)>,
@@ -33,14 +33,14 @@ impl Outgoing {
         self.by_origin.len() - 1
     }
 
-    /// Takes what is for one origin.
+    /// Removes and returns the messages for one destination.
     #[inline]
     pub fn take(&mut self, to: Origin) -> Vec<Message> {
         let found = self.by_origin.iter_mut().find(|(origin, _)| *origin == to);
         found.map(|(_, messages)| std::mem::take(messages)).unwrap_or_default()
     }
 
-    /// Delivers everything.
+    /// Delivers all buffered messages.
     pub fn deliver(&mut self, outbound: &dyn Outbound) {
         for (origin, messages) in &mut self.by_origin {
             if !messages.is_empty() {

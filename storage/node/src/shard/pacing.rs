@@ -1,8 +1,8 @@
-//! Coalescing leaves busy processors to other threads while the log has room (decision 87).
+//! Paces coalescing, so that it leaves contended CPUs to other threads while the log has space (decision 87).
 //!
-//! Slices divide a shard's own thread, but the kernel sees only a thread that never sleeps. It makes such a thread wait for
-//! its turn, and the next append waits with it. So when the thread has had to wait for a processor, coalescing pauses after
-//! each millisecond. The pauses shrink as the log fills, and end before writers are slowed.
+//! Time slices divide a shard's own thread, but the kernel sees only a thread that never sleeps. It makes such a thread
+//! wait in the run queue, which also delays the next append. So when the thread has had to wait for a CPU, coalescing
+//! pauses after each millisecond. The pauses shrink as the log fills, and stop before writers are throttled.
 
 use std::time::Duration;
 
@@ -12,30 +12,30 @@ use redoubt_io::Storage;
 use super::Shard;
 use crate::error::ShardError;
 
-/// Coalescing runs for so long between two pauses.
+/// How long coalescing runs between two pauses.
 const RUN: Duration = Duration::from_millis(1);
-/// The pause while the log is within its lazy share.
+/// The length of a pause while the log is below its coalescing threshold.
 const MAX_PAUSE: Duration = Duration::from_millis(16);
-/// From this fill of the log on there are no pauses.
+/// At or above this log fill, in thousandths, coalescing does not pause.
 const UNPACED_PERMILLE: u16 = 500;
-/// Contention is judged over periods of at least this length.
+/// CPU contention is measured over periods of at least this length.
 const PERIOD: Duration = Duration::from_millis(50);
-/// The processors are contended if the thread has waited for one during this fraction of a period.
+/// The CPUs count as contended if the thread waited for one for at least the period divided by this.
 const CONTENDED_FRACTION: u32 = 8;
 
-/// What a shard needs of the operating system to pace its coalescing.
+/// The operating system services that a shard needs to pace its coalescing.
 pub trait Scheduler: Send + Sync {
     /// A monotonic clock.
     fn now(&self) -> Duration;
 
-    /// For how long the calling thread has waited for a processor so far.
+    /// Returns the total time that the calling thread has spent waiting for a CPU.
     fn run_queue_time(&self) -> Duration;
 
     /// Completes after about this time.
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()>;
 }
 
-/// Whether making some images may be slowed down.
+/// The priority of writing page images. `Low` work may be paced.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
     Normal,
@@ -46,11 +46,11 @@ pub(super) enum Priority {
 pub(super) struct Pacing {
     /// When coalescing may pause next.
     run_until: Duration,
-    /// When this period began, and the totals at that time.
+    /// The start of the current period. The next two fields are the totals at that time.
     period_start: Duration,
     run_queue_time: Duration,
     appended_bytes: u64,
-    /// In the last period, records arrived and the processors were contended.
+    /// Whether records arrived and the CPUs were contended in the last period.
     is_contended: bool,
 }
 
@@ -70,7 +70,8 @@ impl Pacing {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Called between the steps of making images. Full chunks are still indexed at once, because that frees memory.
+    /// Pauses if the CPUs are contended. Called between the steps of writing images. Full chunks are still indexed
+    /// promptly, because that frees memory.
     pub(super) async fn pause_if_contended(&self, priority: Priority) -> Result<(), ShardError> {
         let Some(scheduler) = self.handle.scheduler.as_deref().filter(|_| priority == Priority::Low) else {
             return Ok(());
@@ -87,7 +88,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Whether a stop, a repair, a busy page or a shortage of space waits for the background loop.
+    /// Whether a shutdown, a repair, a hot page or a shortage of space is waiting for the background loop.
     fn is_background_urgent(&self) -> bool {
         self.closed.get()
             || !self.is_running.get()
@@ -105,7 +106,7 @@ impl<S: Storage> Shard<S> {
 mod tests {
     use super::*;
 
-    /// The time, and the time in the run queue, in milliseconds.
+    /// A mock scheduler with a fixed current time and run queue time, in milliseconds.
     struct At(u64, u64);
 
     impl Scheduler for At {

@@ -1,6 +1,7 @@
-//! An embedded shard packs the next records of a load while the device writes the last ones.
+//! An embedded shard compresses the next records of a bulk load while the device writes the previous ones.
 //!
-//! The messages are only fetched and packed. The segments see them in the write loop's next turn, in their order.
+//! The messages are only fetched and compressed here. The segments receive them, in order, in the write loop's next
+//! iteration.
 
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
@@ -17,13 +18,15 @@ use crate::log::packing::split;
 use crate::log::ring::Group;
 use crate::signal::step_back;
 
-/// A write of so many packed blocks is taken for a part of a load. Commits are better left to gather in one batch.
+/// A write with this many compressed blocks is assumed to be part of a bulk load. Ordinary commits are better left to
+/// accumulate in one batch.
 const LOAD_BLOCKS: usize = 4;
-/// So many blocks are packed before the device is looked at.
+/// The number of blocks compressed before yielding to check for I/O completion.
 const BLOCKS_PER_TURN: usize = 8;
 
 impl<S: Storage> Shard<S> {
-    /// Over a network the writer packs. A log that is nearly full needs the newest positions with each fetch (rule 7).
+    /// Whether to compress the next records during this write. Not over a network, where the writer compresses them,
+    /// and not when the log is nearly full, because each fetch then needs the newest positions (rule 7).
     #[inline]
     pub(super) fn should_pack_ahead(&self, groups: &[Group]) -> bool {
         groups.len() >= LOAD_BLOCKS
@@ -40,7 +43,7 @@ impl<S: Storage> Shard<S> {
         self.load_bytes().saturating_sub(batches(&next.messages).map(|batch| batch.bytes().len()).sum())
     }
 
-    /// Appends to the log, and adds what arrives meanwhile to `next`.
+    /// Appends to the log. Messages that arrive meanwhile are added to `next`, and their records are compressed.
     pub(super) async fn append_and_pack_ahead(
         &self,
         groups: &[Group],
@@ -52,7 +55,7 @@ impl<S: Storage> Shard<S> {
     }
 
     async fn pack_ahead(&self, next: &mut Changes) -> Infallible {
-        // The event loop submits the write after every second turn.
+        // Yield twice, because the event loop submits the write only after every second poll.
         step_back().await;
         step_back().await;
         loop {
@@ -61,7 +64,8 @@ impl<S: Storage> Shard<S> {
             {
                 return pending().await;
             }
-            // The write loop must not wait for what has been taken from the inbox, which may be only a tick.
+            // Wake the write loop, so that it does not wait for what was just taken from the inbox, even if that was
+            // only a tick.
             self.write_wanted.set();
             if next.messages.len() == known {
                 return pending().await;

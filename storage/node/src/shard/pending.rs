@@ -1,4 +1,4 @@
-//! What waits to be written to the log, in order.
+//! The ordered queue of pending log writes.
 
 use std::collections::VecDeque;
 
@@ -10,55 +10,55 @@ use crate::log::entry::CopySet;
 use crate::log::packing::Packer;
 use crate::log::ring::{Group, KEPT_CAPACITY};
 
-/// How far back an intent looks for an equal one of another node.
+/// How many queued writes are searched for an identical one from another node.
 const LOOK_BACK: usize = 8;
 
-/// A machine's intent to have something on disk, and which nodes share it.
+/// A write requested by segment state machines, and the nodes that share it.
 #[derive(Clone, Debug)]
 pub struct Intent {
-    /// What is to be written.
+    /// The data to write.
     pub content: Content,
-    /// The nodes, by their places.
+    /// The nodes that share the write, by slot.
     pub copies: CopySet,
-    /// Per place, the segment.
+    /// The segment for each node slot.
     pub segments: [SegmentId; MAX_NODES],
-    /// Per place, the token to complete.
+    /// For each node slot, the token to report when the write is durable.
     pub tokens: [u64; MAX_NODES],
 }
 
-/// What is to be written.
+/// The data of a pending log write.
 #[derive(Clone, Debug)]
 pub enum Content {
-    /// Records, or positions alone.
+    /// Records with their positions, or positions alone.
     Records {
-        /// The group of the segments.
+        /// The segments' protection group.
         pg: PgId,
         /// The records.
         batch: Option<RecordBatch>,
-        /// Logged beside them.
+        /// The positions that are logged with the records.
         positions: Positions,
     },
-    /// Items of a node's memory: a segment's promises, perhaps a history, or the state of the page store.
+    /// Node state items: a segment's control state, possibly with a history, or the state of the page store.
     Items {
-        /// The items.
+        /// The encoded items.
         items: Vec<u8>,
-        /// Why they are written.
+        /// The reason for writing the items.
         reason: Reason,
     },
 }
 
-/// Why items are written.
+/// The reason for writing node state items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// A segment is being made.
+    /// A segment is being created.
     NewSegment,
-    /// A segment's machine wants its promises stored.
+    /// A segment's control state has changed, and must be persisted.
     Promise,
-    /// The page store has switched.
+    /// The page store has committed a new superblock.
     Switch,
 }
 
-/// What became durable.
+/// A write that has become durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Completed {
     /// A new segment's state.
@@ -67,14 +67,14 @@ pub enum Completed {
     Positions(usize, SegmentId, PersistToken),
     /// Records of a segment.
     Records(usize, SegmentId, PersistToken),
-    /// A segment's promises.
+    /// A segment's control state.
     Control(usize, SegmentId, ControlToken),
-    /// That a node's page store has switched.
+    /// The record of a commit of a node's page store.
     Switch(usize),
 }
 
 impl Completed {
-    /// The node's place, and the segment if it is about one.
+    /// Returns the node's slot, and the segment if the write belongs to one.
     #[inline]
     pub fn place(&self) -> (usize, SegmentId) {
         match *self {
@@ -86,36 +86,37 @@ impl Completed {
         }
     }
 
-    /// Whether this one, which sorts behind the other, says all that the other does.
+    /// Whether this completion, which sorts after `other`, implies `other`.
     #[inline]
     pub fn supersedes(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other) && self.place() == other.place()
     }
 }
 
-/// Intents not written yet. Promises go first: they are small, and are never held up by a lack of space.
+/// The log writes that are still pending. Control writes go first: they are small, and are never blocked by a lack of
+/// space.
 #[derive(Default)]
 pub struct Pending {
-    /// Promises, and positions alone.
+    /// Writes of control state, and of positions without records.
     promises: VecDeque<Intent>,
     /// Records, with the positions they came with.
     records: VecDeque<Intent>,
-    /// What an earlier attempt had no space for; goes before other records. Some of an intent's records may have
-    /// been written already.
+    /// The writes that an earlier attempt had no space for. They go before other records. Some records of a write may
+    /// already be in the log.
     carried: Load,
     pub(super) packer: Packer,
 }
 
-/// Intents taken to be written together, and the groups they make.
+/// Pending writes that are being written together, and their write groups.
 #[derive(Debug, Default)]
 pub struct Load {
-    /// The groups, in order.
+    /// The write groups, in order.
     pub groups: Vec<Group>,
-    /// Per group, the intent it completes, if it is the intent's last.
+    /// For each write group, the pending write that it completes, if it is that write's last group.
     completes: Vec<Option<Intent>>,
-    /// How many groups at the front may use space that is kept back from records.
+    /// How many write groups at the front may use the reserved space that records may not.
     urgent_count: usize,
-    /// The beginning of the first batch is in the log already.
+    /// Whether the start of the first record batch is already in the log.
     pub is_partly_written: bool,
 }
 
@@ -133,7 +134,7 @@ fn same_records(intent: &Intent, pg: PgId, batch: Option<&RecordBatch>, position
 }
 
 impl Pending {
-    /// Adds an intent to log records. An equal one of another node is written in one group with it.
+    /// Queues a write of records. An identical write from another node is merged with it into one write group.
     #[inline]
     pub fn push_records(
         &mut self,
@@ -144,7 +145,7 @@ impl Pending {
         batch: Option<RecordBatch>,
         positions: Positions,
     ) {
-        // Positions alone are as small as promises, and what they say may be what frees space for records.
+        // Positions without records are as small as control writes, and may be exactly what frees space for records.
         let queue = if batch.is_none() { &mut self.promises } else { &mut self.records };
         for at in (queue.len().saturating_sub(LOOK_BACK)..queue.len()).rev() {
             let intent = &mut queue[at];
@@ -160,26 +161,26 @@ impl Pending {
         queue.push_back(Intent::of(slot, segment, token.get(), content));
     }
 
-    /// Adds an intent to store a segment's promises.
+    /// Queues a write of a segment's control state.
     pub fn push_control(&mut self, slot: usize, segment: SegmentId, token: ControlToken, items: Vec<u8>) {
         let content = Content::Items { items, reason: Reason::Promise };
         self.promises.push_back(Intent::of(slot, segment, token.get(), content));
     }
 
-    /// Adds that a node's page store has switched.
+    /// Queues a write that records a commit of a node's page store.
     pub fn push_switch(&mut self, slot: usize, items: Vec<u8>) {
         let content = Content::Items { items, reason: Reason::Switch };
         self.promises.push_back(Intent::of(slot, SegmentId::new(0), 0, content));
     }
 
-    /// Adds the first state of a new segment.
+    /// Queues a write of a new segment's initial state.
     pub fn push_new_segment(&mut self, slot: usize, segment: SegmentId, items: Vec<u8>) {
         let content = Content::Items { items, reason: Reason::NewSegment };
         self.promises.push_back(Intent::of(slot, segment, 0, content));
     }
 
-    /// Forgets an intent to log records, unless that has begun: what is half written does no harm, as it is of
-    /// an epoch that does not count any more.
+    /// Cancels a queued write of records, unless it has already started. A partial write is harmless, because it
+    /// belongs to a superseded epoch.
     pub fn discard(&mut self, slot: usize, segment: SegmentId, token: PersistToken) {
         for intent in self.records.iter_mut().chain(&mut self.promises) {
             let names = intent.copies.contains(slot)
@@ -200,16 +201,16 @@ impl Pending {
         self.promises.is_empty() && self.records.is_empty() && self.carried.groups.is_empty()
     }
 
-    /// Whether a promise waits, which may use reserved space.
+    /// Whether a control or position write is pending. Such writes may use reserved space.
     pub fn has_promises(&self) -> bool {
         !self.promises.is_empty() || self.carried.urgent_count > 0
     }
 
-    /// Takes everything.
+    /// Removes all pending writes, and returns them as one batch.
     pub fn take(&mut self) -> Load {
         let mut load = std::mem::take(&mut self.carried);
         if !self.promises.is_empty() {
-            // Promises keep their order: the last one in the log is the one that a restart finds.
+            // Control writes keep their order, because a restart uses the last one in the log.
             let mut groups = load.groups.split_off(load.urgent_count);
             let mut completes = load.completes.split_off(load.urgent_count);
             self.promises.drain(..).for_each(|intent| load.add(intent, &mut self.packer));
@@ -224,7 +225,7 @@ impl Pending {
         load
     }
 
-    /// Keeps what was not written, to go before other records.
+    /// Puts back the unwritten part of a batch, to be written before other records.
     pub fn carry(&mut self, load: Load) {
         assert!(self.carried.groups.is_empty(), "what was carried before was taken first");
         self.carried = load;
@@ -259,7 +260,7 @@ impl Intent {
 }
 
 impl Load {
-    /// How many groups at the front may use space that is kept back from records.
+    /// Returns how many write groups at the front may use the reserved space that records may not.
     pub fn urgent_count(&self) -> usize {
         self.urgent_count
     }
@@ -285,7 +286,8 @@ impl Load {
         self.completes.push(Some(intent));
     }
 
-    /// Takes off the first `count` groups, which are durable, and says what that completes.
+    /// Removes the first `count` write groups, which are now durable, and adds the writes that they finish to
+    /// `completed`.
     pub fn complete(&mut self, count: usize, completed: &mut Vec<Completed>) {
         self.groups.drain(..count);
         if count > self.urgent_count {
@@ -335,7 +337,7 @@ mod tests {
         let group = || intent.group(BlockKind::Records, pg, None, SharedBytes::from(Vec::new()));
         let groups = vec![group(), group()];
         pending.carry(Load { groups, completes: vec![None, Some(intent)], ..Load::default() });
-        // Each write begins with a promise.
+        // Each batch starts with a control write.
         for (record_groups, expected) in [(0, false), (1, true), (0, true), (1, false)] {
             pending.push_switch(0, vec![1]);
             let mut load = pending.take();

@@ -1,7 +1,7 @@
-//! Reads the scattered records of many pages in one pass over the log, before those pages are made.
+//! Prefetches the scattered records of many pages in one pass over the log, before those pages are coalesced.
 //!
-//! A bulk UPDATE changes index pages at random, so each block of the log has records of a hundred pages, and each page has
-//! records in a hundred blocks. Page by page, every record would cost reading and unpacking a whole block.
+//! A bulk UPDATE changes index pages at random, so each log block has records of a hundred pages, and each page has
+//! records in a hundred blocks. Going page by page, every record would cost reading and decompressing a whole block.
 
 use std::collections::btree_map::IntoIter;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -21,15 +21,15 @@ use crate::log::page_hash::PageHash;
 use crate::log::ring::Chunk;
 use crate::slice::{sort_by_number, yield_if_due};
 
-/// A page is scattered if its records lie in at least so many blocks.
+/// A page counts as scattered if its records are in at least this many blocks.
 const SCATTERED_BLOCKS: usize = 8;
-/// While few pages are scattered, so many are passed over after each one that is not, without a look at the indexes.
+/// While few pages are scattered, this many pages are skipped without an index lookup after each page that is not.
 const SKIPPED_PAGES: usize = 7;
-/// What a record and its place are expected to take in memory.
+/// The estimated memory use of one record and its location.
 const BYTES_PER_RECORD: usize = 128;
-/// Places that are listed or dropped before the slice is looked at.
+/// The number of record locations processed between two checks of the time slice.
 const PLACES_PER_STEP: usize = 4096;
-/// Blocks that are read at a time: at most a megabyte, unless single records are longer than a block.
+/// The number of blocks read at a time: at most a megabyte, unless single records are longer than a block.
 const BLOCKS_AT_ONCE: usize = 32;
 
 /// Records that were read from one node's undamaged copies.
@@ -42,13 +42,13 @@ pub(super) struct Prefetched {
 }
 
 impl Prefetched {
-    /// Bytes that begin with the record, if it was read from this node's copy.
+    /// Returns a slice that starts with the record, if it was prefetched from this node's copy.
     pub(super) fn record(&self, lsn: Lsn, slot: usize) -> Option<&[u8]> {
         let start = self.starts.get(&lsn).filter(|_| slot == self.slot)?;
         Some(&self.bytes[*start..])
     }
 
-    /// Keeps the record that `bytes` begin with, unless it cannot be decoded.
+    /// Stores the record at the start of `bytes`, unless it cannot be decoded.
     fn keep(&mut self, lsn: Lsn, bytes: &[u8]) {
         if let Ok((record, _)) = decode_record_prefix(bytes) {
             self.starts.insert(lsn, self.bytes.len());
@@ -57,7 +57,7 @@ impl Prefetched {
     }
 }
 
-/// The pages that are made together, and the places of their scattered records.
+/// The pages that are coalesced together, and the locations of their scattered records.
 #[derive(Default)]
 struct Batch {
     pages: Vec<(PageId, Wanted)>,
@@ -65,9 +65,9 @@ struct Batch {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Takes the next of these pages, at least one, and prefetches the records of up to `most_pages` of them. Scattered
-    /// pages of the chunks in `ahead` may be added. A failed read is ignored here, because making the page meets it again and
-    /// deals with it.
+    /// Takes the next batch of at least one page, and prefetches the records of up to `max_pages` of them. Scattered
+    /// pages from the chunks in `ahead` may be added. Read errors are ignored here, because materialising the page hits
+    /// them again and handles them.
     pub(super) async fn prefetch_records(
         &self,
         pages: &mut IntoIter<PageId, Wanted>,
@@ -111,8 +111,8 @@ impl<S: Storage> Shard<S> {
         batch.places.len() < self.prefetch_bytes() / BYTES_PER_RECORD
     }
 
-    /// If the batch has to read more than a chunk's worth of blocks, adds the scattered pages of later chunks. Each of those
-    /// chunks would otherwise read the same blocks again, for the few pages that it is the first to change.
+    /// If the batch has to read more than a chunk's worth of blocks, adds the scattered pages of later chunks.
+    /// Otherwise each of those chunks would reread the same blocks for the few pages that it is the first to change.
     async fn add_pages_ahead(
         &self,
         slot: usize,
@@ -136,7 +136,7 @@ impl<S: Storage> Shard<S> {
         let mut seen: HashSet<_, PageHash> = batch.pages.iter().map(|(page, _)| *page).collect();
         let mut examined = 0;
         for chunk in ahead {
-            // Looking at a page costs a fraction of what reading a block for one record does.
+            // Examining a page costs only a fraction of reading a block for one record.
             if !self.has_room(batch) || examined > batch.places.len() {
                 break;
             }
@@ -165,15 +165,15 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// The LSN of the node's stored page, if that lacks the needed record.
+    /// Returns the LSN of the node's stored page, if that page lacks the needed record.
     async fn outdated_lsn(&self, slot: usize, page: PageId, wanted: Wanted) -> Option<Lsn> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let stored = store.entry(page).await.ok()?.and_then(|entry| entry.lsn()).unwrap_or(Lsn::ZERO);
         (stored < wanted.needed).then_some(stored)
     }
 
-    /// The node's records that a page needs, if they are scattered and not all in memory. Those in memory are included,
-    /// because a bulk job displaces them before the page is made.
+    /// Returns the locations of the records that a page needs on this node, if they are scattered and not all cached.
+    /// Cached records are included, because a bulk job evicts them before the page is materialised.
     async fn scattered_records(
         &self,
         slot: usize,
@@ -191,7 +191,7 @@ impl<S: Storage> Shard<S> {
         (blocks.count() >= SCATTERED_BLOCKS).then_some(found)
     }
 
-    /// Reads each block once, and keeps the records at these places up to about `max_bytes`.
+    /// Reads each block once, and collects the records at these locations, up to about `max_bytes`.
     async fn read_in_log_order(
         &self,
         slot: usize,
@@ -250,7 +250,8 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// Orders the blocks of the log. The laps that are in it at one time differ in their low 32 bits.
+/// Returns a sort key for a log block. The low 32 bits of the generation are enough to distinguish all chunks in the
+/// log at one time.
 fn block_number(place: &Found, slot: usize) -> u64 {
     place.chunk.lap.get() << 32 | (place.entry.block_at(slot) / SECTOR_BYTES) as u64
 }

@@ -1,4 +1,4 @@
-//! How full the log is, and the time that coalescing gets between two writes because of it (decision 87).
+//! Measures how full the log is, and from that how much time coalescing gets between two writes (decision 87).
 
 use std::time::{Duration, Instant};
 
@@ -9,17 +9,17 @@ use super::{RESERVED_CHUNKS, Shard};
 use crate::signal::step_back;
 use crate::slice::Slicing;
 
-/// The longest that the write loop waits for coalescing, which is when the log is full.
+/// The longest pause of the write loop for coalescing, used when the log is full.
 const MAX_PAUSE: Duration = Duration::from_millis(8);
-/// A write of fewer bytes is followed by a shorter pause, in proportion.
+/// A smaller write is followed by a proportionally shorter pause.
 const FULL_PAUSE_BYTES: usize = 64 << 10;
-/// Up to this fill, coalescing has only the time that writes leave it.
+/// Up to this log fill the write loop does not pause, so coalescing gets only the time that writes leave free.
 const PAUSE_FROM_PERMILLE: u16 = 500;
 const FULL_PERMILLE: u16 = 1000;
-/// Writers hear of a smaller change of the fill only at the next nudge.
+/// A smaller change in log fill is reported to writers only at the next periodic tick.
 const REPORTED_CHANGE_PERMILLE: u16 = 20;
 
-/// What writers were last told of the fill.
+/// The log fill that was last reported to writers, and when.
 #[derive(Clone, Copy, Default)]
 pub(super) struct FillReport {
     permille: u16,
@@ -27,7 +27,8 @@ pub(super) struct FillReport {
 }
 
 impl FillReport {
-    /// A report expires at the writer, so one above zero is repeated after each nudge.
+    /// Whether this report should be sent, given the last one. A report expires at the writer, so a non-zero one is
+    /// repeated after each periodic tick.
     fn is_due_after(self, last: Self) -> bool {
         match self.permille {
             0 => last.permille > 0,
@@ -39,7 +40,8 @@ impl FillReport {
 }
 
 impl<S: Storage> Shard<S> {
-    /// How full the log is: 0 up to its lazy share and the chunk that is being coalesced, 1000 when records find no chunk.
+    /// Returns how full the log is, in thousandths: 0 up to the coalescing threshold plus the chunk being coalesced,
+    /// and 1000 when there is no chunk for new records.
     pub fn log_fill_permille(&self) -> u16 {
         if self.starved.get() {
             return FULL_PERMILLE;
@@ -47,7 +49,8 @@ impl<S: Storage> Shard<S> {
         fill_permille(self.log.full_chunk_count(), self.log.chunks_left(), self.lazy_chunks())
     }
 
-    /// Tells writers the fill. It counts as zero while slowing them would not help: coalescing is blocked, or the disk is short of space.
+    /// Reports the log fill to writers. It is reported as zero while throttling them would not help, because coalescing
+    /// is blocked or the disk is low on space.
     pub(super) fn report_log_fill(&self) {
         let can_catch_up = self.reclaim.is_coalescing.get()
             && !self.reclaim.is_disk_low.get()
@@ -61,13 +64,14 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// How many chunks may be full before the oldest is coalesced. That begins well before space is short, because freeing
-    /// it may depend on positions that a writer has yet to send.
+    /// Returns how many chunks may be full before the oldest is coalesced. Coalescing starts well before space runs
+    /// low, because it may have to wait for positions that a writer has not sent yet.
     pub(super) fn lazy_chunks(&self) -> usize {
         self.options.lazy_chunks.min((self.log.full_chunk_count() + self.log.chunks_left()) / 2)
     }
 
-    /// Leaves the thread to coalescing after a write, for as long as that has something to compute. Reads and the network go on.
+    /// Pauses the write loop after a write, so that coalescing can use the thread for as long as it has CPU work. Reads
+    /// and the network keep running.
     pub(super) async fn pause_for_coalescing(&self, written_bytes: usize) {
         if !self.is_coalescing_runnable() || self.handle.slicing != Slicing::Time {
             return;
@@ -85,12 +89,13 @@ impl<S: Storage> Shard<S> {
 }
 
 fn fill_permille(full: usize, left: usize, lazy: usize) -> u16 {
-    // Only a write that has found no room makes the log count as full, so the current chunk is room too.
+    // The log counts as full only after a write has found no space, so the current chunk counts as free space too.
     let (excess, room) = (full.saturating_sub(lazy + 1), left.saturating_sub(RESERVED_CHUNKS) + 1);
     (excess * usize::from(FULL_PERMILLE) / (excess + room)) as u16
 }
 
-/// The pause grows with the square of the further fill, so that a small backlog costs commits next to nothing.
+/// Returns the length of the pause. It grows quadratically with the fill above `PAUSE_FROM_PERMILLE`, so that a small
+/// backlog barely affects commits.
 fn pause(fill_permille: u16, written_bytes: usize) -> Duration {
     let fill = f64::from(fill_permille.saturating_sub(PAUSE_FROM_PERMILLE))
         / f64::from(FULL_PERMILLE - PAUSE_FROM_PERMILLE);

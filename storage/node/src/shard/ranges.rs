@@ -1,4 +1,4 @@
-//! Serving neighbouring pages in one answer, whole or through a row filter.
+//! Serves a range of neighbouring pages in one response, either whole or through a row filter.
 
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
@@ -12,9 +12,10 @@ use super::serving::sealed;
 use crate::error::ShardError;
 use crate::signal::step_back;
 
-/// Pages of one range that may wait for the device together.
+/// The maximum number of pages of one range that are read concurrently.
 const PAGES_AT_ONCE: usize = 16;
-/// After so many pages the network and the write loop have their turn, so that no commit waits for a scan.
+/// The number of pages served before yielding to the network and the write loop, so that commits do not wait for a
+/// scan.
 const PAGES_PER_TURN: u64 = 8;
 
 impl<S: Storage> Shard<S> {
@@ -79,7 +80,7 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// The rows that pass, or the whole page if the filter declines it.
+/// Returns the rows that pass the filter, or the whole page if the filter cannot be applied to it.
 fn filtered(page: PageId, image: Page, filter: &RowFilter) -> Vec<u8> {
     let mut rows = Vec::with_capacity(PAGE_BYTES);
     if filter.run(&image, &mut rows) { rows } else { sealed(page, image) }

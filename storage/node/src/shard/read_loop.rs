@@ -1,5 +1,5 @@
-//! Serving reads: of pages to instances, of records to recoveries and peers. Reads wait for neither writes nor
-//! one another.
+//! The read loop: serves pages to database instances, and records to recoveries and peers. Reads do not wait for writes
+//! or for each other.
 
 use std::rc::Rc;
 
@@ -20,46 +20,46 @@ use crate::log::error::LogError;
 use crate::log::lookup::{BlockCopy, Found};
 use crate::page_work::PageWork;
 
-/// Reads under way at once.
+/// The maximum number of reads in progress.
 const CONCURRENT_READS: usize = 128;
 
-/// A read that was admitted.
+/// A read request that has been accepted and is waiting to be served.
 pub(super) enum Job {
     /// A page as of a read point.
     Page {
-        /// The node asked.
+        /// The slot of the node that serves the read.
         slot: usize,
-        /// Who asks.
+        /// The requester.
         to: Origin,
-        /// What.
+        /// The request.
         read: ReadPage,
     },
-    /// Neighbouring pages.
+    /// A range of neighbouring pages.
     Range { slot: usize, to: Origin, range: ReadRange },
-    /// Records of a range.
+    /// The log records in an LSN range.
     Records {
-        /// The node asked.
+        /// The slot of the node that serves the read.
         slot: usize,
-        /// The segment asked.
+        /// The segment to read from.
         address: Address,
-        /// Who asks.
+        /// The requester.
         to: Origin,
-        /// How to answer.
+        /// Who the records are for, which determines the type of the response.
         answer: RecordsFor,
-        /// The epochs the answer carries.
+        /// The epochs to include in the response.
         epochs: Epochs,
-        /// Above this one,
+        /// The start of the LSN range (exclusive).
         after: Lsn,
-        /// up to this one,
+        /// The end of the LSN range (inclusive).
         upto: Lsn,
-        /// and no more bytes than this, but at least one record.
+        /// The size limit of the response. At least one record is returned.
         max_bytes: u32,
     },
-    /// Pages in the place of records.
+    /// Page images for a peer, sent instead of records.
     Images {
-        /// Who asks.
+        /// The requester.
         to: Origin,
-        /// The message, but for the pages.
+        /// The response message, without its pages.
         request: Images,
     },
 }
@@ -111,7 +111,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Lets the segment decide about a read.
+    /// Passes a read request to its segment, which accepts or rejects it.
     fn ask(&self, from: Origin, message: Message) {
         let to = message.address();
         let read = match message {
@@ -128,7 +128,7 @@ impl<S: Storage> Shard<S> {
             }
             None => self.refuse(from, to, read.request, Refusal::UnknownSegment),
         }
-        // A refusal goes out at once.
+        // Send any rejection immediately.
         self.deliver();
     }
 
@@ -151,7 +151,7 @@ impl<S: Storage> Shard<S> {
     }
 
     async fn serve_page(&self, slot: usize, to: Origin, read: ReadPage) -> Result<(), ShardError> {
-        // Somebody waits for this one page, and a queue would cost more than making it.
+        // Materialise inline: the reader is waiting for this single page, and queueing would cost more than the work.
         match self.page_to_serve(PageWork::INLINE, slot, to, read).await {
             Ok(image) => {
                 self.count_served(1, PAGE_BYTES);
@@ -176,7 +176,7 @@ impl<S: Storage> Shard<S> {
             _ => Refusal::Damaged,
         };
         match error {
-            // The device may fail to read one place and not another: the asker goes elsewhere.
+            // A read error may affect only this location, so just reject the request. The reader will try another node.
             MakeError::Shard(ShardError::Log(LogError::Unreadable(_))) => {}
             MakeError::Shard(error) => return Err(error),
             damage => self.note_damage(slot, read.to.pg, read.page, damage),
@@ -185,8 +185,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// The node's linked records in `(after, upto]`, from the start of the range, up to some bytes. Nothing
-    /// but an error when one of them cannot be read.
+    /// Returns the node's consecutive records from the start of `(after, upto]`, up to `max_bytes`. If any of them
+    /// cannot be read, returns only an error.
     pub(super) async fn collect_records(
         &self,
         slot: usize,
@@ -256,7 +256,7 @@ impl<S: Storage> Shard<S> {
                 }
                 Ok(Some(batch))
             }
-            // There is a hole before the first record found. What was made into images may be gone.
+            // There is a hole before the first record found. Records that have been coalesced may have been recycled.
             _ if after < coalesced => Err(Refusal::RecordsCollected { floor: coalesced }),
             _ => Err(Refusal::Damaged),
         })
@@ -289,7 +289,7 @@ impl<S: Storage> Shard<S> {
             (RecordsFor::Peer(peer), Err(Refusal::RecordsCollected { .. })) => {
                 self.offer_images(slot, to, peer, epochs, (address.segment, after));
             }
-            // Nothing to give: the asker learns of it by the silence.
+            // There is nothing to send. The peer's request will time out.
             (RecordsFor::Peer(_), _) => {}
         }
     }

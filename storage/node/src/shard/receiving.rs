@@ -1,7 +1,7 @@
-//! Storing the pages that a peer sends in the place of records.
+//! Stores the pages that a peer sends instead of records.
 //!
-//! The background loop checks and stages them, a message at a time. One switch of the page store makes all of them current together
-//! with the segment's new position. Before that nobody sees them, and a restart drops them.
+//! The background loop verifies and stages them, one message at a time. A single page store commit then makes them all
+//! current, together with the segment's new position. Until then they are invisible, and a restart discards them.
 
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
@@ -17,42 +17,42 @@ use crate::pages::error::StoreError;
 use crate::pages::staging::{PageUpdate, Staged};
 use crate::signal::step_back;
 
-/// Pages that are checked before the shard's other work has its turn.
+/// The number of pages verified before yielding to the shard's other work.
 const PAGES_PER_TURN: usize = 16;
 
-/// What a segment's machine wants done with pages, in order.
+/// An operation on received pages, requested by a segment's state machine. Jobs run in order.
 pub(super) enum StagingJob {
-    /// Put these aside.
+    /// Stage these pages.
     Stage {
-        /// The node.
+        /// The receiving node's slot.
         slot: usize,
-        /// Its segment.
+        /// The receiving segment.
         segment: SegmentId,
-        /// Whether those before are dropped.
+        /// Whether this starts a new transfer, so that previously staged pages are dropped.
         is_first: bool,
-        /// The numbers of those that are wanted.
+        /// The range of page numbers to keep.
         pages: Range<u64>,
-        /// The highest LSN of one of them.
+        /// The highest LSN that any of the pages may have.
         upto: Lsn,
         /// The pages.
         images: Vec<StoredPage>,
     },
-    /// Make what was put aside current.
+    /// Commit the staged pages.
     Commit {
-        /// The node.
+        /// The receiving node's slot.
         slot: usize,
-        /// Its segment.
+        /// The receiving segment.
         segment: SegmentId,
-        /// To be completed.
+        /// The token to report when the commit is durable.
         token: ControlToken,
-        /// What the pages contain.
+        /// The LSN up to which the pages contain the segment's records.
         linked: Lsn,
     },
 }
 
-/// The pages of a transfer so far.
+/// The pages staged so far by an incoming transfer.
 pub(super) struct StagedPages {
-    /// The store that they are in.
+    /// The ID of the page store that they are staged in.
     store_id: u64,
     staged: Staged,
 }
@@ -63,7 +63,8 @@ impl<S: Storage> Shard<S> {
         self.background_wanted.set();
     }
 
-    /// Carries out what has arrived so far. What comes meanwhile lets the background's other work go first.
+    /// Runs the staging jobs that are queued now. Jobs that arrive meanwhile wait until the other background work has
+    /// run.
     pub(super) async fn run_staging_jobs(&self) -> Result<(), ShardError> {
         let count = self.transfers.staging_jobs.borrow().len();
         for _ in 0..count {
@@ -90,7 +91,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// What was put aside for a segment, unless its store has been replaced since.
+    /// Takes a segment's staged pages. Returns `None` if its store has been replaced since they were staged.
     fn take_staged(&self, slot: usize, segment: SegmentId) -> Option<Staged> {
         let StagedPages { store_id, staged } = self.transfers.staged.borrow_mut().remove(&(slot, segment))?;
         let node = &self.nodes[slot];
@@ -104,7 +105,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Puts pages aside. Nothing when they are damaged.
+    /// Stages received pages. `updates` is `None` if they were damaged, which aborts the transfer.
     async fn stage_received(
         &self,
         slot: usize,
@@ -135,15 +136,15 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Up to where the store contains a segment's records. Nothing if it may lack pages that a transfer leaves out: the segment
-    /// is retired, or the store was rebuilt from one that is behind.
+    /// Returns the LSN up to which the store contains a segment's records. Returns `None` if the store may lack pages
+    /// that a transfer omits, because the segment is retired or the store was rebuilt from one that was behind.
     fn base_of_transfer(&self, slot: usize, segment: SegmentId) -> Option<Lsn> {
         let segments = self.nodes[slot].segments.borrow();
         let status = segments.get(&segment).filter(|core| !core.is_retired())?.status(RequestId::new(0));
         Some(self.stored_to(slot, status.from.pg)).filter(|stored_to| *stored_to >= status.coalesced)
     }
 
-    /// Makes what was put aside current, together with what it contains.
+    /// Commits the staged pages, together with the segment's new applied LSN.
     async fn commit_staged(
         &self,
         slot: usize,
@@ -159,7 +160,8 @@ impl<S: Storage> Shard<S> {
             return self.abandon_images(slot, segment, Some(staged));
         };
         if stored_to > linked {
-            // A node that shares the store has brought it further, and the log may have given up the difference.
+            // A node that shares the store has advanced it further, and the log may have dropped the records in
+            // between.
             store.abandon(std::mem::take(&mut staged));
         }
         match store.switch(staged, &[(segment, linked.max(store.applied(segment)))]).await {
@@ -171,7 +173,7 @@ impl<S: Storage> Shard<S> {
             }
             Err(error) => return Err(error.into()),
         }
-        // What the segment says from here on must not outlive this switch (rule 11).
+        // Log the commit first, so that the segment never reports a position that a lost commit would undo (rule 11).
         self.note_switches().await;
         if let Some(core) = self.nodes[slot].segments.borrow_mut().get_mut(&segment) {
             core.set_bare(store.is_bare(segment));
@@ -196,7 +198,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Reports an event of a segment, unless that has been replaced meanwhile.
+    /// Reports a catch-up event for a segment, unless the segment has been replaced meanwhile.
     fn report_of(&self, slot: usize, segment: SegmentId, event: impl FnOnce(Address) -> CatchUpEvent) {
         let address = self.nodes[slot].segments.borrow().get(&segment).map(|core| core.control().address);
         if let Some(address) = address {
@@ -204,7 +206,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Pages whose source fell silent, or whose segment was given up.
+    /// Drops the staged pages of transfers whose donor stopped responding, or whose segment was removed.
     pub(super) fn drop_orphaned_staging(&self) {
         let is_wanted = |(slot, segment): &(usize, SegmentId)| {
             let segments = self.nodes[*slot].segments.borrow();
@@ -216,7 +218,8 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// The wanted pages of a message. Nothing unless each one is whole, in its place and no newer than all of them may be.
+/// Verifies a message's pages, and returns updates for those in `pages`. Returns `None` unless all are valid, in
+/// ascending order, not before the range, and not newer than `upto`.
 async fn checked_updates(
     work: &PageWork,
     images: Vec<StoredPage>,
@@ -227,7 +230,7 @@ async fn checked_updates(
     if !images.is_sorted_by(|a, b| a.page < b.page) || !images.iter().all(is_in_place) {
         return None;
     }
-    // The others are checked too: only that shows that their numbers are true.
+    // Pages beyond the range are verified too, because only that confirms their page numbers.
     let wanted = images.partition_point(|image| image.page.get() < pages.end);
     let mut updates = Vec::with_capacity(images.len());
     let check = |image: StoredPage| work.run(move || PageUpdate::of_peer(&image));

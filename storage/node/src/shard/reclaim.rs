@@ -1,4 +1,5 @@
-//! Giving space back: discarded pages, the pages of segments that have left, garbage in the stores, surplus log files.
+//! Reclaims disk space from discarded pages, the pages of retired segments, garbage in the page stores, and surplus log
+//! files.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,37 +21,38 @@ use crate::pages::staging::{PageUpdate, Staged};
 use crate::pages::store::{PageStore, shed_key};
 use crate::signal::step_back;
 
-/// Pages that one switch discards or removes.
+/// The maximum number of pages discarded or removed in one commit.
 const PAGES_PER_SWITCH: usize = 16 << 10;
-/// Entries that are looked up before the shard's other work has its turn.
+/// The number of index entries looked up before yielding to the shard's other work.
 const PAGES_PER_TURN: usize = 256;
-/// Discards beyond so many wait for their chunk to be coalesced, like any record.
+/// The maximum number of queued discards. Further ones wait for their chunk to be coalesced, like any other record.
 const MAX_DISCARDS: usize = 4 << 20;
-/// How long a switch that frees space may use a full disk's reserve.
+/// How long a commit that frees space may use the reserve of a full disk.
 const RESERVE_TIME: Duration = Duration::from_secs(1);
-/// A sweep takes at most this part of the free space for its copies. Other stores may share the disk.
+/// A sweep's copies may use at most the free disk space divided by this, because other stores may share the disk.
 const FREE_PER_SWEEP: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct Reclaim {
-    /// The disk was nearly full at the last nudge. Then no space is kept to save writes.
+    /// Whether the disk was nearly full at the last periodic tick. If so, no space is held back to save writes.
     pub(super) is_disk_low: Cell<bool>,
-    /// The nudge at which a writer last said that records which free space are waiting.
+    /// The periodic tick at which a writer last reported that records which free space are waiting.
     pub(super) reserve_asked_at: Cell<Option<u64>>,
-    /// A chunk is on its way into the stores, or the next one is about to be tried.
+    /// Whether a chunk is being coalesced, or the next one is about to be.
     pub(super) is_coalescing: Cell<bool>,
     /// Discard records in the log that the stores may not have yet.
     discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
     /// Retired segments whose pages are gone.
     emptied: RefCell<BTreeSet<SegmentId>>,
-    /// The nudge at which the write loop last looked for work.
+    /// The periodic tick at which the write loop last checked for space to reclaim.
     looked_at: Cell<u64>,
-    /// Nudges and recycled chunks when work was last begun. What fails is tried again only when either has changed.
+    /// The periodic tick and recycled chunk count when reclaiming last started. Failed work is retried only after one
+    /// of them has changed.
     begun_at: Cell<(u64, u64)>,
 }
 
 impl<S: Storage> Shard<S> {
-    /// Whether the background has space to give back. Looks once for each nudge.
+    /// Whether the background loop has space to reclaim. Checks at most once per periodic tick.
     pub(super) fn is_reclaim_due(&self) -> bool {
         let nudges = self.handle.nudges();
         if self.reclaim.looked_at.replace(nudges) == nudges || !self.are_stores_settled.get() {
@@ -64,7 +66,7 @@ impl<S: Storage> Shard<S> {
             || self.whole_stores().any(|(_, store)| store.has_surplus() || self.wants_sweep(&store))
     }
 
-    /// Takes a step of all of it.
+    /// Performs one step of each kind of space reclamation.
     pub(super) async fn reclaim_space(&self) -> Result<(), ShardError> {
         let now = (self.handle.nudges(), self.handle.counters().chunks_recycled);
         let before = self.reclaim.begun_at.replace(now);
@@ -97,7 +99,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Takes over the discards that the log has noted. It forgets those of a chunk when it writes the chunk's index.
+    /// Moves the discards that the log has tracked into the queue. The log drops those of a chunk when it seals the
+    /// chunk.
     pub(super) fn collect_discards(&self) {
         let mut discards = self.reclaim.discards.borrow_mut();
         let room = MAX_DISCARDS - discards.values().map(VecDeque::len).sum::<usize>();
@@ -106,7 +109,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// The stores that can be changed, each with the place of its keeper.
+    /// Returns the page stores that are not lost, each with the slot of its owning node.
     pub(super) fn whole_stores(&self) -> impl Iterator<Item = (usize, Rc<PageStore<S::Pages>>)> {
         let whole = self
             .nodes
@@ -116,10 +119,11 @@ impl<S: Storage> Shard<S> {
         whole.map(|(slot, node)| (slot, Rc::clone(&node.store.borrow())))
     }
 
-    /// A discard says all about its page, so the stores get it as soon as images may go that far.
+    /// Applies queued discards to the stores. A discard fully determines its page, so it is stored as soon as the
+    /// coalescing limit reaches it.
     async fn store_discards(&self) -> Result<(), ShardError> {
         self.collect_discards();
-        // What comes meanwhile lets the background's other work go first.
+        // Discards that arrive meanwhile wait until the other background work has run.
         let mut left: usize = self.reclaim.discards.borrow().values().map(VecDeque::len).sum();
         while !self.closed.get()
             && left > 0
@@ -140,7 +144,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// The first discards of some group that are within its limit.
+    /// Returns the first queued discards of one protection group that are within its coalescing limit.
     fn next_discards(&self) -> Option<(PgId, Vec<(PageId, Lsn)>)> {
         let mut discards = self.reclaim.discards.borrow_mut();
         discards.retain(|pg, queue| {
@@ -196,7 +200,8 @@ impl<S: Storage> Shard<S> {
         if staged.is_empty() { Ok(()) } else { store.switch(staged, &[]).await }
     }
 
-    /// A segment that has left its group, with its pages. Nodes that share a shard also share images, and keep them.
+    /// Returns a retired segment whose pages can be removed, with its page range. Nodes that share a shard also share
+    /// images, so they keep those pages.
     fn next_retired(&self) -> Option<(SegmentId, Range<u64>)> {
         let [node] = self.nodes.as_slice() else { return None };
         let (segments, emptied) = (node.segments.borrow(), self.reclaim.emptied.borrow());
@@ -218,7 +223,8 @@ impl<S: Storage> Shard<S> {
                 let (mut staged, updates) =
                     (Staged::default(), pages.iter().copied().map(PageUpdate::remove));
                 store.stage_updates(&mut staged, &updates.collect::<Vec<_>>()).await?;
-                // The store itself says that it lacks pages, in case rot makes the node forget the retirement.
+                // Record in the store itself that it lacks pages, in case log corruption loses the record of the
+                // retirement.
                 store.switch(staged, &[(shed_key(segment), store.applied(segment))]).await?;
                 self.count(|counters| counters.pages_removed += pages.len() as u64);
                 Ok(())
@@ -230,8 +236,9 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Making a file again costs as much as writing it once more. So an idle log keeps as many as its pages would fill, up to
-    /// its window, and a busy one twice the window.
+    /// Whether the log has more free files than it should keep. Recreating a file costs as much as writing it once
+    /// more, so an idle log keeps as many as its pages would fill, up to the coalescing threshold, and a busy log keeps
+    /// twice the threshold.
     pub(super) fn has_surplus_log(&self) -> bool {
         let kept = if self.is_store_full.get() || self.reclaim.is_disk_low.get() {
             0
@@ -248,7 +255,7 @@ impl<S: Storage> Shard<S> {
         store.wants_sweep(self.handle.is_quiet() || self.reclaim.is_disk_low.get())
     }
 
-    /// Makes a change that frees space, on a full disk out of its reserve.
+    /// Runs a change that frees space. If the disk is full, retries it with the disk's reserve unlocked.
     async fn with_reserve(&self, change: impl AsyncFn() -> Result<(), StoreError>) -> Result<(), StoreError> {
         match (change().await, self.storage.reserve()) {
             (Err(StoreError::Full), Some(reserve)) => {
@@ -259,7 +266,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Nothing when the store is full or lost.
+    /// Converts a store result to `None` if the store is full or lost, and marks a lost store as such.
     fn unless_failed<T>(&self, slot: usize, result: Result<T, StoreError>) -> Result<Option<T>, ShardError> {
         match result {
             Ok(value) => return Ok(Some(value)),

@@ -1,4 +1,4 @@
-//! Damage that was met, and its repair from the other nodes of the shard.
+//! Tracks detected damage, and repairs it from the other nodes of the shard.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -20,7 +20,7 @@ use crate::pages::error::StoreError;
 use crate::pages::staging::Staged;
 use crate::pages::store::PageStore;
 
-/// Images copied together while a store is rebuilt.
+/// The number of images copied per batch while a store is rebuilt.
 const COPY_PAGES: usize = 64;
 const LOGGED_DAMAGE: u64 = 100;
 
@@ -38,9 +38,10 @@ impl Damage {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Takes note of what is wrong with one node's copies.
+    /// Records damage in one node's copies, for the background loop to repair.
     pub(super) fn note_damage(&self, slot: usize, pg: PgId, page: PageId, damage: MakeError) {
-        // Saying it again would have the background try again at once, and without end.
+        // The page is already being repaired from a peer. Recording it again would make the background loop retry
+        // endlessly.
         if self.mending.borrow().contains_key(&page) {
             return;
         }
@@ -63,12 +64,12 @@ impl<S: Storage> Shard<S> {
                 !known
             }
             MakeError::NewerImage(_) | MakeError::Shed => false,
-            // It was counted when it was lost.
+            // A lost store was already counted when it was marked lost.
             MakeError::LostStore | MakeError::Shard(_) => false,
         };
         drop(noted);
         if is_new {
-            // The first ones, and fewer and fewer of the rest.
+            // Log the first occurrences, and later ones exponentially less often.
             let count = self.handle.counters().damage_found + 1;
             if count <= LOGGED_DAMAGE || count.is_power_of_two() {
                 tracing::warn!(node = self.nodes[slot].id.get(), file, %page, count, "a copy is damaged or unreadable");
@@ -78,7 +79,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Replaces what is damaged by what other nodes have.
+    /// Repairs damaged data from other nodes' copies.
     pub(super) async fn repair(&self) -> Result<(), ShardError> {
         self.rebuild_lost_stores().await?;
         let damage = std::mem::take(&mut *self.damage.borrow_mut());
@@ -111,7 +112,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Queues the records of a block for the log, for those of these nodes whose segments still need them.
+    /// Queues a block's records to be appended again, for those of `holders` whose segments still need them.
     pub(super) fn append_again(&self, holders: CopySet, parts: Vec<Part>, payload: &[u8]) {
         for Part { positions, records, .. } in parts {
             let Ok(batch) = RecordBatch::parse(SharedBytes::from(payload[records].to_vec())) else {
@@ -123,7 +124,7 @@ impl<S: Storage> Shard<S> {
                 let Some(segment) = node.by_group.borrow().get(&pg).copied().filter(|_| is_needed) else {
                     continue;
                 };
-                // No machine waits for this: the token completes nothing.
+                // No state machine is waiting for this write, so the token is a dummy.
                 let token = PersistToken::new(0);
                 self.pending.borrow_mut().push_records(
                     slot,
@@ -138,14 +139,14 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Writes another node's image of a page in place of a damaged one.
+    /// Replaces a damaged page image with another node's image.
     async fn repair_image(&self, slot: usize, pg: PgId, page: PageId) -> Result<(), ShardError> {
         if self.nodes[slot].needs_rebuild.get() {
             return Ok(());
         }
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         if let Ok(Some(_)) = store.read(page).await {
-            // It has been replaced in the meantime, or it was the records that were at fault.
+            // The image has been replaced in the meantime, or the fault was in the records.
             return Ok(());
         }
         if self.nodes.len() == 1 {
@@ -164,7 +165,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Makes sealed images current in one store. What there is no room for is met again.
+    /// Commits sealed images to one store. If there is no space, the damage will be found again later.
     pub(super) async fn replace_images(&self, slot: usize, images: &[Page]) -> Result<(), ShardError> {
         if images.is_empty() || self.nodes[slot].needs_rebuild.get() {
             return Ok(());
@@ -186,7 +187,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Makes the page stores that were lost anew, from a node whose store is whole.
+    /// Rebuilds lost page stores from a node whose store is intact.
     pub(super) async fn rebuild_lost_stores(&self) -> Result<(), ShardError> {
         let stores = self.identity.borrow().stores;
         for slot in 0..stores {
@@ -200,7 +201,7 @@ impl<S: Storage> Shard<S> {
                 match self.copy_store(slot, other).await {
                     Ok(()) => break,
                     Err(ShardError::Store(StoreError::Full)) => {}
-                    // It may be the peer's index that is damaged. The next look at it will tell.
+                    // The source store's index may be damaged. The next access to it will show that.
                     Err(ShardError::Store(StoreError::Lost(_))) => {}
                     Err(error) => return Err(error),
                 }
@@ -209,7 +210,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Copies a whole store under a new identity, and puts it in the place of a lost one.
+    /// Copies a whole store under a new ID, and replaces a lost store with the copy.
     async fn copy_store(&self, slot: usize, from: usize) -> Result<(), ShardError> {
         let peer = Rc::clone(&self.nodes[from].store.borrow());
         let mut identity = self.identity.borrow().clone();
@@ -217,7 +218,7 @@ impl<S: Storage> Shard<S> {
         let old_name = pages_name(*id, *store_id);
         *store_id = store_id.wrapping_add(1);
         let name = pages_name(*id, *store_id);
-        // What an earlier attempt left is of no use.
+        // Remove any file left by an earlier attempt.
         self.storage.remove(&name).await?;
         let device = self.storage.open_pages(&name).await?;
         let store = PageStore::create(device, *store_id, self.options.store()).await?;
@@ -250,7 +251,7 @@ impl<S: Storage> Shard<S> {
         Ok(self.storage.remove(&old_name).await?)
     }
 
-    /// The image of a page as the node in `from` has it, sealed; from another node when its own is damaged.
+    /// Returns the sealed image of a page from the node in slot `from`, or from another node if that copy is damaged.
     async fn sealed_image(&self, from: usize, page: PageId) -> Result<Page, ShardError> {
         let others = (0..self.nodes.len()).filter(|other| *other != from);
         for slot in std::iter::once(from).chain(others) {
@@ -273,15 +274,15 @@ impl<S: Storage> Shard<S> {
         Err(StoreError::Lost("no node has an undamaged image").into())
     }
 
-    /// Whether the images of the node in `slot` contain all that those of another do. Stores switch to the same
-    /// images, unless one has had no room for them, or a crash came between the switches of two: an image from one
-    /// that is behind would lack records that are nowhere else any more.
+    /// Whether the store of the node in `slot` contains every record that the store of `other` does. Stores commit the
+    /// same images, unless one ran out of space or a crash came between their commits. An image from a store that is
+    /// behind would lack records that no longer exist anywhere else.
     fn is_as_new(&self, slot: usize, other: usize) -> bool {
         let is_as_new = |pg: &PgId| self.stored_to(slot, *pg) >= self.stored_to(other, *pg);
         self.sharing(other).all(|(_, node)| node.by_group.borrow().keys().all(is_as_new))
     }
 
-    /// How far the records of one node's segments are contained in the images of another.
+    /// Returns the applied LSN that each segment of the node in `slot` has in the store of the node in `from`.
     fn applied_at(&self, slot: usize, from: usize) -> Vec<(SegmentId, Lsn)> {
         self.nodes[slot]
             .by_group
@@ -291,13 +292,14 @@ impl<S: Storage> Shard<S> {
             .collect()
     }
 
-    /// Up to where the store that a node uses contains a group's records, whoever's segment they came by.
+    /// Returns the LSN up to which a node's store contains a protection group's records, through any of the segments
+    /// that share it.
     pub(super) fn stored_to(&self, slot: usize, pg: PgId) -> Lsn {
         self.sharing(slot).map(|(slot, _)| self.contained(slot, pg)).fold(Lsn::ZERO, Lsn::max)
     }
 
-    /// A segment whose log was found damaged counts again once it has everything its peers have, and has
-    /// promised anew.
+    /// Marks a segment whose log was damaged as clean again, once it has everything that its peers have and holds the
+    /// current epoch's history.
     fn trust_the_repaired(&self) {
         if self.is_all_trusted.replace(true) {
             return;
@@ -316,7 +318,8 @@ impl<S: Storage> Shard<S> {
                         .is_some_and(|other| other.scl() > core.scl())
                 });
                 self.is_all_trusted.set(false);
-                // Peers in other shards are not at hand: what the writer says must exist is the measure then.
+                // Peers in other shards cannot be inspected, so compare with the LSN that the writer reports must
+                // exist.
                 let positions = core.persisted_positions();
                 let is_told = positions.volume_epoch == core.control().volume_epoch;
                 let is_complete = is_told && core.scl() >= positions.pg_tail;

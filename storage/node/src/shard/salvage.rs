@@ -1,7 +1,8 @@
-//! The pages of a volume from whatever segments are left, read from the files of nodes that do not run.
+//! Salvages a volume's pages from whatever segments remain, by reading the files of stopped nodes.
 //!
-//! It needs no quorum, so it cannot know what was acknowledged. It finds the last consistency point up to which these segments
-//! hold every record. If images have passed that point there is no way back to it, and every group gives what it has.
+//! It needs no quorum, so it cannot know what was acknowledged. It finds the last consistency point up to which these
+//! segments have every record. If the images are already past that point, they cannot be rolled back, and each
+//! protection group provides whatever it has.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -22,15 +23,15 @@ use crate::log::lookup::Found;
 /// Why nothing can be salvaged.
 #[derive(Debug, thiserror::Error)]
 pub enum SalvageError {
-    /// The nodes are empty.
+    /// The nodes hold no segments.
     #[error("these nodes hold no segment")]
     NoSegments,
-    /// The nodes are not of one cluster.
+    /// The nodes belong to different clusters.
     #[error("these nodes hold segments of different volumes")]
     SeveralVolumes,
 }
 
-/// A shard that was opened to be salvaged.
+/// A shard opened for salvage.
 pub struct Remains<S: Storage>(Rc<Shard<S>>);
 
 struct Unconnected;
@@ -53,26 +54,27 @@ impl<S: Storage> Remains<S> {
     }
 }
 
-/// One segment.
+/// One surviving segment.
 struct Source<S: Storage> {
     shard: Rc<Shard<S>>,
     slot: usize,
     has_pages: bool,
-    /// Its log has the records above this one, up to `scl`.
+    /// The segment's applied LSN. Its log has the records above this, up to `scl`.
     contained: Lsn,
     scl: Lsn,
     persisted: Positions,
     segment: SegmentId,
     membership: Arc<Membership>,
-    /// Nothing suggests that it has lost a record.
+    /// Whether there is no sign that the segment has lost a record.
     is_sound: bool,
 }
 
-/// The segments of one group, by rising SCL.
+/// The surviving segments of one protection group, in ascending SCL order.
 struct Group<S: Storage>(Vec<Source<S>>);
 
 impl<S: Storage> Group<S> {
-    /// A segment with pages, and then those whose logs go on from there: a tail may be ahead of the full segment.
+    /// Returns `base`, a segment with pages, followed by the segments whose logs continue from there. A tail segment
+    /// may be ahead of the full one.
     fn chain<'a>(&'a self, base: &'a Source<S>) -> impl Iterator<Item = &'a Source<S>> {
         let mut reached = base.scl;
         std::iter::once(base).chain(self.0.iter().filter(move |next| {
@@ -86,28 +88,28 @@ impl<S: Storage> Group<S> {
         self.chain(base).last().filter(|_| base.has_pages).map(|last| last.scl)
     }
 
-    /// The last record that pages can be brought to. Nothing without pages.
+    /// Returns the highest LSN that the group's pages can be brought to, or `None` if no segment has pages.
     fn reach(&self) -> Option<Lsn> {
         self.0.iter().filter_map(|base| self.reach_of(base)).max()
     }
 
-    /// The segments from whose images that can be done.
+    /// Returns the segments from whose images the highest reachable LSN can be reached.
     fn bases(&self) -> impl Iterator<Item = &Source<S>> {
         let reach = self.reach();
         self.0.iter().rev().filter(move |base| reach.is_some() && self.reach_of(base) == reach)
     }
 
-    /// Whether every member is here and sound, and none knows of a record above `reach`.
+    /// Whether every member of the group is present and intact, and none has evidence of a record above `reach`.
     fn ends_at(&self, reach: Lsn) -> bool {
         let vouches = |s: &Source<S>| s.is_sound && s.scl.max(s.persisted.pg_tail) <= reach;
         let mut members = self.0.iter().flat_map(|source| source.membership.members());
         members.all(|member| self.0.iter().any(|s| s.segment == member.segment && vouches(s)))
     }
 
-    /// Up to where the group is known to lack no record.
+    /// Returns the LSN up to which the group is known to have every record.
     fn complete_to(&self, known_durable: Lsn) -> Option<Lsn> {
         let reach = self.reach()?;
-        // An idle group is not told the VDL.
+        // An idle protection group is not sent the VDL.
         if self.ends_at(reach) {
             return Some(reach.max(known_durable));
         }
@@ -121,22 +123,22 @@ impl<S: Storage> Group<S> {
     }
 }
 
-/// See the module.
+/// A read-only view of a volume, reconstructed from the surviving segments of stopped nodes.
 pub struct Salvage<S: Storage> {
     groups: BTreeMap<PgId, Group<S>>,
     history: Arc<History>,
-    /// How the volume's pages are divided.
+    /// The division of the volume's pages into protection groups.
     pub geometry: VolumeGeometry,
-    /// The position as of which pages are given, in the groups that are complete so far.
+    /// The LSN as of which pages are returned, for the protection groups that are complete up to it.
     pub point: Lsn,
-    /// The highest VDL that a segment has heard of.
+    /// The highest VDL that any segment has persisted.
     pub known_durable: Lsn,
-    /// Up to where no group that has pages lacks a record.
+    /// The LSN up to which every protection group that has pages is complete.
     complete_to: Lsn,
 }
 
 impl<S: Storage> Salvage<S> {
-    /// Finds out what these shards can give.
+    /// Determines what can be salvaged from these shards.
     ///
     /// # Errors
     /// When they hold no volume, or several.
@@ -175,12 +177,14 @@ impl<S: Storage> Salvage<S> {
         nodes
     }
 
-    /// Up to where a group is known to lack no record, at most `point`. Nothing if no segment has its pages.
+    /// Returns the LSN, at most `point`, up to which a protection group is known to be complete. Returns `None` if no
+    /// segment has its pages.
     pub fn complete_to(&self, pg: PgId) -> Option<Lsn> {
         Some(self.groups.get(&pg)?.complete_to(self.known_durable)?.max(self.complete_to).min(self.point))
     }
 
-    /// A page as of `point`, or as of later if every image has passed that. Nothing if no copy can be read.
+    /// Returns a page as of `point`, or a later version if every image is already past it. Returns `None` if no copy is
+    /// readable.
     pub async fn page(&self, id: PageId) -> Option<Page> {
         let pg = self.geometry.pg_of(id);
         let (group, mut newer) = (self.groups.get(&pg)?, None);
@@ -209,7 +213,8 @@ impl<S: Storage> Salvage<S> {
         Some(page)
     }
 
-    /// Follows the log from `complete_to` up to the first record that is missing. LSNs have no gaps but the voided ranges.
+    /// Follows the log from `complete_to`, and returns the last LSN before the first missing record. LSNs are
+    /// consecutive, except for truncated ranges.
     async fn walk(&self) -> Lsn {
         let (mut held, mut reached) = (Vec::new(), self.complete_to);
         self.for_each_record(reached, Lsn::MAX, |_, found| held.push(found.entry.lsn)).await;
@@ -241,7 +246,8 @@ impl<S: Storage> Salvage<S> {
         cpl
     }
 
-    /// Visits the live records in `(above, upto]` that can be applied to pages. A chunk that cannot be read has none.
+    /// Visits the untruncated records in `(above, upto]` that can be applied to pages. An unreadable chunk is treated
+    /// as empty.
     async fn for_each_record<'a>(
         &'a self,
         above: Lsn,
@@ -272,7 +278,7 @@ impl<S: Storage> Salvage<S> {
 fn groups_in<S: Storage>(shards: &[Remains<S>], history: &History) -> BTreeMap<PgId, Group<S>> {
     let mut groups = BTreeMap::new();
     for Remains(shard) in shards {
-        // Without its page store, nothing says where a node's log begins.
+        // Without its page store, it is unknown where a node's log starts.
         for (slot, node) in shard.nodes.iter().enumerate().filter(|(_, node)| !node.needs_rebuild.get()) {
             for core in node.segments.borrow().values().filter(|core| !core.is_retired()) {
                 let (pg, Some(scl)) = (core.control().address.pg, core.scl_under(history)) else { continue };

@@ -1,6 +1,7 @@
-//! Reading every page image now and then, so that rot is found while other copies are still sound.
+//! The scrub periodically reads every page image, so that corruption is found while other copies are still intact.
 //!
-//! Each nudge earns a store its share of a round. The log needs no scrubbing: it is read when it is made into images.
+//! Each periodic tick allows a proportional part of a full pass. The log needs no scrubbing, because it is read when it
+//! is coalesced.
 
 use std::rc::Rc;
 
@@ -13,20 +14,20 @@ use crate::error::ShardError;
 use crate::pages::error::StoreError;
 use crate::signal::step_back;
 
-/// The most images of a store that are read before the background's other work has its turn.
+/// The maximum number of images of a store that are read before the other background work runs.
 const PAGES_AT_ONCE: u64 = 1024;
 
-/// How far the round has come. All stores of a shard hold the same pages.
+/// The progress of the current scrub pass. All stores of a shard hold the same pages.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Scrub {
-    /// Nothing before the first step.
+    /// The next page to read, or `None` before the first step.
     next_page: Option<u64>,
-    /// The nudge up to which it has kept pace.
+    /// The periodic tick at which the last step ran.
     nudges: u64,
 }
 
 impl<S: Storage> Shard<S> {
-    /// How many pages are to be read by now.
+    /// Returns how many pages are due to be scrubbed now.
     pub(super) fn pages_to_scrub(&self) -> u64 {
         let earned = self.stored_pages().saturating_mul(self.handle.nudges() - self.scrub.get().nudges);
         earned
@@ -40,7 +41,8 @@ impl<S: Storage> Shard<S> {
         if count == 0 {
             return Ok(());
         }
-        // Where it stood is not stored. Each start begins somewhere else, so that short lives add up.
+        // The scrub's position is not persisted. Each startup begins at a different page, so that short-lived processes
+        // still cover everything.
         let lap = self.log.chunks().last().map_or(0, |chunk| chunk.lap.get());
         let first = self.scrub.get().next_page.unwrap_or(lap.wrapping_mul(0x9E37_79B9) % self.stored_pages());
         let (stores, mut next_page) = (self.identity.borrow().stores, None);

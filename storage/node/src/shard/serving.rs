@@ -1,5 +1,5 @@
-//! A page for an answer. Most go as they are stored, with the log's few records above them, and their reader puts them
-//! together: the node does not decompress them.
+//! Prepares a page for a read response. Most pages are sent in their stored form, with the few later log records, and
+//! the reader assembles them. The node then does not have to decompress them.
 
 use std::rc::Rc;
 
@@ -13,7 +13,7 @@ use crate::page_work::PageWork;
 use crate::pages::blob::Encoding;
 
 impl<S: Storage> Shard<S> {
-    /// The bytes for [`redoubt_protocol::served_page`].
+    /// Returns a page in the format that [`redoubt_protocol::served_page`] decodes.
     pub(super) async fn page_to_serve(
         &self,
         work: &PageWork,
@@ -31,7 +31,8 @@ impl<S: Storage> Shard<S> {
         Ok(sealed(page, self.make_page(work, slot, pg, page, upto).await?))
     }
 
-    /// Nothing if the page is better made here, or anything is wrong: making it finds out what.
+    /// Returns the page's stored form and later records. Returns `None` if it is better materialised on this node, or
+    /// on any error, which materialising will then diagnose.
     async fn page_parts(&self, slot: usize, pg: PgId, page: PageId, upto: Lsn) -> Option<Vec<u8>> {
         let (contained, store) = (self.contained(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
         if self.cached_page(page, contained, upto).is_some() {
@@ -58,7 +59,7 @@ impl<S: Storage> Shard<S> {
             return None;
         }
         let parts = store.read_parts(page, entry, &later, lsn).await?;
-        // Rule 21.
+        // Check that no records were recycled during the read (README, rule 21).
         let is_complete = !self.nodes[slot].needs_rebuild.get()
             && !self.is_bare(pg)
             && self.contained(slot, pg) == contained;

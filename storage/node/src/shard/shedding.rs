@@ -1,6 +1,7 @@
-//! Tail segments give records up without making images. The machine says which (`storage/protocol`, `segment/tail.rs`).
+//! Trims tail segments, which drop old records without coalescing them into images. The segment's state machine decides
+//! which records (`storage/protocol`, `segment/tail.rs`).
 //!
-//! Only a node with a shard of its own does so: nodes that share one make their images together.
+//! Only a node that is alone in its shard does this. Nodes that share a shard write their images together.
 
 use std::rc::Rc;
 
@@ -15,7 +16,7 @@ use crate::pages::staging::Staged;
 use crate::pages::store::shed_key;
 
 impl<S: Storage> Shard<S> {
-    /// Lets the segment of a group do something, if the node is alone in its shard.
+    /// Runs `act` on the segment of a protection group, if the shard has only one node.
     pub(super) fn with_lone<T>(&self, pg: PgId, act: impl FnOnce(&mut SegmentCore) -> T) -> Option<T> {
         let [node] = self.nodes.as_slice() else { return None };
         let mut segments = node.segments.borrow_mut();
@@ -50,7 +51,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Notes durably what counts as applied from now on. The chunks go as any whose records are in images.
+    /// Trims tail segments by durably advancing their applied LSNs. Their chunks are then recycled like coalesced ones.
     pub(super) async fn shed(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         if !self.is_shed_due.take() {
@@ -93,7 +94,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Shedding costs flushes, so it waits until a chunk is full, or the segment cannot go on without it.
+    /// Returns the LSN to trim a segment to, if trimming is worthwhile. It costs flushes, so it waits until a chunk is
+    /// full or the segment cannot proceed without it.
     fn worth_shedding(&self, core: &SegmentCore) -> Option<Lsn> {
         let (upto, pg) = (core.sheddable()?, core.control().address.pg);
         let contained = self.contained(0, pg);

@@ -1,6 +1,8 @@
-//! A shard whose only page store is lost empties itself, and the writer replaces its segments as after the loss of a disk.
+//! Resets a shard whose only page store is lost to an empty shard. The writer then replaces its segments, as after the
+//! loss of a disk.
 //!
-//! Until then it still takes records. So it waits until every group has a write quorum without it.
+//! Until the reset the shard still accepts records, so it waits until every protection group has a write quorum without
+//! it.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +13,7 @@ use super::Shard;
 use super::create::IDENTITY_NAME;
 use crate::error::ShardError;
 
-/// Peers that have said since the last round of gossip that they are undamaged.
+/// The peers that have reported being undamaged since the last gossip round.
 pub(super) type SoundPeers = BTreeSet<SegmentId>;
 
 impl<S: Storage> Shard<S> {
@@ -25,7 +27,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// In every round of gossip: weighs the answers to the last one, and asks again.
+    /// Called in every gossip round. Signals a reset if the peers' responses to the last round allow it, and otherwise
+    /// requests their statuses again.
     pub(super) fn consider_starting_over(&self) {
         if !self.has_lost_all_pages() {
             return;
@@ -46,7 +49,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// An empty shard in the place of this one. A crash leaves this one with its store lost, or none.
+    /// Replaces this shard with an empty one. A crash leaves either this shard with its store lost, or no shard.
     pub(super) async fn start_over(self) -> Result<Self, ShardError> {
         let Self { storage, identity, options, handle, outbound, log, nodes, .. } = self;
         drop((log, nodes));

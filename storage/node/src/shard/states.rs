@@ -1,4 +1,4 @@
-//! The states that a lap begins with, and when a checkpoint takes their place.
+//! Encodes the node states that start a log generation, and decides when to write a checkpoint instead.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -11,15 +11,16 @@ use crate::checkpoint::Checkpoint;
 use crate::error::ShardError;
 use crate::state::{NodeState, SegmentState, encode_state, put_history};
 
-/// About what a segment's state takes.
+/// The approximate size of one segment's state.
 const STATE_BYTES: usize = 400;
-/// States that take less than this part of a chunk are not worth a checkpoint,
+/// Changed states smaller than a chunk divided by this are never worth a checkpoint.
 const LEAST_DIVISOR: usize = 256;
-/// and those that take more than this part get one at once.
+/// Changed states larger than a chunk divided by this always trigger a checkpoint.
 const MOST_DIVISOR: usize = 8;
 
 impl<S: Storage> Shard<S> {
-    /// The parts of every node's memory, as of now. Writes a checkpoint first when laps have repeated as much as it holds.
+    /// Returns the encoded parts of every node's current state. First writes a checkpoint if rewriting changed states
+    /// in each generation has cost more than the checkpoint would.
     pub(super) async fn states(&self) -> Result<Vec<Vec<Vec<u8>>>, ShardError> {
         let (states, changed) = self.changed_states();
         let all: usize = self.nodes.iter().map(|node| node.segments.borrow().len()).sum();
@@ -40,7 +41,8 @@ impl<S: Storage> Shard<S> {
         Ok(self.changed_states().0)
     }
 
-    /// Notes which histories a lap begins with. Promises that wait may name any of the lap before, so these are added.
+    /// Records which histories a new generation starts with. Pending control writes may refer to any history of the
+    /// previous generation, so those are added to `states`.
     pub(super) fn carry_histories(&self, states: &mut [Vec<Vec<u8>>]) {
         for (node, parts) in self.nodes.iter().zip(states) {
             let (mut earlier, mut known) = (node.known_histories.take(), node.known_histories.borrow_mut());
@@ -55,7 +57,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// With the number of segments that differ from the checkpoint.
+    /// Encodes each node's state relative to the checkpoint. Also returns the number of segments that differ from it.
     fn changed_states(&self) -> (Vec<Vec<Vec<u8>>>, usize) {
         let (checkpoint, mut changed) = (self.checkpoint.borrow(), 0);
         let state = |(slot, node): (usize, &Node<S>)| {

@@ -1,4 +1,4 @@
-//! The foreground: messages in, one write and one flush for all of them, answers out.
+//! The write loop: receives messages, persists them all with one write and one flush, and sends the responses.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -19,7 +19,7 @@ use crate::inbox::Changes;
 use crate::log::ring::KEPT_CAPACITY;
 use crate::state::{put_history, put_segment};
 
-/// A segment whose first state is on its way to the log.
+/// A segment whose initial state is being written to the log.
 pub(super) struct Creation {
     create: CreateSegment,
     control: ControlState,
@@ -27,20 +27,21 @@ pub(super) struct Creation {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Takes messages and persists what they ask for, until the handle is closed.
+    /// Receives messages and persists their effects, until the handle is closed.
     pub(super) async fn write_loop(&self) -> Result<(), ShardError> {
         let (mut changes, mut completed) = (Changes::default(), Vec::new());
         self.unfinished_from.set(self.log.newest_lap());
         loop {
             // While records wait for space, no more of them are fetched.
             let max_bytes = if self.starved.get() { 0 } else { self.bytes_left_to_load(&changes) };
-            // Records may wait for space, and repairs to be written. Promises and answers wait for neither.
+            // Wake up for messages, and also when space is freed or a repair has to be written. Control writes and
+            // responses never wait for those.
             let is_open =
                 poll_fn(|context| match self.handle.poll_changes(context, max_bytes, &mut changes) {
                     Poll::Pending => self.write_wanted.poll_wait(context).map(|()| true),
                     ready => ready,
                 });
-            // What was fetched during the last write is still written after the handle is closed.
+            // Messages fetched during the last write are still written after the handle is closed.
             if !is_open.await && changes.messages.is_empty() {
                 break;
             }
@@ -71,19 +72,19 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// How much is written together: enough to keep a device busy, and little against the ring.
+    /// Returns the maximum size of one write: enough to keep a device busy, but small relative to the log.
     pub(super) fn load_bytes(&self) -> usize {
         (self.identity.borrow().chunk_bytes / 4).min(4 << 20)
     }
 
-    /// The log failed: no segment acknowledges anything any more.
+    /// Stops all segments from acknowledging anything, after the log has failed.
     fn die(&self) {
         for node in &self.nodes {
             node.segments.borrow_mut().values_mut().for_each(SegmentCore::on_flush_failed);
         }
     }
 
-    /// Delivers what was gathered. What is for the shard itself comes back to it as a message.
+    /// Delivers the buffered outgoing messages. Those addressed to this shard's own nodes go back into its inbox.
     pub(super) fn deliver(&self) {
         let mut outgoing = self.outgoing.borrow_mut();
         for message in outgoing.take(PEERS) {
@@ -108,7 +109,8 @@ impl<S: Storage> Shard<S> {
         changes.origins.shrink_to(KEPT_CAPACITY);
     }
 
-    /// `woken` is the group that was woken last in this turn: the copies of a batch come one after another.
+    /// Handles an append. `woken` is the protection group last reported to `CatchUp` in this iteration, which avoids
+    /// repeating that for the consecutive copies of a batch.
     #[inline]
     fn take_append(&self, from: Origin, append: Append, woken: &mut Option<PgId>) {
         let Some((slot, mut core)) = self.segment_mut(append.to.segment) else {
@@ -133,7 +135,7 @@ impl<S: Storage> Shard<S> {
             Message::Images(_) => self.report(CatchUpEvent::PagesReceived(pg)),
             _ => {}
         }
-        // A peer's probe wakes nobody, or peers would keep one another awake.
+        // A peer's probe does not count as activity, or peers would keep each other from going idle.
         if !matches!(message, Message::AskGaps(_) | Message::AskStatus(_)) {
             self.report(CatchUpEvent::GroupChanged(pg));
         }
@@ -158,7 +160,8 @@ impl<S: Storage> Shard<S> {
                 self.note_sound_peer(&status);
                 self.take_peer_status(&status);
             }
-            // It is asked again. A refusal would have the segment replaced, for which it leaves no room once it exists.
+            // The segment is being created, so ignore the message; the sender will retry. A rejection would start a
+            // replacement, which the segment would block once it exists.
             _ if self.creating.borrow().iter().any(|creation| creation.create.to == to) => {}
             message if message.is_to_segment() => self.refuse_unknown(from, to),
             _ => {}
@@ -170,7 +173,7 @@ impl<S: Storage> Shard<S> {
         self.outgoing.borrow_mut().push(from, Message::Refused(refused));
     }
 
-    /// Makes a segment on the node that its membership names. It exists, and answers, once its state is durable.
+    /// Creates a segment on the node named in its membership. It exists, and responds, only once its state is durable.
     fn create_segment(&self, from: Origin, create: CreateSegment) {
         let segment = create.to.segment;
         let mut creating = self.creating.borrow_mut();
@@ -183,8 +186,9 @@ impl<S: Storage> Shard<S> {
         let (Some(slot), Ok(control)) = (slot, ControlState::created(&create)) else {
             return self.refuse_unknown(from, create.to);
         };
-        // A node has one segment of a group. One that the group has given up makes way; one that is still a member does
-        // not, because pages of both would be in one store. Nor does any for a request that is older than itself.
+        // A node has one segment per protection group. A segment that the group has dropped is replaced. One that is
+        // still a member is not, because both would have pages in one store. Nor is a segment replaced by a request
+        // older than itself.
         let held = self.nodes[slot].by_group.borrow().get(&create.to.pg).copied();
         let stays = |core: &SegmentCore| {
             let held = core.control();
@@ -206,7 +210,7 @@ impl<S: Storage> Shard<S> {
         creating.push(Creation { create, control, asked_by: vec![from] });
     }
 
-    /// A new segment's state is durable.
+    /// Activates a new segment once its state is durable.
     fn finish_creating(&self, slot: usize, segment: SegmentId) {
         let mut creating = self.creating.borrow_mut();
         let at = creating.iter().position(|creation| creation.create.to.segment == segment);
@@ -222,7 +226,7 @@ impl<S: Storage> Shard<S> {
         self.nodes[slot].adopt(core);
     }
 
-    /// Carries out what a machine wants, as far as that needs no waiting, and queues the rest.
+    /// Processes the outputs of a segment's state machine, handling those that need no waiting and queueing the rest.
     pub(super) fn take_outputs(&self, slot: usize, core: &mut SegmentCore) {
         let address = core.control().address;
         while let Some(output) = core.poll_compact_output() {
@@ -259,8 +263,8 @@ impl<S: Storage> Shard<S> {
                 self.pending.borrow_mut().discard(slot, address.segment, token);
             }
             Output::HistoryInForce { .. } => {
-                // Durable images never pass the persisted VDL, below which nothing is ever voided; what
-                // was made in memory may have.
+                // Durable images never pass the persisted VDL, below which nothing is ever truncated, but cached pages
+                // may have.
                 self.cache.borrow_mut().retain(|_, _| false);
                 self.background_wanted.set();
             }
@@ -283,7 +287,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// A segment's promises as items, with its history unless that is stored in this lap already.
+    /// Encodes a segment's control state as log items, with its history unless that is already in this generation.
     fn control_items(&self, slot: usize, point: &RestorePoint, control: &ControlState) -> Vec<u8> {
         let mut items = Vec::new();
         if self.nodes[slot]
@@ -300,7 +304,7 @@ impl<S: Storage> Shard<S> {
 
     /// Writes everything that is pending, as far as there is space for it.
     async fn persist(&self, completed: &mut Vec<Completed>, next: &mut Changes) -> Result<(), ShardError> {
-        // A chunk that was begun from the reserve takes records as soon as the reserve is whole again.
+        // A chunk that was started from the reserve accepts records as soon as the reserve has been replenished.
         let is_reserve_whole = self.log.free_chunks() >= RESERVED_CHUNKS;
         let may_go_on = !self.starved.get() || is_reserve_whole || self.pending.borrow().has_promises();
         if !may_go_on && !self.is_log_reserve_open() && !self.make_room(false).await? {
@@ -309,7 +313,8 @@ impl<S: Storage> Shard<S> {
         self.starved.set(false);
         while !self.pending.borrow().is_empty() {
             let mut load = self.pending.borrow_mut().take();
-            // A chunk that was begun from the reserve is none for records: what frees space must be written.
+            // A chunk that was started from the reserve is not for records, because the writes that free space must
+            // still fit.
             let wanted = match self.log.free_chunks() {
                 RESERVED_CHUNKS.. => load.groups.len(),
                 1.. if self.is_log_reserve_open() => {
@@ -343,9 +348,9 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Tells the machines what is durable, and takes what follows from it.
+    /// Notifies the segments' state machines of the writes that are now durable, and processes their outputs.
     fn complete(&self, completed: &mut Vec<Completed>) {
-        // One flush completes many intents of a segment; the last stands for all, and is answered once.
+        // One flush can complete many writes of a segment. The last implies the others, so only it is acknowledged.
         completed.sort_unstable();
         for at in 0..completed.len() {
             let (slot, segment) = completed[at].place();
@@ -358,7 +363,7 @@ impl<S: Storage> Shard<S> {
                     continue;
                 }
                 Completed::Switch(slot) => {
-                    // They are written in the order of the nodes.
+                    // These are written in node order, so the last node's completes them all.
                     if slot + 1 == self.nodes.len() {
                         self.switch_noted.set();
                     }
@@ -380,12 +385,12 @@ impl<S: Storage> Shard<S> {
         completed.shrink_to(KEPT_CAPACITY);
     }
 
-    /// Begins a new lap, unless only what is urgent may have the chunks that are left. Returns whether there is
-    /// room now.
+    /// Starts a new generation, unless the remaining chunks are reserved for urgent writes and this is not one. Returns
+    /// whether there is space now.
     async fn make_room(&self, is_urgent: bool) -> Result<bool, ShardError> {
         self.background_wanted.set();
         let is_urgent = is_urgent || self.is_log_reserve_open() && self.log.free_chunks() >= RESERVED_CHUNKS;
-        // The reserve is made of files that exist: a full device must not take it away.
+        // The reserve consists of existing files, so that a full device cannot take it away.
         let wanted = if is_urgent { 1 } else { RESERVED_CHUNKS + 1 };
         if !is_urgent && self.is_reserve_overdrawn() || !self.log.keep_free(wanted).await? {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! Logs to the byte: what a scan makes of them after a kill, after damage, after their chunks went round.
+//! Byte-level tests of the log: what a scan recovers after a crash, after damage, and after chunks have been reused.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -35,7 +35,7 @@ fn chunk_file(place: u32) -> String {
     format!("log/chunk-{place:05}")
 }
 
-/// Records of one group, numbered from `first`, on pages in turn.
+/// Returns a write group of records with LSNs from `first` on, spread round-robin over the pages.
 fn group(first: u64, count: u64, item_bytes: usize, copies: u8) -> Group {
     let mut builder = BatchBuilder::default();
     for lsn in first..first + count {
@@ -86,7 +86,7 @@ fn reopen(storage: &ForgettingStorage) -> (Log<ForgettingStorage>, Vec<Scanned>)
     now(Log::open(Rc::new(storage.clone()), shape())).expect("opened")
 }
 
-/// Appends groups of growing size until `count` records are there, beginning laps as they fill up.
+/// Appends write groups of varying size until `count` records are written, starting new generations as chunks fill up.
 fn fill(log: &Log<ForgettingStorage>, first: u64, count: u64) {
     let (mut next, end) = (first, first + count);
     while next < end {
@@ -100,7 +100,7 @@ fn fill(log: &Log<ForgettingStorage>, first: u64, count: u64) {
     }
 }
 
-/// The records that one node's copies give back, each checked to be itself.
+/// Returns the LSNs of the records that are readable from one node's copies, verifying each record.
 fn readable(log: &Log<ForgettingStorage>, slot: usize) -> BTreeSet<u64> {
     let mut lsns = BTreeSet::new();
     for page in 0..10 {
@@ -147,7 +147,8 @@ fn records_are_found_while_scanned_and_when_sealed() {
     (0..NODES).for_each(|slot| assert_eq!(readable(&log, slot), all(1500)));
 }
 
-/// What a bulk load writes: a place in the unpacked records is what the index knows, however it was made.
+/// Uses records like those of a bulk load. However the index was built, it must hold offsets into the uncompressed
+/// records.
 #[test]
 fn packed_records_are_found_like_others() {
     let storage = ForgettingStorage::new();
@@ -174,7 +175,7 @@ fn a_damaged_index_is_made_again() {
     fill(&log, 1, 1500);
     while now(log.seal_one()).expect("sealed").is_some() {}
     drop(log);
-    // The second half of each chunk's last tenth: index blocks, summaries or footers, whatever lies there.
+    // Damage random bytes near the end of the chunks, where the index blocks, summaries and footers are.
     let mut random = Seeded::new(5);
     for round in 0..40 {
         let place = random.below(3) as u32;
@@ -187,7 +188,7 @@ fn a_damaged_index_is_made_again() {
     }
 }
 
-/// The blocks of a chunk, as they lie: where each begins, how long it is, whose it is.
+/// Returns the offset, length and node of each block in a chunk, in on-disk order.
 fn blocks_in(bytes: &[u8]) -> Vec<(usize, usize, NodeId)> {
     let mut blocks = Vec::new();
     let mut at = 0;
@@ -242,7 +243,7 @@ fn a_block_is_rot_only_when_all_its_copies_are_damaged() {
     let storage = ForgettingStorage::new();
     let log = create(&storage);
     fill(&log, 1, 120);
-    // What a later batch records as flushed is what can be told from a torn tail.
+    // Corruption can be distinguished from a torn tail only in blocks that a later batch records as flushed.
     let flushed = all(120);
     fill(&log, 121, 1);
     drop(log);
@@ -301,7 +302,7 @@ fn a_torn_tail_is_no_rot_and_costs_nothing_that_was_flushed() {
             assert!(found.is_superset(&all(40)) && found.is_subset(&all(54)), "seed {seed}: {found:?}");
             assert!(!scanned[0].scan.has_rot(NodeId::new(slot as u16), slot, 0), "seed {seed}");
         }
-        // Nothing is ever written behind a torn tail: the next lap begins elsewhere.
+        // Nothing is ever written after a torn tail: the next generation starts in another chunk.
         now(log.begin_lap(&states())).expect("begun");
         assert_eq!(log.chunks().len(), 2);
     }
@@ -318,7 +319,7 @@ fn a_chunk_used_again_shows_nothing_of_its_former_life() {
     assert!(!log.recycle(lap), "someone may still be reading in it");
     drop(old);
     assert!(log.recycle(lap));
-    // A lap in the same place, killed when it has one record.
+    // Start a generation in the same file, and stop after one record.
     now(log.begin_lap(&states())).expect("begun");
     assert_eq!(log.chunks().last().expect("a chunk").place, place);
     fill(&log, 601, 1);
@@ -330,8 +331,8 @@ fn a_chunk_used_again_shows_nothing_of_its_former_life() {
     assert!(lsns.contains(&601) && lsns.contains(&600) && !lsns.contains(&1), "{lsns:?}");
 }
 
-/// A kill while the index of a chunk is written, when the index of the chunk's last life lies in the same place: sectors
-/// of both are whole, and the records that the older ones do not know were not found any more.
+/// Regression test for a crash while a chunk's index is written over the index of its previous generation. Sectors of
+/// both were valid, so records that the old sectors did not list could no longer be found.
 #[test]
 fn a_torn_index_is_not_mixed_with_that_of_an_earlier_lap() {
     for seed in 0..60 {
@@ -343,7 +344,7 @@ fn a_torn_index_is_not_mixed_with_that_of_an_earlier_lap() {
         assert!(log.recycle(oldest), "nobody reads in it");
         now(log.begin_lap(&states())).expect("begun");
         while now(log.seal_one()).expect("sealed").is_some() {}
-        // As many records again, on the same pages: the new index is about as long as the old one.
+        // Write as many records again, on the same pages, so that the new index is about as long as the old one.
         fill(&log, 601, 600);
         let known = readable(&log, 0);
         storage.hold_flushes();
@@ -373,7 +374,7 @@ fn a_failed_flush_kills_the_log() {
 fn nodes_with_copies_of_their_own_are_told_apart() {
     let storage = ForgettingStorage::new();
     let log = create(&storage);
-    // A record for all, one for three of them, and that one later for two of the others.
+    // Write one record for all nodes, then one for three of them, and later that same record for two others.
     for (first, copies) in [(1, 0b11_1111), (2, 0b01_0101), (2, 0b00_1010)] {
         assert_eq!(now(log.append(&[group(first, 1, 80, copies)])).expect("appended"), 1);
     }

@@ -1,4 +1,5 @@
-//! What is on disk, to the byte: logs and page stores written, killed, damaged and read again; and whole shards.
+//! Tests of the on-disk state: logs and page stores that are written, crashed, damaged and read again, and whole
+//! shards.
 
 mod log_bytes;
 mod nodes;

@@ -1,4 +1,4 @@
-//! Six nodes of one shard on a storage that forgets, driven message by message by one thread.
+//! A test harness with six nodes in one shard on crash-simulating storage, driven message by message from one thread.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ impl Outbound for IntoList {
     }
 }
 
-/// See the module.
+/// A test harness with six nodes in one shard, which plays the role of their writer.
 pub struct Nodes {
     pub storage: ForgettingStorage,
     options: ShardOptions,
@@ -57,22 +57,22 @@ pub struct Nodes {
     running: Running,
     membership: Arc<Membership>,
     epoch: VolumeEpoch,
-    /// Every page as the writer has it.
+    /// The writer's version of every page.
     pages: BTreeMap<PageId, Page>,
     /// Every record appended, as it was sent.
     records: Vec<RecordBatch>,
-    /// The last record appended.
+    /// The LSN of the last record appended.
     pub last: Lsn,
-    /// The writer does not say what is durable.
+    /// Whether the writer omits the VDL from its messages.
     pub is_silent: bool,
-    /// What each segment acknowledged.
+    /// The SCL that each segment has acknowledged.
     scls: [Lsn; NODES as usize],
     heard: Vec<Message>,
-    /// Why the nodes ended, once they have.
+    /// The error with which the shard stopped, if it has.
     pub ended: Option<ShardError>,
 }
 
-/// The places of all nodes.
+/// Returns the slots of all nodes.
 pub fn all() -> Vec<usize> {
     (0..usize::from(NODES)).collect()
 }
@@ -82,13 +82,13 @@ fn address(node: usize) -> Address {
 }
 
 impl Nodes {
-    /// Nodes with one protection group of eight pages, and a log of so many chunks of a mebibyte.
+    /// Creates nodes with one protection group of eight pages, and a log of `chunks` chunks of 1 MiB.
     pub fn new(chunks: u64) -> Nodes {
         let options = ShardOptions {
             log_bytes: chunks << 20,
             chunk_bytes: 1 << 20,
             lazy_chunks: 1,
-            // Every node is asked for its own.
+            // Disable caching, so that every node is read from its own copies.
             cached_pages: 0,
             cached_blocks: 0,
             fresh_bytes: 0,
@@ -159,15 +159,15 @@ impl Nodes {
         self.go_on();
     }
 
-    /// Kills the machine, and starts the nodes again.
+    /// Simulates a crash, and restarts the nodes.
     pub fn restart(&mut self, seed: u64) {
         self.storage.kill(seed);
         self.start(false);
     }
 
-    /// Lets the nodes go on until all of them wait.
+    /// Polls the shard until it has nothing left to do.
     fn go_on(&mut self) {
-        // Whoever can go on says so to nobody: a few looks more than it can take.
+        // The waker is a no-op, so just poll a few more times than any work can need.
         for _ in 0..300 {
             if self.ended.is_none()
                 && let Poll::Ready(ended) = step(self.running.as_mut())
@@ -192,25 +192,25 @@ impl Nodes {
         self.go_on();
     }
 
-    /// What the nodes count.
+    /// Returns the shard's counters.
     pub fn counters(&self) -> Counters {
         assert!(self.ended.is_none(), "the nodes ended: {:?}", self.ended);
         self.handle.counters()
     }
 
-    /// What a node acknowledged.
+    /// Returns the SCL that a node has acknowledged.
     pub fn scl(&self, node: usize) -> Lsn {
         self.scls[node]
     }
 
-    /// What a write quorum acknowledged. Every record ends a mini-transaction here.
+    /// Returns the LSN that a write quorum has acknowledged. In these tests every record ends a mini-transaction.
     pub fn vdl(&self) -> Lsn {
         let mut scls = self.scls;
         scls.sort_unstable();
         scls[2]
     }
 
-    /// A new writer's promise, from these nodes.
+    /// Seals these nodes with a new writer's epoch.
     pub fn promise(&mut self, epoch: u64, nodes: &[usize]) {
         self.epoch = VolumeEpoch::new(epoch);
         for node in nodes {
@@ -219,7 +219,7 @@ impl Nodes {
         }
     }
 
-    /// The history of its epoch, in which nothing is void.
+    /// Writes the current epoch's history, which has no truncated ranges, to these nodes.
     pub fn write_history(&mut self, nodes: &[usize]) {
         let history = Arc::new(History::new(self.epoch));
         for node in nodes {
@@ -244,14 +244,14 @@ impl Nodes {
         self.go_on();
     }
 
-    /// Appends one record, to these nodes, that puts `bytes` bytes on a page. Unless it has a floor, the nodes may make
-    /// no images of what they hold.
+    /// Appends one record to these nodes that adds `bytes` bytes to a page. Without `has_floor` no read floor is sent,
+    /// so the nodes cannot coalesce.
     pub fn put(&mut self, page: u64, bytes: usize, nodes: &[usize], has_floor: bool) {
         self.add_record(page, &vec![b'a' + (self.last.get() % 26) as u8; bytes]);
         self.append(nodes, has_floor, self.records.last().cloned());
     }
 
-    /// Appends so many records to all nodes, in one batch that packing does not shorten.
+    /// Appends `count` records to all nodes, in one incompressible batch.
     pub fn put_batch(&mut self, count: usize, bytes: usize) {
         let mut batch = Vec::new();
         for record in 0..count {
@@ -289,7 +289,7 @@ impl Nodes {
         self.records.extend(batch.take());
     }
 
-    /// A recovery copies the next record to each node that lacks one, and says up to where everything is durable.
+    /// Acts as a recovery: copies the next missing record to each node, and reports `vdl` as durable.
     pub fn copy(&mut self, vdl: Lsn) {
         for node in all() {
             // Records are numbered from one.
@@ -300,12 +300,12 @@ impl Nodes {
         }
     }
 
-    /// Tells these nodes what is durable, and that nobody reads anything older.
+    /// Sends these nodes the current VDL, with a read floor equal to it.
     pub fn announce(&mut self, nodes: &[usize]) {
         self.append(nodes, true, None);
     }
 
-    /// A peer asks a node for all pages, as of whatever point that has reached.
+    /// Makes `peer` request all pages from `node`, as of whatever LSN that node has reached.
     pub fn begin_transfer(&mut self, node: usize, peer: usize) {
         self.tell(Message::AskImages(AskImages {
             to: address(node),
@@ -319,7 +319,7 @@ impl Nodes {
         }));
     }
 
-    /// Checks a page, as of now, from a node that must serve it.
+    /// Reads the latest version of a page from a node, which must serve it, and checks its contents.
     pub fn check(&mut self, node: usize, page: u64) {
         let page = PageId::new(page);
         let epochs = Epochs { volume: self.epoch, membership: MembershipEpoch::new(1) };
@@ -369,7 +369,7 @@ fn a_newest_chunk_that_has_its_index_is_no_damage() {
     let mut nodes = Nodes::new(6);
     nodes.put(1, 100, &all(), false);
     nodes.promise(3, &all());
-    // As if the kill came after this index and before the beginning of the next lap.
+    // Simulate a crash after this index was written but before the next generation started.
     let shape = LogShape {
         cipher: None,
         log_id: LogId::new(5),
@@ -439,7 +439,7 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
     }
 }
 
-/// Node 0 has the first message of a transfer whose source answers no more.
+/// Returns a harness in which node 0 has received the first message of a transfer whose donor has stopped responding.
 fn with_a_stalled_transfer() -> Nodes {
     let mut nodes = Nodes::new(8);
     nodes.promise(3, &all());

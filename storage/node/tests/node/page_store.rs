@@ -1,4 +1,4 @@
-//! Page stores against a model: changed, killed in the middle of a switch, opened again.
+//! Model-based tests of page stores, which are changed, crashed in the middle of a commit, and reopened.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +17,14 @@ use crate::seeded::Seeded;
 const NAME: &str = "pages";
 const STORE: u64 = 77;
 
-/// What a store holds: page to version, and how far a segment's records are contained.
+/// The expected contents of a store: each page's version, and one segment's applied LSN.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Model {
     pages: BTreeMap<PageId, Lsn>,
     applied: Lsn,
 }
 
-/// A page whose contents follow from its number and version.
+/// Returns a page whose contents are derived from its number and version.
 fn image(page: PageId, version: Lsn) -> Page {
     let mut image = Page::absent(page);
     let text = format!("page {page} version {version}").repeat(20);
@@ -80,7 +80,7 @@ fn held(store: &PageStore<ForgettingPages>, known: &Model) -> Model {
     found
 }
 
-/// Some pages near each other, some so far apart that the index grows by levels.
+/// Returns a random page ID. Some are close together, and some so far apart that the index gains levels.
 fn random_page(random: &mut Seeded) -> PageId {
     PageId::new(match random.below(4) {
         0 => random.below(40),
@@ -119,7 +119,7 @@ fn run(seed: u64) {
             assert_eq!(held(&store, &model), model, "seed {seed}: what was switched is seen");
             continue;
         }
-        // The machine is killed in the middle: nothing or all of the change is there.
+        // Crash in the middle of the commit: either all of the change or none of it must be there.
         storage.hold_flushes();
         let mut switch = Box::pin(store.switch(staged, &applied));
         while storage.held_flushes() == 0 {
@@ -233,7 +233,7 @@ fn a_lost_write_is_found() {
     let new =
         (3..10).map(|version| put(3, version)).find(|new| new.len() == old.len()).expect("one is as long");
     let bytes = storage.durable(NAME).expect("there");
-    // The device says it wrote the new image, and has an older and flawless one of the same page there.
+    // Simulate a lost write: the new image's location holds an older, valid image of the same page.
     storage.damage(NAME, new.start as u64, &bytes[old]);
     assert!(matches!(block_on(store.read(PageId::new(3))), Err(StoreError::Rot(_))));
     let many = block_on(store.read_stored(&[PageId::new(2), PageId::new(3)], Lsn::ZERO));
@@ -269,7 +269,7 @@ fn a_full_device_leaves_everything_as_it_was() {
     storage.set_capacity_bytes(Some(storage.durable(NAME).expect("there").len() as u64));
     let mut staged = Staged::default();
     let mut version = 2;
-    // Images and the nodes that lead to them: one of both is too much at some point.
+    // At some point either the images or the index nodes that refer to them no longer fit.
     let full = loop {
         match block_on(store.stage(&mut staged, &images(8, version))) {
             Ok(()) => {}
@@ -281,7 +281,7 @@ fn a_full_device_leaves_everything_as_it_was() {
         }
         assert!(version < 100, "space is reused: the device never becomes full");
         if version > 20 {
-            // It does not, as long as changes are small. A large one does not fit.
+            // Small changes keep fitting, so try a large one that does not.
             match block_on(store.stage(&mut staged, &images(5000, version))) {
                 Ok(()) => panic!("five thousand images fit"),
                 Err(error) => break error,

@@ -1,10 +1,10 @@
-//! Running futures on a storage whose operations finish at once, or when a test lets them.
+//! Helpers that run futures on a storage whose operations complete immediately, or when a test releases them.
 
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-/// Runs a future that waits for nothing.
+/// Runs a future that must complete on its first poll.
 pub fn now<F: Future>(future: F) -> F::Output {
     let mut future = std::pin::pin!(future);
     match step(future.as_mut()) {
@@ -13,7 +13,7 @@ pub fn now<F: Future>(future: F) -> F::Output {
     }
 }
 
-/// Runs a future as far as it goes.
+/// Polls a future once.
 pub fn step<F: Future + ?Sized>(future: Pin<&mut F>) -> Poll<F::Output> {
     future.poll(&mut Context::from_waker(Waker::noop()))
 }

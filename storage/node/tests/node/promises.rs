@@ -1,4 +1,4 @@
-//! What a node with segments of many groups remembers of their promises after a kill.
+//! Tests that a node with segments of many protection groups recovers their control state after a crash.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use redoubt_protocol::{
 use crate::nodes::IntoList;
 use crate::poll::{now, step};
 
-/// Starts the node, gives it each batch of messages for one write, and kills it. Returns its answers.
+/// Starts the node, sends it each batch of messages for one write, and kills it. Returns its responses.
 fn live(storage: &ForgettingStorage, batches: Vec<Vec<Message>>) -> Vec<Message> {
     let (handle, said, chunk_bytes) = (ShardHandle::new(), IntoList::default(), 1 << 20);
     let (files, outbound) = (Rc::new(storage.clone()), Box::new(said.clone()));

@@ -1,5 +1,5 @@
-//! The log goes round under nodes that are not all equally far. Each test names the wrong read, or the standstill,
-//! that it is about.
+//! Tests of log recycling when some nodes are behind others. Each test describes the wrong read or the stall that it
+//! guards against.
 
 use redoubt_io::Storage;
 use redoubt_io::forgetting::Fault;
@@ -7,11 +7,11 @@ use redoubt_io::forgetting::Fault;
 use crate::nodes::{Nodes, all};
 use crate::poll::now;
 
-/// Bytes of an item with which a chunk takes some sixty records, six copies each.
+/// An item size at which a chunk holds about sixty records, with six copies each.
 const LONG: usize = 2500;
 
-/// A recovery wrote its history to five of six, so that the sixth can be given no record. The others' chunk was made
-/// into images only as far as the sixth had come, and given up as a whole: what lay above was nowhere any more.
+/// Regression test. A recovery wrote its history to five of six nodes, so the sixth could not accept records. The chunk
+/// was coalesced only up to the sixth node's position, but recycled as a whole, which lost the later records.
 #[test]
 fn records_of_those_ahead_are_not_given_up_for_one_behind() {
     let mut nodes = Nodes::new(12);
@@ -25,7 +25,7 @@ fn records_of_those_ahead_are_not_given_up_for_one_behind() {
     nodes.announce(five);
     assert_eq!(nodes.counters().chunks_recycled, 0);
     five.iter().for_each(|node| nodes.check(*node, 7));
-    // The sixth hears of the history, is given everything by its neighbours, and the log goes round.
+    // The sixth node receives the history and catches up from its neighbours, and the log is recycled.
     nodes.write_history(&[5]);
     nodes.announce(&all());
     for n in 0..200 {
@@ -38,14 +38,15 @@ fn records_of_those_ahead_are_not_given_up_for_one_behind() {
     }
 }
 
-/// A crash between the switches of two page stores. The first store had the newer images, so that none were made
-/// when it came to the chunk again; the other one was said to contain them too, and the records were given up.
+/// Regression test for a crash between the commits of two page stores. The first store had the newer images, so none
+/// were written when the chunk was coalesced again. The other store was marked as containing them too, and the records
+/// were dropped.
 #[test]
 fn a_store_that_missed_a_switch_gets_the_images() {
     check_after_restart(with_a_missed_switch());
 }
 
-/// The copy is made of node 1's store, which contains less than the lost one did.
+/// The lost store is copied from node 1's store, which is behind it.
 #[test]
 fn a_store_is_rebuilt_from_one_that_missed_a_switch() {
     let nodes = with_a_missed_switch();
@@ -66,7 +67,7 @@ fn with_a_missed_switch() -> Nodes {
     while nodes.counters().chunks_in_use < 3 {
         nodes.put(nodes.last.get() % 3, LONG, &all(), false);
     }
-    // Node 1 fails where the others make their images current.
+    // Node 1's commit fails while the others succeed.
     nodes.storage.inject(&store_of(&nodes, 1), Fault::Flush);
     nodes.announce(&all());
     nodes.announce(&all());
@@ -89,15 +90,15 @@ fn check_after_restart(mut nodes: Nodes) -> Nodes {
     nodes
 }
 
-/// The log is full, one node lacks what the oldest chunk holds, and the positions that would free it come behind
-/// records: what has no space must keep nothing waiting that makes space.
+/// The log is full, one node lacks the oldest chunk's records, and the positions that would free that chunk are queued
+/// behind records. Writes that are waiting for space must not block those that free it.
 #[test]
 fn a_full_log_goes_round_although_one_lacks_what_it_holds() {
     let mut nodes = Nodes::new(6);
     let five = &all()[..5];
     nodes.promise(3, &all());
     nodes.write_history(five);
-    // Nobody may make images of any of it, and the sixth gets none of it.
+    // None of these records may be coalesced, and the sixth node receives none of them.
     nodes.put(7, 100, five, false);
     for n in 0..600 {
         nodes.put(n % 3, LONG, five, false);
@@ -106,7 +107,7 @@ fn a_full_log_goes_round_although_one_lacks_what_it_holds() {
     assert!(durable < nodes.last, "the log is full");
     nodes.write_history(&[5]);
     assert!(nodes.scl(5) < durable, "the sixth is behind");
-    // It is durable on five: that is what the writer says now, to all.
+    // The records are durable on five nodes, and the writer now reports that to all.
     for _ in 0..40 {
         nodes.announce(&all());
     }
@@ -120,8 +121,8 @@ fn a_full_log_goes_round_although_one_lacks_what_it_holds() {
     }
 }
 
-/// The log is full, and the positions that would free it are said beside records only, for which there is no room. A
-/// writer that has records to send says them nowhere else.
+/// The log is full, and the positions that would free it arrive only with records, for which there is no space. A
+/// writer that has records to send does not send positions separately.
 #[test]
 fn a_full_log_takes_positions_from_records_that_it_cannot_take() {
     let mut nodes = Nodes::new(6);
@@ -131,15 +132,15 @@ fn a_full_log_takes_positions_from_records_that_it_cannot_take() {
     }
     nodes.is_silent = false;
     for _ in 0..40 {
-        // What follows from one look is done at the next.
+        // The effects of one iteration are handled in the next.
         nodes.put(3, 10, &all(), true);
     }
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
     assert_eq!(nodes.scl(0), nodes.last);
 }
 
-/// A log is full of records that a write quorum has, but no writer is left to say so, and a recovery has more to copy.
-/// Nothing could be made into images, and the copies waited for space for ever.
+/// Regression test. The log is full of records that a write quorum has, no writer is left to report that, and a
+/// recovery has more records to copy. Nothing could be coalesced, so the copies waited for space forever.
 #[test]
 fn a_recovery_says_what_is_durable_to_a_full_log() {
     let mut nodes = Nodes::new(6);
@@ -160,8 +161,8 @@ fn a_recovery_says_what_is_durable_to_a_full_log() {
     assert_eq!(nodes.scl(0), nodes.last);
 }
 
-/// The oldest chunk holds records that wait for a gap, and the gap's own records fill the rest of the log. The next of those,
-/// which waits for space, must not hold that chunk.
+/// The oldest chunk holds records that are waiting for a gap to be filled, and the gap's own records fill the rest of
+/// the log. The next of those, which is waiting for space, must not keep that chunk from being recycled.
 #[test]
 fn a_gap_that_is_longer_than_the_log_closes() {
     let mut nodes = Nodes::new(6);
@@ -175,7 +176,7 @@ fn a_gap_that_is_longer_than_the_log_closes() {
     (0..3).for_each(|page| nodes.check(0, page));
 }
 
-/// The whole batch would be acknowledged when its end is written.
+/// The start of the batch must be kept, because the whole batch is acknowledged once its end is written.
 #[test]
 fn the_beginning_of_a_batch_that_waits_for_space_is_not_given_up() {
     let mut nodes = Nodes::new(6);
@@ -186,8 +187,8 @@ fn the_beginning_of_a_batch_that_waits_for_space_is_not_given_up() {
     assert_eq!((counters.chunks_in_use >= 4, counters.chunks_recycled, nodes.scl(0).get()), (true, 0, 1));
 }
 
-/// Peers without room for the pages begin again and again. The point of their first attempt must not hold images back, and with
-/// them the space that a DROP frees.
+/// Peers that have no space for the pages restart their transfers repeatedly. The LSN pinned by their first attempt
+/// must not block coalescing, and with it the space that a DROP frees.
 #[test]
 fn a_transfer_that_begins_anew_releases_its_old_point() {
     let mut nodes = Nodes::new(12);
@@ -204,7 +205,7 @@ fn a_transfer_that_begins_anew_releases_its_old_point() {
     (0..3).for_each(|page| nodes.check(0, page));
 }
 
-/// A long load keeps the log full. Transfers would never end if that alone made them begin anew.
+/// A long bulk load keeps the log full. Transfers would never finish if that alone restarted them.
 #[test]
 fn a_full_log_ends_a_transfer_only_for_the_space_that_it_holds() {
     let mut nodes = Nodes::new(12);

@@ -1,6 +1,6 @@
-//! A small generator of numbers, so that a seed replays its run.
+//! A small seeded random number generator, so that a seed reproduces its run.
 
-/// See the module.
+/// A seeded xorshift random number generator.
 pub struct Seeded(u64);
 
 impl Seeded {

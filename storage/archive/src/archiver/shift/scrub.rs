@@ -1,7 +1,8 @@
-//! The scrub reads every object of the archive, its heads and its snapshots back, at a bounded rate, and replaces the damaged ones.
+//! The scrub reads back every object of the archive, its heads and its snapshots at a limited rate, and replaces
+//! damaged objects.
 //!
-//! A *pass* goes once through the names that the archiver knows, so it also misses an object that was deleted. It begins at a
-//! random one, so writers that live shorter than a pass cover the archive between them.
+//! A *pass* visits each name in the archiver's catalog once, so it also detects deleted objects. It starts at a random
+//! name, so that short-lived writers together still cover the whole archive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -16,9 +17,9 @@ use crate::retention::Limits;
 use crate::snapshot;
 use crate::store::Store;
 
-/// A request counts as so much at least, which bounds their number too.
+/// The minimum size charged for a request, so that the rate limit also bounds the number of requests.
 const REQUEST_BYTES: u64 = 64 << 10;
-/// After a pass the scrub rests so many times as long as the pass has taken, up to a day.
+/// After a pass, the scrub pauses for this multiple of the pass's duration, up to a day.
 const REST_PER_PASS: u32 = 20;
 const LONGEST_REST: Duration = Duration::from_secs(86_400);
 
@@ -27,22 +28,23 @@ enum Folder {
     #[default]
     Archive,
     Snapshot(String),
-    /// That of a base backup.
+    /// The head of this base backup.
     Head(Name),
 }
 
-/// How far the scrub has come. It outlives a shift.
+/// The scrub's progress. It is preserved across archive sessions.
 #[derive(Default)]
 pub(crate) struct Scrub {
-    /// The folders that this pass has not listed yet, and what is left of the present one, with sizes.
+    /// The folders that this pass has not listed yet. `objects` holds the remaining objects of the current folder, with
+    /// their sizes.
     folders: Vec<Folder>,
     folder: Folder,
     objects: Vec<(Name, u64)>,
-    /// When the last step ended, and what it has cost. Times are since the archiver's start.
+    /// When the last step ended, measured from the archiver's start, and the bytes charged for it.
     last_step: (Duration, u64),
     pass_bytes: u64,
     unrepaired: BTreeMap<Folder, BTreeSet<Name>>,
-    /// Why something was not read in this pass.
+    /// The error that prevented an object or folder from being read in this pass.
     error: Option<ArchiveError>,
 }
 
@@ -63,7 +65,7 @@ impl Scrub {
 }
 
 impl Shift<'_> {
-    /// Reads one object or one listing, if that is due. Returns how long the next can wait.
+    /// Reads one object or one listing if a step is due. Returns the time until the next step.
     pub(super) fn scrub(&mut self, limits: &Limits) -> Result<Duration> {
         let worker = self.worker;
         let scrub = &mut *worker.scrub.borrow_mut();
@@ -78,7 +80,7 @@ impl Shift<'_> {
                 None => self.list_next_folder(scrub),
             };
             let bytes = object.map_or(0, |(_, bytes)| bytes);
-            // A slow link has half of its time for the log.
+            // Leave half of a slow link's time for archiving the log.
             scrub.last_step = (worker.started.elapsed() + begun.elapsed(), bytes.max(REQUEST_BYTES));
             scrub.pass_bytes += scrub.last_step.1;
             match step {
@@ -121,7 +123,8 @@ impl Shift<'_> {
         Ok(())
     }
 
-    /// What a snapshot should have. No manifest names its log, so a hole there stands for the archive's objects that would fill it.
+    /// Returns the objects that a snapshot should contain. No manifest lists its log objects, so a hole in its log is
+    /// replaced by the archive's objects that would fill it.
     fn list_snapshot(&self, store: &Store) -> Result<Catalog> {
         let mut catalog = store.list_by_manifests()?;
         catalog.absorb(store.list_kinds(&[Kind::Log])?);
@@ -159,10 +162,10 @@ impl Shift<'_> {
             checked => return checked.map(|()| unrepaired.retain(|other| *other != name)),
         };
         if !is_snapshot {
-            // Where the disk is away, every object seems to be missing.
+            // If the disk is unmounted, every object appears to be missing.
             self.folder.confirm()?;
         } else if !store.has(&name)? && !self.list_snapshot(&store)?.contains(&name) {
-            // It was dropped, or made anew, since it was listed.
+            // The snapshot was dropped or recreated after it was listed.
             return Ok(());
         }
         if unrepaired.insert(name) {
@@ -189,7 +192,8 @@ impl Shift<'_> {
         Ok(())
     }
 
-    /// A damaged head is removed, unless a clone holds it. The newest is made again from the log.
+    /// Checks one object of a head. A damaged head is removed unless a clone has a hold on it. The newest head is
+    /// rebuilt from the log.
     fn scrub_head(&mut self, head: &Store, base: Name, name: &Name) -> Result<()> {
         match head.get(name) {
             Err(error @ ArchiveError::Damaged { .. }) if head.has(name)? => {
@@ -198,7 +202,7 @@ impl Shift<'_> {
                 self.head.on_damage(base, *name);
                 Ok(())
             }
-            // Its keeper deletes objects at any time.
+            // The head's maintenance thread may delete objects at any time.
             Ok(_) | Err(ArchiveError::Damaged { .. }) => Ok(()),
             Err(error) => Err(error),
         }
@@ -209,11 +213,12 @@ impl Shift<'_> {
         self.worker.status.lock().damaged_count += 1;
     }
 
-    /// A content that serves every restore which the object served, if the volume still has one.
+    /// Rebuilds a damaged object's content from the volume. Returns `None` unless the result is valid for every restore
+    /// that used the original.
     fn read_from_volume(&self, name: &Name) -> Result<Option<Vec<u8>>> {
         let (follower, catalog) = (&self.worker.follower, &self.folder.catalog);
         Ok(match name.kind {
-            // Only what is in this folder is known to be of this volume's history.
+            // Only objects in this folder are known to belong to this volume's history.
             _ if !catalog.contains(name) => None,
             Kind::Gap => Some(Vec::new()),
             Kind::Log if follower.is_durable(name.upto) => {
@@ -226,7 +231,7 @@ impl Shift<'_> {
                 Some(records)
             }
             Kind::Images => {
-                // A base backup's pages may be of any moment up to its end.
+                // A base backup may contain page versions from any LSN up to its end.
                 let base = catalog.of(Kind::Base).find(|base| base.images(name.part) == *name);
                 let (content, highest) = read_images(follower, &pages_of(name.part, self.pages_in_use()?))?;
                 (highest <= base.unwrap_or(name).upto).then_some(content)
@@ -238,7 +243,7 @@ impl Shift<'_> {
         })
     }
 
-    /// Whether a restore of the present needs an object, once the base backup under way is done.
+    /// Whether an object is needed to restore the latest state, once the running base backup has finished.
     fn is_needed_for_present(&self, name: &Name) -> bool {
         let newest = self.folder.catalog.of(Kind::Base).next_back();
         self.copying.as_ref().map(|copying| &copying.name).or(newest).is_some_and(|base| match name.kind {
