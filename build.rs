@@ -1,4 +1,4 @@
-//! Tells `redoubt --version` the commit, and the linker which functions are hot.
+//! Build script: embeds the commit hash for `redoubt --version`, and gives the linker the list of hot functions.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,8 @@ fn main() {
     println!("cargo::rustc-env=REDOUBT_COMMIT={}", commit.as_deref().unwrap_or("unknown commit"));
     println!("cargo::rerun-if-changed=build.rs");
     let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
-    // A packed branch has no file, and cargo takes a missing file for a changed one. The log tells of it then.
+    // A packed branch ref has no file, and cargo treats a missing file as changed. The reflog shows new commits in that
+    // case.
     for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
         if let Some(path) = git(&["rev-parse", "--git-path", name]).filter(|path| Path::new(path).exists()) {
             println!("cargo::rerun-if-changed={path}");
@@ -19,7 +20,8 @@ fn main() {
     }
 }
 
-/// Only for the default linker: mold and gold do not read such a script.
+/// Passes the linker script that groups hot functions together. Only for the default linker: mold and gold do not read
+/// such a script.
 fn order_functions() {
     let variable = |name| std::env::var(name).unwrap_or_default();
     let flags = variable("CARGO_ENCODED_RUSTFLAGS");
@@ -27,14 +29,14 @@ fn order_functions() {
         variable("RUSTC_LINKER").is_empty() && !flags.contains("-fuse-ld") && !flags.contains("linker");
     if variable("PROFILE") == "release" && is_default_linker {
         println!("cargo::rerun-if-changed={HOT_FUNCTIONS}");
-        // A copy, since the target directory may outlive this checkout.
+        // Use a copy, because the target directory may outlive this checkout.
         let script = Path::new(&variable("OUT_DIR")).join("hot-functions.ld");
         std::fs::copy(HOT_FUNCTIONS, &script).expect("the script is in the sources");
         println!("cargo::rustc-link-arg-bins=-T{}", script.display());
     }
 }
 
-/// Asks this checkout alone: unpacked sources may lie inside another project's.
+/// Runs git on this checkout's own `.git` only, because unpacked sources may lie inside another project's repository.
 fn git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").arg("--git-dir=.git").args(arguments).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_string())

@@ -1,4 +1,5 @@
-//! What operators ask of a cluster, by `redoubt ctl`, the console or a probe. Answers are typed, and nothing here prints.
+//! Administrative operations on a cluster, requested by `redoubt ctl`, the console or a health probe. They return typed
+//! results and print nothing.
 
 pub(crate) mod backups;
 pub(crate) mod check;
@@ -19,7 +20,7 @@ pub(crate) mod upgrade;
 use crate::backup::archiving;
 use crate::instance::server::Services;
 
-/// What every server offers of this layer.
+/// The administrative callbacks that every server is started with.
 pub(crate) const SERVICES: Services = Services {
     operate: console::operate,
     dial_writer: |directory, socket| crate::cluster::dial(directory, None, socket),

@@ -1,4 +1,4 @@
-//! The archive, and what is made from it: restores, clones and backtracks.
+//! The archive, and the operations that use it: restore, clone and backtrack.
 
 pub(crate) mod archiving;
 pub(crate) mod backtrack;
@@ -13,7 +13,8 @@ pub(crate) mod salvage;
 
 use redoubt_client::{MetadataError, MetadataStore};
 
-/// Changes a key that holds JSON, and returns its new value. An absent key has the default, and an unchanged one is not written.
+/// Updates a JSON value in the metadata store and returns the new value. A missing key reads as the default, and an
+/// unchanged value is not written.
 fn update_json<T, E>(
     metadata: &dyn MetadataStore,
     key: &str,

@@ -1,4 +1,4 @@
-//! The command line: arguments and printing. It turns arguments into the typed options of the layers below.
+//! The command line: argument parsing and output. Converts arguments into the typed options of the layers below.
 
 mod backups;
 mod check;
@@ -44,7 +44,7 @@ use tracing_subscriber::util::SubscriberInitExt;
     after_help = "Encryption at rest: REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND in the environment gives the master keys."
 )]
 struct Arguments {
-    /// Tells failures apart by the exit code, which is otherwise 1 for all.
+    /// Uses a distinct exit code for each kind of failure, instead of 1 for all.
     #[arg(long)]
     detailed_exit_codes: bool,
     #[command(subcommand)]
@@ -53,41 +53,41 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Starts a cluster: an engine and six storage nodes over one directory, in this process or in one each.
+    /// Starts a cluster: an engine and six storage nodes in one directory, in this process or as separate processes.
     Start(start::StartArguments),
-    /// Stops all that runs in a directory. Other machines' members go on.
+    /// Stops all processes of a directory. Members on other machines keep running.
     Stop(signalling::StopArguments),
-    /// Says whether a cluster is healthy, what is wrong, and how to mend it.
+    /// Reports whether a cluster is healthy, what is wrong, and how to fix it.
     ///
-    /// As pg_ctl does, it exits with 3 if nothing runs in the directory, and with 4 if that holds no cluster.
+    /// Like pg_ctl, it exits with 3 if nothing is running in the directory, and with 4 if the directory has no cluster.
     Status(status::Arguments),
-    /// Has a running cluster read its configuration again. Fails if the files do not load.
+    /// Makes a running cluster reload its configuration. Fails if the files do not load.
     Reload(signalling::ReloadArguments),
-    /// Makes a base backup in a running cluster's archive, as `ctl backup create` does.
+    /// Takes a base backup in a running cluster's archive, like `ctl backup create`.
     Backup(backups::CreateArguments),
-    /// Runs one storage node of a cluster of processes.
+    /// Runs one storage node of a multi-process cluster.
     Node(start::NodeArguments),
-    /// Runs the engine of a cluster of processes. A second one fences the first.
+    /// Runs the writer of a multi-process cluster. Starting a second writer fences the first.
     Writer(start::WriterArguments),
     /// Adds a reader to a cluster that was started with --readers.
     Reader(start::ReaderArguments),
-    /// A cluster on several machines.
+    /// Creates and manages a multi-machine cluster.
     #[command(subcommand)]
     Cluster(cluster::Arguments),
     /// Shows and changes a cluster: status, failover, nodes, backups, clones, keys, upgrades.
     #[command(subcommand)]
     Ctl(ctl::Command),
-    /// Moves a database from a running PostgreSQL, of any of versions 13 to 18, into a running cluster.
+    /// Migrates a database from a running PostgreSQL server (versions 13 to 18) into a running cluster.
     Import(import::Arguments),
-    /// Makes a new data directory from an archive, as of any moment in it.
+    /// Creates a new data directory from an archive, as of any point in time in it.
     Restore(restore::Arguments),
-    /// Makes a new data directory from too few storage nodes, and says what may be missing.
+    /// Creates a new data directory from storage nodes too few for a quorum, and reports what may be missing.
     Salvage(salvage::Arguments),
-    /// Takes a cluster back to a moment of its archive, in place, or forward again.
+    /// Rewinds a cluster in place to a point in time in its archive, or undoes that.
     Backtrack(restore::BacktrackArguments),
-    /// Moves a cluster to a later major version of PostgreSQL, in place.
+    /// Upgrades a cluster in place to a later major version of PostgreSQL.
     UpgradePostgres(major_upgrade::Arguments),
-    /// Prints the script that completes these commands in a shell.
+    /// Prints a shell completion script.
     Completions { shell: clap_complete::Shell },
     /// Writes reference pages, for `make docs` and `make package`.
     #[command(subcommand, hide = true)]
@@ -95,7 +95,7 @@ enum Command {
     /// Prints the versions of formats and protocols, for `ctl upgrade`.
     #[command(hide = true)]
     Formats {
-        /// All that it can run beside.
+        /// Prints all formats that this binary is compatible with.
         #[arg(long)]
         all: bool,
     },
@@ -108,13 +108,13 @@ pub(crate) struct Place {
     directory: PathBuf,
 }
 
-/// Does what the command line says. A failure is one line on standard error.
+/// Runs the command given on the command line. A failure is reported as one line on standard error.
 pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
     let matches = parsing::matches();
     let arguments =
         <Arguments as clap::FromArgMatches>::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let is_terminal = std::io::stderr().is_terminal();
-    // Its table says which nodes it has connected to.
+    // The output of `ctl node` already shows which nodes it has connected to.
     let is_quiet = matches!(arguments.command, Command::Ctl(ctl::Command::Node(_)));
     let level = if is_quiet { tracing::Level::WARN } else { tracing::Level::INFO };
     tracing_subscriber::fmt()
@@ -123,7 +123,8 @@ pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
         .with_writer(std::io::stderr)
         .with_ansi(is_terminal)
         .with_target(false)
-        // It would report a failed write with `eprintln!`, which panics when the terminal has closed or the log's disk is full.
+        // The subscriber would report a failed write with `eprintln!`, which panics if the terminal has closed or the
+        // log's disk is full.
         .log_internal_errors(false)
         .finish()
         .with(log_files::ToLogFiles)
@@ -176,7 +177,7 @@ fn dispatch(command: Command) -> Result<ExitCode> {
     done.map(|()| ExitCode::SUCCESS)
 }
 
-/// What `--processes` asks for.
+/// Returns the mode that the `--processes` flag selects.
 fn mode(processes: bool) -> Mode {
     if processes { Mode::Processes } else { Mode::Embedded }
 }

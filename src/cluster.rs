@@ -1,4 +1,5 @@
-//! A writer and readers on one volume, behind addresses that stay. `src/cluster/README.md` says how they work together.
+//! A writer and its readers on one volume, behind stable client endpoints. `src/cluster/README.md` explains how they
+//! work together.
 
 mod addresses;
 pub(crate) mod archive_view;
@@ -41,33 +42,35 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-/// A writer and fifteen readers.
+/// The maximum number of instances: one writer and fifteen readers.
 pub(crate) const MAX_INSTANCES: u16 = 16;
 
-/// Of all that routers and instances say to each other. Raise it when the program before would misunderstand any of it.
+/// The version of all messages between routers and instances. Raise it whenever the previous release would misinterpret
+/// any of them.
 pub(crate) const PROTOCOL_VERSION: u32 = 3;
 
-/// A router's answer when a switchover has begun and is not done in time. Routers of all releases word it so.
+/// The router's error message when a switchover has started but has not finished in time. The wording is the same in
+/// all releases.
 pub(crate) const SWITCHOVER_IS_SLOW: &str = "no writer within redoubt.failover_wait_s";
 
-/// How long a writer may take to describe itself.
+/// The timeout for the writer to report its status.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What a router can tell of its cluster.
+/// A router's view of its cluster: the instances and the writer's status.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Overview {
-    /// Nothing if no router answers.
+    /// The cluster's instances, or `None` if no router responds.
     pub(crate) instances: Option<Vec<Member>>,
     pub(crate) writer: Option<WriterStatus>,
 }
 
 impl Overview {
-    /// From any member's directory.
+    /// Fetches the overview. `dir` may be any member's data directory.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
         Command::Overview.run(dir)
     }
 
-    /// As the routers of a cluster on several machines tell it, for when this directory's router hangs.
+    /// Fetches the overview from any router of a multi-machine cluster. Used when this directory's router hangs.
     pub(crate) fn from_any_router(machine: &Machine) -> Result<Self> {
         Ok(serde_json::from_value(Command::Overview.forward(machine)?)?)
     }
@@ -82,18 +85,18 @@ impl Overview {
     }
 }
 
-/// A process that takes requests, on whichever machine it runs.
+/// A process that accepts requests, on whichever machine it runs.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Recipient {
     Archiver,
     /// The writer or a standby, for `ctl check`.
     Checker,
-    /// The `redoubt start` of an instance, or of the writer.
+    /// The supervisor (`redoubt start`) of the given instance, or of the writer for `None`.
     Owner(Option<u16>),
 }
 
 impl Recipient {
-    /// From any member's directory.
+    /// Sends a request to this recipient and returns its response. `dir` may be any member's data directory.
     pub(crate) fn ask<A: DeserializeOwned>(
         self,
         dir: &Path,
@@ -113,7 +116,7 @@ impl Recipient {
         let call = dial_other_machine(dir, instance, socket).and_then(|stream| {
             let Some(stream) = stream else { return Call::to(dir, socket) };
             let dir = dir.to_owned();
-            // The router refuses once the other machine has fallen silent.
+            // The router rejects the connection once the other machine has stopped responding.
             let reconnect =
                 move || dial(&dir, instance, socket).map_err(|_| io::Error::from(io::ErrorKind::TimedOut));
             Ok(Call::with_reconnect(stream, reconnect))
@@ -122,7 +125,8 @@ impl Recipient {
     }
 }
 
-/// The instances that a directory's own router knows. Nothing if there is no router, and an error if it hangs.
+/// Returns the instances known to a directory's own router. Returns `None` if there is no router, and an error if it
+/// hangs.
 pub(crate) fn members(directory: &Path) -> Result<Option<Vec<Member>>> {
     match Link::ask(directory, &Request::Status) {
         Ok((_, Order::Members(members))) => Ok(Some(members)),
@@ -131,7 +135,8 @@ pub(crate) fn members(directory: &Path) -> Result<Option<Vec<Member>>> {
     }
 }
 
-/// The settings that the files of the writer or the standby have changed, and that need a restart. None if it does not tell.
+/// Returns the settings that were changed in the writer's or standby's files and need a restart. Empty if it does not
+/// respond.
 pub(crate) fn pending_restart(directory: &Path) -> Vec<String> {
     let request = crate::instance::checks::Request::PendingRestart;
     Recipient::Checker
@@ -140,7 +145,7 @@ pub(crate) fn pending_restart(directory: &Path) -> Vec<String> {
         .unwrap_or_default()
 }
 
-/// Whether the writer runs in this directory, and has a reader.
+/// Returns whether the writer runs in this directory and has a reader.
 pub(crate) fn can_hand_over(directory: &Path) -> Result<bool> {
     let (machine, members) = (Machine::read(directory)?, members(directory)?.unwrap_or_default());
     let is_here = |member: &Member| machine.as_ref().is_none_or(|machine| machine.id == member.id);
@@ -148,13 +153,13 @@ pub(crate) fn can_hand_over(directory: &Path) -> Result<bool> {
         && members.iter().any(|member| member.role == Role::Reader))
 }
 
-/// Makes a reader the writer. Returns the new writer when it serves.
+/// Promotes a reader to writer. Returns the new writer once it is serving clients.
 pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member> {
     Command::Failover { to }.run(directory)
 }
 
 fn failover_here(directory: &Path, to: Option<u16>) -> Result<Member> {
-    // A router that hangs would carry the request out whenever it goes on.
+    // Check first that the router responds. A hung router would execute the request whenever it resumed.
     members(directory)?;
     let warmed = warming::ask(directory, to).ok();
     match Link::ask(directory, &Request::Failover { to: to.or(warmed) })?.1 {
@@ -164,13 +169,13 @@ fn failover_here(directory: &Path, to: Option<u16>) -> Result<Member> {
     }
 }
 
-/// Connects to a socket in the directory of an instance's machine, or of the writer's. If another machine has no such socket,
-/// the stream ends at once.
+/// Connects to a socket in the data directory on an instance's machine (the writer's for `None`). If that is another
+/// machine and it has no such socket, the stream ends at once.
 pub(crate) fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<UnixStream> {
     dial_other_machine(directory, instance, socket)?.map_or_else(|| requests::connect(directory, socket), Ok)
 }
 
-/// Nothing if the socket is on this machine.
+/// Connects to the socket through the router. Returns `None` if the socket is on this machine.
 fn dial_other_machine(
     directory: &Path,
     instance: Option<u16>,
@@ -183,7 +188,8 @@ fn dial_other_machine(
     };
     let (ours, theirs) = UnixStream::pair()?;
     link.send(&Request::Dial { instance, socket: socket.into() }, &[theirs.into()])?;
-    // A router of release 0.2.0 does not know that request. It closes the link, or answers only this one.
+    // A router of release 0.2.0 does not recognise `Dial`. It closes the link, or responds only to this `Status`
+    // request.
     match link.send(&Request::Status, &[]).and_then(|()| link.receive()) {
         Ok((Order::Dialed { is_local: false }, _)) => Ok(Some(ours)),
         Ok((Order::Refused(reason), _)) => Err(io::Error::other(reason)),
@@ -192,7 +198,7 @@ fn dial_other_machine(
     }
 }
 
-/// Has an instance begin to start again. Its sessions wait for it.
+/// Makes an instance begin a restart. Its sessions wait for it to come back.
 pub(crate) fn restart_instance(directory: &Path, id: u16) -> Result<()> {
     Command::Restart { id }.run(directory)
 }

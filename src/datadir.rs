@@ -1,4 +1,4 @@
-//! A member's directory: its format, configuration and keys, which cluster it belongs to, and the sockets in it.
+//! A member's data directory: its format, configuration, keys, cluster membership and sockets.
 
 pub(crate) mod admission;
 mod cgroup;

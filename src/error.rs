@@ -1,4 +1,4 @@
-//! The binary's one error type. Its text is the line that the user sees.
+//! The binary's single error type. Its text is the message that the user sees.
 
 use redoubt_archive::{ArchiveError, Position};
 use redoubt_client::{MetadataError, OpenError};
@@ -10,16 +10,17 @@ use std::path::{Path, PathBuf};
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why a command or a member has failed. What a caller has to tell apart gets a variant of its own.
+/// Why a command or a member has failed. Cases that callers must distinguish have their own variants.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// An option, a file or the state of the cluster does not allow the request. Only a person can act on the reason.
+    /// An option, a file or the state of the cluster does not allow the request. The reason is meant for a person, not
+    /// for code.
     #[error("{0}")]
     Refused(String),
-    /// The process that would answer does not run, or cannot be reached. A later attempt may succeed.
+    /// The process that would handle the request is not running or is unreachable. A later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
-    /// The process runs, but a request has timed out.
+    /// The process is running, but a request to it has timed out.
     #[error("{0} does not answer; its process hangs or is suspended")]
     NoAnswer(&'static str),
     #[error("{}", not_running(name, directory, source))]
@@ -54,10 +55,10 @@ pub(crate) enum Error {
     NoReader,
     #[error("the new binary has {installed}, and the cluster {running}; stop it to upgrade")]
     OtherFormats { installed: String, running: String },
-    /// Why a standby may lack commits of its primary.
+    /// A standby may be missing commits of its primary, for the wrapped reason.
     #[error("{0}; --allow-data-loss promotes with what has arrived")]
     MayLoseData(Box<Error>),
-    /// The volume has pages of two moments. It was whole at `origin`.
+    /// The volume has pages from two points in time. It was last consistent at `origin`.
     #[error("the backtrack is unfinished; run it again, or undo it with --lsn {}: {source}", Position(*origin))]
     BacktrackUnfinished { origin: Lsn, source: Box<Error> },
     #[error("archive \"{0}\" is damaged")]
@@ -68,7 +69,7 @@ pub(crate) enum Error {
     Answered(#[from] Failure),
     #[error("could not start threads: {0}")]
     Threads(io::Error),
-    /// See [`Context`].
+    /// An error with a description of what was being done. See [`Context`].
     #[error("{context}: {source}")]
     Context { context: String, source: Box<Error> },
     #[error("{}", .0.message())]
@@ -101,7 +102,8 @@ pub(crate) enum Error {
     Volume(#[from] redoubt_client::VolumeError),
 }
 
-/// What can be done about an error. The numbers are those of `--detailed-exit-codes`.
+/// The category of an error, which indicates how to react to it. The numbers are the exit codes of
+/// `--detailed-exit-codes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Class {
     Unavailable = 10,
@@ -115,13 +117,13 @@ pub(crate) enum Class {
     Other = 1,
 }
 
-/// An error on its way from one process to another.
+/// An error in the serialisable form that is sent between processes.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
 #[serde(untagged)]
 pub(crate) enum Failure {
     #[error("{message}")]
     Classified { class: Class, message: String },
-    /// Also all that release 0.2.0 sends.
+    /// An unclassified error. Release 0.2.0 sends all errors in this form.
     #[error("{0}")]
     Other(String),
 }
@@ -131,7 +133,7 @@ impl Error {
         Self::Unavailable(format!("no server is running in \"{}\"", directory.display()))
     }
 
-    /// For a request to `process` that failed after connecting, or timed out.
+    /// Returns the error for a request to `process` that failed after connecting, or timed out.
     pub(crate) fn unanswered(process: &'static str, error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Self::NoAnswer(process),
@@ -139,7 +141,7 @@ impl Error {
         }
     }
 
-    /// For a failure to connect to the socket of `name`.
+    /// Returns the error for a failure to connect to the socket of `name`.
     pub(crate) fn not_connected(name: &'static str, directory: &Path, source: io::Error) -> Self {
         match source.kind() {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Self::NoAnswer("the server"),
@@ -147,7 +149,7 @@ impl Error {
         }
     }
 
-    /// The error without its contexts.
+    /// Returns the underlying error, without any context wrappers.
     pub(crate) fn cause(&self) -> &Self {
         match self {
             Self::Context { source, .. } => source.cause(),
@@ -199,7 +201,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// Parsers give their reasons as text.
+/// Parsers report their errors as strings.
 impl From<String> for Error {
     fn from(reason: String) -> Self {
         Self::Refused(reason)
@@ -212,7 +214,7 @@ impl From<&str> for Error {
     }
 }
 
-/// Says what was being done when an error arose, and keeps the error as the source.
+/// Adds a description of what was being done when an error occurred, and keeps the error as the source.
 pub(crate) trait Context<T> {
     fn context(self, context: impl ToString) -> Result<T>;
 }
@@ -223,7 +225,7 @@ impl<T, E: Into<Error>> Context<T> for Result<T, E> {
     }
 }
 
-/// That a socket is missing, or left over, says no more than that its process does not run.
+/// Formats the message for a failed connection. A missing or stale socket only means that its process is not running.
 fn not_running(name: &str, directory: &Path, source: &io::Error) -> String {
     let directory = directory.display();
     match source.kind() {

@@ -1,4 +1,4 @@
-//! Moving a live PostgreSQL database in, as a client of both servers (`src/import/README.md`).
+//! Migrates a live PostgreSQL database into a cluster, as a client of both servers (`src/import/README.md`).
 
 mod check;
 pub(crate) mod connection;
@@ -37,16 +37,16 @@ use settings::{Environment, Settings};
 use std::path::PathBuf;
 use tables::Table;
 
-/// What the command line says.
+/// The import's command-line options.
 pub(crate) struct Options {
     pub source: ConnectionInfo,
     pub target: ConnectionInfo,
-    /// How the target reaches the source.
+    /// The connection with which the target's subscription reaches the source.
     pub subscription: ConnectionInfo,
-    /// How the source reaches the target.
+    /// The connection with which the source reaches the target, for reverse replication.
     pub way_back: ConnectionInfo,
     pub keeps_way_back: bool,
-    /// The servers are exchanged: `source` is the cluster.
+    /// Whether the servers' roles are swapped, so that `source` is the cluster.
     pub is_reversed: bool,
     pub recopies: bool,
     pub jobs: usize,
@@ -70,31 +70,31 @@ impl Options {
         }
     }
 
-    /// What the command line calls `source` and `target`.
+    /// Returns the names by which the user knows `source` and `target`.
     fn sides(&self) -> [&'static str; 2] {
         if self.is_reversed { ["target", "source"] } else { ["source", "target"] }
     }
 }
 
-/// What `--abort` has found to give up.
+/// What `--abort` has aborted.
 pub(crate) enum GivenUp {
     Import,
     WayBack,
 }
 
-/// One run of the command. No other run works on the same target database meanwhile.
+/// One run of the import command. No other run can work on the same target database at the same time.
 struct Import<'a> {
     options: &'a Options,
     source: Connection,
     target: Connection,
     journal: Journal,
-    /// The source database's.
+    /// The source database's settings.
     settings: Settings,
-    /// Those settings on the target.
+    /// The source database's settings, as applied on the target.
     environment: Environment,
 }
 
-/// Begins or resumes an import, and returns when the target has caught up with the source.
+/// Starts or resumes an import, and returns when the target has caught up with the source.
 pub(crate) fn follow(options: &Options) -> Result<()> {
     let (mut import, schema) = Import::open(options)?;
     if import.journal.phase() == Phase::Verified {
@@ -103,7 +103,7 @@ pub(crate) fn follow(options: &Options) -> Result<()> {
     import.follow(&schema).map(drop)
 }
 
-/// Finishes an import.
+/// Finishes an import with the cutover.
 pub(crate) fn cut_over(options: &Options) -> Result<cutover::Verified> {
     if options.keeps_way_back
         && let Some(verified) = add_way_back(options)?
@@ -121,13 +121,14 @@ pub(crate) fn cut_over(options: &Options) -> Result<cutover::Verified> {
     if options.keeps_way_back {
         report.lines.extend(import.open_way_back(&schema)?);
     }
-    // An event trigger that logs the cleaning up would change rows that have been compared.
+    // An event trigger that logs the cleanup would change rows that have already been compared.
     import.source.silence_triggers()?;
     import.clean_up(&schema.pending(&import.journal, Stage::EventTrigger..))?;
     Ok(compared.summary(report))
 }
 
-/// Opens the way back after a cutover that had none. Nothing if the cutover is still to come.
+/// Sets up reverse replication after a cutover that was done without it. Returns `None` if the cutover has not happened
+/// yet.
 fn add_way_back(options: &Options) -> Result<Option<cutover::Verified>> {
     let (mut target, exists) = database::connect(options)?;
     jobs::lock_out_other_runs(&mut target)?;
@@ -142,14 +143,14 @@ fn add_way_back(options: &Options) -> Result<Option<cutover::Verified>> {
     import.verify_again(&schema).context("the target database is neither empty nor the source's copy")?;
     let mut report = import.new_report(&schema);
     report.lines.extend(import.open_way_back(&schema)?);
-    // The cluster may be in use, and the slot lacks what was written before it was made.
+    // The cluster may be in use, and the slot lacks the changes made before it was created.
     let compared = import
         .verify_again(&schema)
         .context("the way back is open, but may lack rows until --go-back --recopy; --abort closes it")?;
     Ok(Some(compared.summary(report)))
 }
 
-/// Removes what an import or its way back has set up on both servers.
+/// Removes everything that an import or its reverse replication has set up on both servers.
 pub(crate) fn abort(options: &Options) -> Result<GivenUp> {
     let (mut source, mut target) = (Connection::source(options)?, Connection::target(options)?);
     jobs::lock_out_other_runs(&mut target)?;
@@ -177,7 +178,7 @@ impl<'a> Import<'a> {
         Ok(Import { options, source, target, journal, settings, environment })
     }
 
-    /// Changes nothing until both servers have passed the checks.
+    /// Connects to both servers and opens or creates the journal. Changes nothing until both have passed the checks.
     fn open(options: &'a Options) -> Result<(Self, Schema)> {
         let mut source = Connection::source(options)?;
         let (mut target, exists) = database::connect(options)?;
@@ -218,7 +219,7 @@ impl<'a> Import<'a> {
         if !is_following {
             tracing::info!("creating roles and the schema");
         }
-        // Of what was added meanwhile, all that depends on rows waits for the cutover.
+        // Of the objects added since the import began, those that depend on rows are deferred until the cutover.
         let last_stage = if is_following { Stage::Definition } else { Stage::Attachment };
         self.create(&schema.pending(&self.journal, ..=last_stage))?;
         // A setting may name an object, such as a text search configuration.
@@ -233,7 +234,7 @@ impl<'a> Import<'a> {
         }
         large_objects::copy_ahead(self.options, &mut self.source)?;
         self.create_indexes(schema, &tables)?;
-        // Tables of different snapshots agree with each other only now.
+        // Tables copied under different snapshots are consistent with each other only after this catch-up.
         self.catch_up(schema, &tables)?;
         let constraints = schema.early_constraints(&mut self.source, &self.journal, &tables)?;
         if !constraints.is_empty() {
@@ -253,12 +254,13 @@ impl<'a> Import<'a> {
         self.reread_journal()
     }
 
-    /// Runs statements under a savepoint and the database's settings.
+    /// Runs statements under a savepoint, with the source database's settings.
     fn try_to_load(&mut self, sql: &str) -> Result<Result<()>> {
         self.target.savepoint(|target| self.environment.load(target, |target| target.run(sql)))
     }
 
-    /// One job has all indexes of a table, because constraints lock it exclusively.
+    /// Creates the indexes in parallel. One job creates all indexes of a table, because adding a constraint locks the
+    /// table exclusively.
     fn create_indexes(&mut self, schema: &Schema, tables: &[Table]) -> Result<()> {
         let (mut indexes, environment) = (schema.pending_indexes(&self.journal), &self.environment);
         let work: Vec<_> =
@@ -275,11 +277,12 @@ impl<'a> Import<'a> {
                 table.analyze(&mut job.target, environment)
             },
         )?;
-        // Those of partitioned tables and materialized views have no rows to read.
+        // The indexes of partitioned tables and materialized views have no rows to read.
         self.create(&indexes.into_values().flatten().collect::<Vec<_>>())
     }
 
-    /// The journal goes last, so that an interrupted run can be repeated.
+    /// Removes the replication objects and the journal. The journal is dropped last, so that an interrupted run can be
+    /// repeated.
     fn clean_up(&mut self, event_triggers: &[&Entry]) -> Result<()> {
         if self.is_subscribed()? {
             self.set_enabled(false)?;
@@ -294,7 +297,7 @@ impl<'a> Import<'a> {
     }
 }
 
-/// Logs the notes.
+/// Fails if any finding is a problem. Otherwise logs the findings.
 fn refuse_problems(findings: Vec<Finding>) -> Result<()> {
     let (problems, notes): (Vec<_>, Vec<_>) = findings.into_iter().partition(Finding::is_problem);
     if !problems.is_empty() {
@@ -304,7 +307,7 @@ fn refuse_problems(findings: Vec<Finding>) -> Result<()> {
     Ok(())
 }
 
-/// A reason with a list below it.
+/// Returns an error with a reason, followed by a list of items.
 fn refusal(reason: &str, items: impl IntoIterator<Item = impl std::fmt::Display>) -> Error {
     Error::Refused(items.into_iter().fold(format!("{reason}:"), |text, item| format!("{text}\n  {item}")))
 }

@@ -1,4 +1,5 @@
-//! The parts of one running member: server, storage, caches, capacity, metrics. They know nothing of roles or archives.
+//! The components of one running member: server, storage, caches, capacity and metrics. They do not depend on roles or
+//! archives.
 
 pub(crate) mod caches;
 pub(crate) mod capacity;

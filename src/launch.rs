@@ -1,4 +1,4 @@
-//! Starting and supervising members. [`start`] alone decides what `redoubt start` runs.
+//! Starts and supervises members. Only [`start`] decides what `redoubt start` runs.
 
 mod init;
 pub(crate) mod node;
@@ -19,7 +19,7 @@ use crate::error::Result;
 use crate::signals;
 use redoubt_quic::MemberName;
 
-/// Runs all that a directory holds, or `only` one member of a cluster of processes, until it is told to stop.
+/// Runs all members of a directory, or `only` one member of a multi-process cluster, until it is signalled to stop.
 pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) -> Result<()> {
     init::leave_process_1()?;
     signals::allow_stop_while_starting();
@@ -50,7 +50,7 @@ pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) 
     })
 }
 
-/// Runs an instance in the role that its router gives it.
+/// Runs an instance in the role that its router assigns.
 pub(crate) fn instance(options: &cluster::InstanceOptions) -> Result<()> {
     signals::allow_stop_while_starting();
     cluster::run_instance(options, admin::SERVICES)

@@ -1,4 +1,4 @@
-//! All of the binary but its `main`. `ARCHITECTURE.md` gives the order of its layers.
+//! The whole `redoubt` binary except its `main`. `ARCHITECTURE.md` describes the order of its layers.
 
 mod admin;
 mod backup;
@@ -13,7 +13,7 @@ mod program;
 mod progress;
 mod signals;
 
-/// Runs the process's command line. `version` is what `--version` prints and members compare.
+/// Runs the process's command line. `version` is the version that `--version` prints and that members compare.
 pub fn run(version: &'static str) -> std::process::ExitCode {
     let hangups = signals::BlockedHangups::new();
     program::set_version(version);

@@ -1,7 +1,7 @@
-//! `redoubt`: the one binary. Only this file knows the commit, so a commit compiles nothing else again.
+//! The `redoubt` binary. Only this file embeds the commit hash, so a new commit recompiles nothing else.
 
-/// Pages and answers are allocated by one thread and freed by another. The C library's allocator kept 400 MiB for what
-/// takes 170 in this one.
+/// jemalloc is used because pages and responses are allocated by one thread and freed by another. The C library's
+/// allocator retained 400 MiB where jemalloc needs 170.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -1,4 +1,4 @@
-//! This program: its version, its file, and starting it again in the same process.
+//! The running program: its version, the path of its binary, and re-executing it in the same process.
 
 use crate::error::Result;
 use parking_lot::Mutex;
@@ -10,24 +10,24 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, OnceLock};
 
 static VERSION: OnceLock<&str> = OnceLock::new();
-/// Set in the environment of a process that has started itself again.
+/// The environment variable that is set in a process that has re-executed itself.
 const RESTARTED: &str = "REDOUBT_RESTARTED";
 
 pub(crate) fn set_version(version: &'static str) {
     VERSION.set(version).expect("a process runs one command line");
 }
 
-/// The release and its commit. Unit tests have no commit.
+/// Returns the release and its commit hash. Unit tests have no commit hash.
 pub(crate) fn version() -> &'static str {
     VERSION.get().copied().unwrap_or(env!("CARGO_PKG_VERSION"))
 }
 
-/// Replaces this process by a new run of its command line. Returns only if that fails.
+/// Re-executes this process with the same command line. Returns only on failure.
 pub(crate) fn start_again() -> Result<()> {
     start_again_reading(Stdio::inherit())
 }
 
-/// The same with another standard input.
+/// Like [`re_exec`], with a different standard input.
 pub(crate) fn start_again_reading(input: Stdio) -> Result<()> {
     let mut next_run = Command::new(binary()?);
     crate::signals::pass_on(&mut next_run)?;
@@ -36,21 +36,22 @@ pub(crate) fn start_again_reading(input: Stdio) -> Result<()> {
     Err(format!("could not start again: {error}").into())
 }
 
-/// Every connection is a descriptor of this one process, and the usual soft limit is 1,024.
+/// Raises the open file limit to its maximum. Every connection is a descriptor of this one process, and the usual soft
+/// limit is 1,024.
 pub(crate) fn raise_open_file_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let _keeps_the_old_limit = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
-/// The bytes that `ulimit -d` and `ulimit -v` allow.
+/// Returns the limits of `ulimit -d` and `ulimit -v`, in bytes.
 pub(crate) fn mapping_limits() -> [Option<u64>; 2] {
     [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current)
 }
 
 /// Keeps statements within the [`mapping_limits`], if there are any.
 ///
-/// jemalloc keeps freed memory mapped, and the C library maps 64 MB for each of many threads. Both read their options before
-/// `main`, so the process replaces itself once.
+/// jemalloc keeps freed memory mapped, and the C library maps 64 MB for each of many threads. Both read their options
+/// before `main`, so the process re-executes itself once to change them.
 pub(crate) fn heed_mapping_limits() {
     const OPTIONS: &str = "_RJEM_MALLOC_CONF";
     const UNMAP: &str = "retain:false";
@@ -67,18 +68,19 @@ pub(crate) fn heed_mapping_limits() {
     }
 }
 
-/// Whether this run has come from [`start_again`].
+/// Returns whether this process was restarted by [`re_exec`].
 pub(crate) fn is_restarted() -> bool {
     std::env::var_os(RESTARTED).is_some()
 }
 
-/// Tells this run from the others of its process.
+/// Returns the run ID: a random number that distinguishes this execution of the program from others in the same
+/// process.
 pub(crate) fn run() -> u64 {
     static RUN: OnceLock<u64> = OnceLock::new();
     *RUN.get_or_init(|| RandomState::new().hash_one(()))
 }
 
-/// Where this program was at the first call. Later the file may have been replaced.
+/// Returns the path of this program's binary as of the first call. The file may be replaced later.
 pub(crate) fn binary() -> Result<PathBuf> {
     static BINARY: OnceLock<Option<PathBuf>> = OnceLock::new();
     // A chroot may have no /proc.
@@ -86,7 +88,7 @@ pub(crate) fn binary() -> Result<PathBuf> {
     Ok(BINARY.get_or_init(find).clone().ok_or("this program cannot be found")?)
 }
 
-/// Does `work` on a thread of its own, or on the caller's if the system refuses one.
+/// Runs `work` on a new thread, or on the calling thread if a new one cannot be created.
 pub(crate) fn spawn_or_run(name: &str, work: impl FnOnce() + Send + 'static) {
     let work = Arc::new(Mutex::new(Some(work)));
     let run = move || work.lock().take().map(|work| work());
@@ -95,7 +97,7 @@ pub(crate) fn spawn_or_run(name: &str, work: impl FnOnce() + Send + 'static) {
     }
 }
 
-/// An argument as a shell takes it.
+/// Quotes an argument for a shell, if it needs quoting.
 pub(crate) fn quoted(argument: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
     if !argument.is_empty() && argument.chars().all(plain) {

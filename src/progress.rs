@@ -1,4 +1,5 @@
-//! How far long work has come. As with the log, the work reports and the command line decides what is shown.
+//! Progress reporting for long operations. As with logging, the operation reports and the command line decides what is
+//! shown.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -6,20 +7,22 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// For tests: names a directory in which [`step`] reports, and looks whether to wait.
+/// For tests: the environment variable that names a directory in which [`step`] records steps and checks whether to
+/// wait.
 const STEPS_VARIABLE: &str = "REDOUBT_TEST_STEPS";
 
-/// Makes a display with a label. It is told how much of how much is done, and ends when it is dropped.
+/// Creates a progress display with a label. The result is called with the amount done and the total, and the display
+/// ends when it is dropped.
 pub(crate) type Display = fn(&str) -> Box<dyn FnMut(u64, u64)>;
 
 static DISPLAY: OnceLock<Display> = OnceLock::new();
 
-/// The first call counts.
+/// Sets how progress is displayed. Only the first call has an effect.
 pub(crate) fn set_display(display: Display) {
     DISPLAY.get_or_init(|| display);
 }
 
-/// Runs `work`, which tells how much of how much it has done.
+/// Runs `work`, passing it a callback to report the amount done and the total.
 pub(crate) fn show<T>(label: &str, work: impl FnOnce(&mut dyn FnMut(u64, u64)) -> T) -> T {
     match DISPLAY.get() {
         Some(display) => work(&mut *display(label)),
@@ -27,11 +30,11 @@ pub(crate) fn show<T>(label: &str, work: impl FnOnce(&mut dyn FnMut(u64, u64)) -
     }
 }
 
-/// Names a state that work of many steps has reached. From each it can be finished or undone, also after a kill or with a full
-/// disk; `conformance/tests/faults/steps.rs` tries them all.
+/// Marks a named intermediate state of a multi-step operation. From each such state the operation can be finished or
+/// undone, even after a kill or on a full disk; `conformance/tests/faults/steps.rs` tests them all.
 ///
-/// In a test's directory, the name is added to the file `passed`. If there is a file of that name, it is renamed to `waiting`,
-/// and this thread waits until it is gone.
+/// In a test's directory, the name is appended to the file `passed`. If a file with the step's name exists, it is
+/// renamed to `waiting`, and this thread waits until it is removed.
 pub(crate) fn step(name: &str) {
     let Some(dir) = std::env::var_os(STEPS_VARIABLE).map(PathBuf::from) else { return };
     let (passed, waiting) =

@@ -1,8 +1,8 @@
-//! Signals. A member stops at SIGINT, at SIGTERM, and, if another process owns it, when that process has gone.
+//! Signal handling. A member stops on SIGINT or SIGTERM and, if it is supervised, when its supervisor exits.
 //!
-//! SIGHUP asks for a reload, and never ends a member. Its handler is installed first, and sets a flag that stays until the
-//! member is ready to reload. A new program has no handler yet, so SIGHUP is blocked when one is started: the kernel keeps the
-//! signal pending until [`accept_hangups`].
+//! SIGHUP requests a reload, and never terminates a member. Its handler is installed first, and sets a flag that stays
+//! set until the member is ready to reload. A newly executed program has no handler yet, so SIGHUP is blocked when one
+//! is started: the kernel keeps the signal pending until [`unblock_sighup`].
 
 use nix::sys::signal::{self as nix_signal, SigSet};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
@@ -17,7 +17,8 @@ use tokio::sync::{Notify, oneshot};
 
 static STOP: Notify = Notify::const_new();
 static REPLACED_INPUT: OnceLock<OwnedFd> = OnceLock::new();
-/// Whether SIGINT or SIGTERM has come. Once they have had a listener, they no longer end the process by themselves.
+/// Whether SIGINT or SIGTERM has been received. Once they have had a listener, they no longer terminate the process by
+/// default.
 static IS_SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     let is_signalled = Arc::default();
     for number in [SIGINT, SIGTERM] {
@@ -26,13 +27,13 @@ static IS_SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     is_signalled
 });
 
-/// Whether a SIGHUP has come that no reload has answered yet.
+/// Whether a SIGHUP has been received that no reload has handled yet.
 static IS_RELOAD_DUE: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     let is_due = Arc::default();
     flag::register(SIGHUP, Arc::clone(&is_due)).expect("this signal can be caught");
     is_due
 });
-/// While it is set, SIGINT and SIGTERM end the process at once, with exit code 0.
+/// While this is set, SIGINT and SIGTERM terminate the process at once, with exit code 0.
 static IS_STARTING: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     let is_starting = Arc::new(AtomicBool::new(true));
     for number in [SIGINT, SIGTERM] {
@@ -42,7 +43,7 @@ static IS_STARTING: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     is_starting
 });
 
-/// Blocks SIGHUP in this thread, and in the programs that it starts, until it is dropped.
+/// A guard that blocks SIGHUP in this thread, and in the programs that it starts, until it is dropped.
 pub(crate) struct BlockedHangups(());
 
 impl BlockedHangups {
@@ -58,7 +59,7 @@ impl Drop for BlockedHangups {
     }
 }
 
-/// Unblocks SIGHUP. From now on it asks a member for a reload, and ends any other command.
+/// Unblocks SIGHUP. From now on it makes a member reload, and terminates any other command.
 pub(crate) fn accept_hangups(blocked: BlockedHangups, is_member: bool) {
     if is_member {
         LazyLock::force(&IS_RELOAD_DUE);
@@ -66,7 +67,7 @@ pub(crate) fn accept_hangups(blocked: BlockedHangups, is_member: bool) {
     drop(blocked);
 }
 
-/// For a process that is about to start itself again: leaves a reload that is due, or comes meanwhile, to the next run.
+/// Called before a re-exec: leaves a pending reload, or one requested in the meantime, to the new program.
 pub(crate) fn pass_reload_on() -> BlockedHangups {
     let blocked = BlockedHangups::new();
     if take_reload() {
@@ -75,18 +76,18 @@ pub(crate) fn pass_reload_on() -> BlockedHangups {
     blocked
 }
 
-/// Asks this process for a reload, as SIGHUP does.
+/// Requests a reload of this process, as SIGHUP does.
 pub(crate) fn request_reload() {
     LazyLock::force(&IS_RELOAD_DUE);
     nix_signal::raise(nix_signal::SIGHUP).expect("the signal is valid");
 }
 
-/// Whether a reload was asked for since the last call.
+/// Returns whether a reload has been requested since the last call.
 pub(crate) fn take_reload() -> bool {
     IS_RELOAD_DUE.swap(false, Ordering::SeqCst)
 }
 
-/// Calls `reload` whenever one is due, also for a request from before this call.
+/// Calls `reload` for each reload request, including one made before this call.
 pub(crate) async fn on_reload(mut reload: impl FnMut()) {
     // Handlers run in the order in which they were installed, so the flag is set before the stream wakes this task.
     LazyLock::force(&IS_RELOAD_DUE);
@@ -107,17 +108,18 @@ pub(crate) async fn on_reload(mut reload: impl FnMut()) {
     }
 }
 
-/// Makes SIGINT and SIGTERM a successful stop until [`told_to_stop`] listens. A start may wait without a limit, for etcd or
-/// for nodes, and can be interrupted anywhere. So the process exits at once.
+/// Makes SIGINT and SIGTERM exit the process successfully until [`wait_for_stop_signal`] is listening. Startup may wait
+/// indefinitely, for etcd or for storage nodes, and is safe to interrupt anywhere, so the process exits at once.
 pub(crate) fn allow_stop_while_starting() {
     LazyLock::force(&IS_STARTING);
 }
 
-/// Names a process that was told to stop before it started itself again. Its children inherit the variable, and are not meant.
+/// The environment variable with the PID of a process that was signalled to stop before it re-executed itself. Its
+/// children inherit the variable, and the PID shows that it does not apply to them.
 const STOPPING_PID: &str = "REDOUBT_STOPPING_PID";
 
-/// Passes a SIGINT or SIGTERM on to the next run of this process, which takes over what this one leaves and then stops cleanly.
-/// From here until that run has its handlers, they kill the process.
+/// Forwards a received SIGINT or SIGTERM across a re-exec, so that the new program takes over this one's state and then
+/// stops cleanly. From this call until the new program has installed its handlers, those signals kill the process.
 pub(crate) fn pass_on(next_run: &mut Command) -> std::io::Result<()> {
     for number in [SIGINT, SIGTERM] {
         flag::register_conditional_default(number, Arc::new(AtomicBool::new(true)))?;
@@ -128,27 +130,28 @@ pub(crate) fn pass_on(next_run: &mut Command) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Whether SIGINT or SIGTERM has come, and not only [`stop`].
+/// Returns whether SIGINT or SIGTERM has been received, as opposed to only a call to [`stop`].
 pub(crate) fn is_signalled() -> bool {
     IS_SIGNALLED.load(Ordering::SeqCst)
 }
 
-/// The standard input that the process was first started with.
+/// Returns the standard input that the process was originally started with.
 pub(crate) fn standard_input() -> std::io::Result<OwnedFd> {
     REPLACED_INPUT.get().map_or_else(|| std::io::stdin().as_fd().try_clone_to_owned(), OwnedFd::try_clone)
 }
 
-/// For a process that has started itself again with another.
+/// Records the original standard input, in a process that has re-executed itself with a different one.
 pub(crate) fn replace_standard_input(first: OwnedFd) {
     REPLACED_INPUT.get_or_init(|| first);
 }
 
-/// Tells this process to stop, as SIGTERM does.
+/// Makes this process stop, as SIGTERM does.
 pub(crate) fn stop() {
     STOP.notify_one();
 }
 
-/// Completes at SIGINT or SIGTERM; with `owned`, also when standard input ends, which its owner holds open.
+/// Completes on SIGINT or SIGTERM. With `owned`, it also completes when standard input, which the supervisor holds
+/// open, is closed.
 pub(crate) async fn told_to_stop(owned: bool) {
     let orphaned =
         async move { if owned { standard_input_ends().await } else { std::future::pending().await } };
@@ -173,7 +176,7 @@ pub(crate) async fn told_to_stop(owned: bool) {
     }
 }
 
-/// Calls `then` on a thread of its own when standard input ends.
+/// Calls `then` on a separate thread when standard input is closed.
 pub(crate) fn when_orphaned(then: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
     let mut input = std::fs::File::from(standard_input()?);
     let watch = move || {
@@ -186,7 +189,7 @@ pub(crate) fn when_orphaned(then: impl FnOnce() + Send + 'static) -> std::io::Re
 
 async fn standard_input_ends() {
     let (ended, wait) = oneshot::channel();
-    // Nobody waits any more when the process is ending anyway.
+    // A failed send is harmless: the receiver is gone only when the process is exiting anyway.
     match when_orphaned(move || _ = ended.send(())) {
         Ok(_) => {
             let _ = wait.await;
@@ -195,7 +198,7 @@ async fn standard_input_ends() {
     }
 }
 
-/// Blocks until told to stop.
+/// Blocks until the process is signalled to stop.
 pub(crate) fn wait(owned: bool) {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(told_to_stop(owned)),
@@ -203,7 +206,7 @@ pub(crate) fn wait(owned: bool) {
     }
 }
 
-/// A thread that ends when the process is told to stop.
+/// Spawns a thread that exits when the process is signalled to stop.
 pub(crate) fn watch_for_stop() -> std::io::Result<std::thread::JoinHandle<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     std::thread::Builder::new()

@@ -1,6 +1,6 @@
-//! Base backups and snapshots: what an archive holds, and whether it can be read back.
+//! Base backups and snapshots: creating, listing and verifying them.
 //!
-//! A `place` is a cluster's directory or an archive.
+//! A `place` argument is either a cluster's data directory or the location of an archive.
 
 use crate::admin::status::Status;
 use crate::backup::archiving::{self, Question};
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const FLUSH_LIMIT: Duration = Duration::from_secs(5);
 
-/// The document of `redoubt ctl backup list --json`.
+/// The JSON output of `redoubt ctl backup list --json`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Listing {
     pub(crate) location: String,
@@ -32,11 +32,11 @@ pub(crate) struct Listing {
     #[serde(default)]
     pub(crate) holds: Vec<Hold>,
     pub(crate) archiver: Option<ArchiverStatus>,
-    /// Why the archive lacks commits of its cluster, if that is known.
+    /// Why the archive is missing commits of its cluster, if it is known to.
     pub(crate) warning: Option<String>,
 }
 
-/// Every moment between the two can be restored.
+/// A recovery window: any point in time between `from` and `to` can be restored.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Restorable {
     pub(crate) from: ArchivedMoment,
@@ -51,14 +51,14 @@ pub(crate) struct BaseBackup {
     pub(crate) incremental: bool,
 }
 
-/// A damaged one has no name.
+/// A named restore point. `name` is `None` if its archive object is damaged.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RestorePoint {
     pub(crate) at: ArchivedMoment,
     pub(crate) name: Option<String>,
 }
 
-/// A damaged one has no moment.
+/// A snapshot in the archive. `at` is `None` if the snapshot is damaged.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Snapshot {
     pub(crate) at: Option<ArchivedMoment>,
@@ -66,7 +66,8 @@ pub(crate) struct Snapshot {
     pub(crate) bytes: u64,
 }
 
-/// What a clone on demand keeps from expiring. `clone` is its host and directory, or its cluster, once it is made.
+/// A retention hold, which keeps the objects that an on-demand clone needs from expiring. Once the clone has been
+/// created, `clone` identifies it by host and directory, or by cluster.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Hold {
     pub(crate) id: i64,
@@ -74,31 +75,32 @@ pub(crate) struct Hold {
     pub(crate) clone: Option<String>,
 }
 
-/// The archive is sound if there are no problems and nothing is unverified.
+/// The result of verifying an archive. The archive is valid if `problems` and `unverified` are both empty.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Verified {
     pub(crate) location: String,
     pub(crate) objects: usize,
     pub(crate) snapshots: usize,
     pub(crate) problems: Vec<String>,
-    /// What could not be read, and why.
+    /// The objects that could not be read, each with the reason.
     pub(crate) unverified: Vec<String>,
-    /// As in [`Listing`].
+    /// Same as the `warning` of [`BackupListing`].
     pub(crate) warning: Option<String>,
 }
 
-/// Has the running cluster make a base backup. Returns how far it has archived then.
+/// Makes the running cluster take a base backup. Returns the LSN up to which it has archived by then.
 pub(crate) fn create(place: &str, is_full: bool) -> Result<Position> {
     ask(place, if is_full { &Request::FullBase } else { &Request::Base }).map(Position)
 }
 
-/// Declares the running cluster the primary of its folder, after a copy has claimed that too.
+/// Declares the running cluster the primary of its archive folder, after a copy of the cluster has also claimed that
+/// folder.
 pub(crate) fn claim(place: &str) -> Result<Position> {
     ask(place, &Request::Claim).map(Position)
 }
 
-/// Before an archive is read: a writer that runs may have a second's commits to add. One that cannot is the reason for many
-/// a restore. Returns whether one has.
+/// Makes a running writer archive its latest commits (up to a second's worth) before the archive is read. Returns
+/// whether it did. A failure is only logged, because a broken writer is often the reason for a restore.
 pub(crate) fn flush(place: &str) -> bool {
     let flushed = Recipient::Archiver.ask::<u64>(Path::new(place), &Request::Flush, Some(FLUSH_LIMIT));
     match &flushed {
@@ -108,12 +110,13 @@ pub(crate) fn flush(place: &str) -> bool {
     flushed.is_ok()
 }
 
-/// Has the writer's archiver do something. Returns a position that can be restored then.
+/// Sends a request to the writer's archiver. Returns an LSN that is restorable once the request is done.
 fn ask(place: &str, request: &Request) -> Result<Lsn> {
     Recipient::Archiver.ask(Path::new(place), request, None).map(Lsn::new)
 }
 
-/// Has the writer compare the archive with the volume. This process must find and read the same archive.
+/// Runs a restore test: the writer compares the archive with the volume. Also checks that this process can find and
+/// read the same archive.
 pub(crate) fn drill(place: &str) -> Result<Drilled> {
     let drilled = Recipient::Archiver.ask(Path::new(place), &Question::Drill, None)?;
     check_current(place)?;
@@ -122,7 +125,7 @@ pub(crate) fn drill(place: &str) -> Result<Drilled> {
     Ok(drilled)
 }
 
-/// Fails if a writer runs, and archives to another place than this machine sees.
+/// Fails if a writer is running and the archive that it writes is not the one that this machine sees.
 pub(crate) fn check_current(place: &str) -> Result<()> {
     archive_view::staleness(Path::new(place)).map_or(Ok(()), |stale| Err(stale.into()))
 }
@@ -140,7 +143,7 @@ pub(crate) fn drop_snapshot(place: &str, name: &str) -> Result<()> {
     Ok(archiving::open(place, CatalogSource::Store)?.drop_snapshot(name)?)
 }
 
-/// Deletes an archive. Returns whether there was one.
+/// Deletes an archive. Returns whether it existed.
 pub(crate) fn destroy(place: &str) -> Result<bool> {
     if Mode::of(Path::new(place)).is_some() {
         return Err(format!("\"{place}\" is a cluster's directory; name the archive itself").into());
@@ -151,7 +154,7 @@ pub(crate) fn destroy(place: &str) -> Result<bool> {
     )?)
 }
 
-/// Releases a hold on the archive or on one of its snapshots.
+/// Releases a retention hold on the archive or on one of its snapshots.
 pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
     let archive = archiving::open(place, CatalogSource::Store)?;
     let mut is_released = archive.release_hold(Time(id))?;
@@ -161,8 +164,8 @@ pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
     if is_released { Ok(()) } else { Err(format!("hold {id} does not exist").into()) }
 }
 
-/// Frees what an archive keeps for a clone on several machines: its holds, or the snapshot that was made instead of one.
-/// Returns whether there was any.
+/// Releases what an archive retains for a multi-machine clone: its retention holds, or the snapshot that was created
+/// instead of a hold. Returns whether anything was released.
 pub(crate) fn release_clone(place: &str, name: &str) -> Result<bool> {
     let archive = archiving::open(place, CatalogSource::Store)?;
     let release = |archive: &Archive| -> Result<bool> {

@@ -1,4 +1,4 @@
-//! `redoubt ctl check`: the writer, or a standby, compares indexes and constraints with the rows.
+//! `redoubt ctl check`: makes the writer or a standby verify indexes and constraints against the table rows.
 
 use crate::cluster::Recipient;
 use crate::datadir::topology::Topology;
@@ -9,10 +9,10 @@ use redoubt_session::check::{self, Report};
 use std::path::Path;
 use std::time::Duration;
 
-/// How long the server may take to say how far it is.
+/// How long to wait for the server to report the check's progress.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// From any member's directory.
+/// Runs the check and waits for its report. `dir` may be the data directory of any cluster member.
 pub(crate) fn run(dir: &Path, request: check::Request) -> Result<Report> {
     Topology::of(dir)?;
     let mut request = Request::Start(request);

@@ -1,4 +1,4 @@
-//! Detaching a running clone from its origin.
+//! Detaches a running clone from its origin, the base data that it shares with its parent.
 
 use crate::admin::status::Status;
 use crate::backup::cloning::{LOOK, State, StateStore};
@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use std::path::Path;
 use std::thread;
 
-/// Returns when the volume has all of its pages.
+/// Detaches the clone in `dir`. Returns once its volume has its own copy of every page.
 pub(crate) fn detach(dir: &Path) -> Result<()> {
     let directory = DataDirectory::read(dir)?;
     if Status::ask(&directory)?.standby.is_some() {

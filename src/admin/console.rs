@@ -1,4 +1,4 @@
-//! The console's requests. They go to the same functions as the commands of `redoubt ctl`.
+//! Handles the web console's requests by calling the same functions as the `redoubt ctl` commands.
 
 use crate::admin::backups;
 use crate::admin::status::Status;
@@ -15,8 +15,8 @@ use serde_json::{Value, json, to_value};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// What runs in a process of its own: a failover outlives the instance, a clone opens a second volume, and the archive's
-/// store may hang.
+/// A console request that runs in a separate process, because a failover outlives the instance, a clone opens a second
+/// volume, and the archive's object store may hang.
 #[derive(Serialize, Deserialize)]
 enum Request {
     Backups,
@@ -43,7 +43,7 @@ pub(super) fn operate(dir: &Path, operation: &Operation) -> Result<Value> {
     answer.map_err(Error::from)
 }
 
-/// The other process's part: from the encoded request to the encoded answer.
+/// Runs in the child process: decodes a request, executes it and returns the encoded response.
 pub(crate) fn answer(encoded: &str) -> Result<String> {
     let (place, request): (String, Request) = serde_json::from_str(encoded)?;
     let answer: Answer = carry_out(&place, request).map_err(Failure::from);

@@ -1,4 +1,4 @@
-//! Comparing the storage nodes' copies of pages, and repairing those that differ. The writer does the work.
+//! Compares the storage nodes' copies of pages, and repairs the copies that differ. The writer does the actual work.
 
 use crate::cluster::Recipient;
 use crate::datadir::topology::Topology;
@@ -9,12 +9,14 @@ use crate::progress;
 use serde::de::DeserializeOwned;
 use std::path::Path;
 
-/// Pages in one request that reads or writes their images.
+/// The number of pages in one request that reads or writes page images.
 const IMAGES_AT_ONCE: usize = 64;
-/// Pages in one request for their owners, which reads the catalogs of all databases.
+/// The number of pages in one request for the relations that they belong to. Each such request reads the catalogs of
+/// all databases.
 const OWNERS_AT_ONCE: usize = 16_384;
 
-/// Compares the whole volume, from any member's directory. Nothing for a standby, which has no storage nodes.
+/// Compares the copies of every page of the volume. `dir` may be any member's data directory. Returns `None` for a
+/// standby, which has no storage nodes.
 pub(crate) fn compare(dir: &Path) -> Result<Option<Findings>> {
     Topology::of(dir)?;
     progress::show("comparing copies", |show| {
@@ -32,13 +34,13 @@ pub(crate) fn compare(dir: &Path) -> Result<Option<Findings>> {
     })
 }
 
-/// What each node has of the sorted `pages`.
+/// Returns the details of each node's copy of `pages`, which must be sorted.
 pub(crate) fn evidence(dir: &Path, pages: &[u64], with_items: bool) -> Result<Vec<Evidence>> {
     let mut all: Vec<Evidence> =
         ask_in_batches(dir, "reading copies", pages, |pages| Request::Evidence { pages, with_items })?;
     for batch in all.chunks_mut(OWNERS_AT_ONCE) {
         let request = Request::Owners { pages: batch.iter().map(|evidence| evidence.page).collect() };
-        // The catalogs may be among the damaged pages. The evidence is still wanted then.
+        // The catalogs may be among the damaged pages. The details of the copies are still useful in that case.
         let owners = ask::<Vec<Option<String>>>(dir, request).unwrap_or_else(|error| {
             tracing::warn!(%error, "the tables that the pages belong to are unknown");
             Vec::new()
@@ -48,7 +50,7 @@ pub(crate) fn evidence(dir: &Path, pages: &[u64], with_items: bool) -> Result<Ve
     Ok(all)
 }
 
-/// A page that cannot be repaired does not stop the others.
+/// Repairs `pages`. A failure on one page does not stop the repair of the others.
 pub(crate) fn repair(dir: &Path, pages: &[u64], choice: &Choice) -> Result<Vec<Outcome>> {
     ask_in_batches(dir, "repairing", pages, |pages| Request::Repair { pages, choice: choice.clone() })
 }
@@ -72,7 +74,7 @@ fn ask_in_batches<A: DeserializeOwned>(
 
 fn ask<A: DeserializeOwned>(dir: &Path, request: Request) -> Result<A> {
     Recipient::Checker.ask(dir, &checks::Request::Copies(request), None).map_err(|error| {
-        // That is how a server treats a request that it does not know.
+        // A server closes the connection without a response when it does not recognise the request.
         if error.to_string().starts_with("the server did not answer") {
             return Error::Unavailable(format!(
                 "{error}; a writer of release 0.5.0 or earlier cannot compare copies"

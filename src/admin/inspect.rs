@@ -1,4 +1,4 @@
-//! `redoubt ctl inspect`: what a storage node has on disk, in words. The cluster must not be running.
+//! `redoubt ctl inspect`: prints a storage node's on-disk data in readable form. The cluster must not be running.
 
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::encryption;
@@ -14,20 +14,20 @@ use redoubt_quic::MemberName;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-/// What is to be described.
+/// The page or log range to print.
 #[derive(Clone, Copy)]
 pub(crate) enum Subject {
     Page { page: PageId, at: Option<Lsn> },
     Log { from: Lsn, to: Lsn },
 }
 
-/// What keeps others out while the files are read.
+/// The lock that keeps other processes out while the node's files are read.
 enum Held {
     Directory { _lock: DirectoryLock },
     Member { _lock: MemberLock },
 }
 
-/// Describes what was asked for.
+/// Returns a readable description of the requested page or log range of node `id`.
 pub(crate) fn run(directory: &Path, id: u16, subject: Subject) -> Result<String> {
     let (_held, files) = take(&DataDirectory::read(directory)?, id)?;
     let cipher = encryption::cipher_of(directory)?;
@@ -44,7 +44,7 @@ pub(crate) fn run(directory: &Path, id: u16, subject: Subject) -> Result<String>
         let count = shards.len();
         for (number, shard) in shards.iter_mut().enumerate() {
             match subject {
-                // The last one says why there is no such page.
+                // If no shard has the page, the last one is queried anyway, so that it reports why.
                 Subject::Page { page, .. } if number + 1 < count && !shard.holds(node, page).await? => {}
                 Subject::Page { page, at } => return shard.page(node, page, at).await,
                 Subject::Log { from, to } => {
@@ -58,7 +58,8 @@ pub(crate) fn run(directory: &Path, id: u16, subject: Subject) -> Result<String>
     block_on(read).context(format!("node {id}"))
 }
 
-/// Takes the files of a node for reading: a running server changes them under a reader it does not know of.
+/// Locks a node's files for reading, because a running server would change them during the read. Returns the lock and
+/// their path.
 fn take(directory: &DataDirectory, node: u16) -> Result<(Held, PathBuf)> {
     match directory.topology().mode() {
         Mode::Embedded => {

@@ -1,4 +1,4 @@
-//! Which master keys a directory needs.
+//! Reports which master keys a data directory needs, and rotates its key.
 
 use crate::backup::{cloning, location};
 use crate::datadir::encryption;
@@ -9,13 +9,14 @@ use redoubt_archive::master_keys_in;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The ids of the keys.
+/// The IDs of the master keys that a data directory needs.
 pub(crate) struct KeyStatus {
-    /// That of the directory's data key.
+    /// The master key that encrypts the directory's data key.
     pub(crate) own: String,
-    /// Those of the objects that a clone or a standby has from an archive. Rotation does not change them.
+    /// The master keys of the objects that a clone or a standby has taken from an archive. Key rotation does not change
+    /// them.
     pub(crate) origin: BTreeSet<String>,
-    /// Those of its archive. Nothing if that is not on this machine, and so was not read.
+    /// The master keys of the directory's archive. `None` if the archive is not on this machine and so was not read.
     pub(crate) archive: Option<BTreeSet<String>>,
     pub(crate) is_standby: bool,
 }
@@ -35,7 +36,8 @@ impl KeyStatus {
     }
 }
 
-/// Puts a directory under the first of the master keys. Members that join its cluster need that one from now on.
+/// Re-encrypts a directory's data key with the first master key. Members that join its cluster need that key from now
+/// on.
 pub(crate) fn rotate(dir: &Path) -> Result<KeyStatus> {
     encryption::rotate(dir)?;
     SharedConfig::of(dir)?.synchronise(Scope::Receive)?;

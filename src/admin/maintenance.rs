@@ -1,4 +1,4 @@
-//! Work for which a running cluster is stopped and started again.
+//! Maintenance operations that stop a running cluster and restart it afterwards.
 
 use crate::admin::backups;
 use crate::admin::status::Status;
@@ -20,10 +20,11 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
 
-/// For one of several machines, which may hang and is not needed.
+/// The timeout for the startup dry run of one instance of a multi-machine cluster. That machine may hang, and the
+/// operation can proceed without it.
 const REHEARSAL_LIMIT: Duration = Duration::from_secs(60);
 
-/// Takes a cluster back, or forward again. `overrides` are settings for the storage nodes.
+/// Rewinds a cluster to `target`, or undoes an earlier backtrack. `overrides` are settings for the storage nodes.
 pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[String]) -> Result<Backtracked> {
     let dir = Path::new(place);
     let cluster = Maintenance::of(dir, overrides)?;
@@ -37,11 +38,11 @@ pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[Strin
     branch::check_files(dir).map(|()| done)
 }
 
-/// A cluster whose volume a command is going to write.
+/// A cluster whose volume a maintenance command is about to modify.
 pub(super) struct Maintenance {
     pub(super) directory: DataDirectory,
     pub(super) running: Option<Description>,
-    /// For the storage nodes.
+    /// The settings for the storage nodes.
     pub(super) settings: Settings,
 }
 
@@ -60,7 +61,8 @@ impl Maintenance {
         Ok(Self { directory, running, settings })
     }
 
-    /// Does `work` while no instance runs. `check` comes before any is stopped: a slip in the command costs no session.
+    /// Runs `work` while all instances are stopped. `check` runs before any is stopped, so that a mistake in the
+    /// command ends no sessions.
     pub(super) fn while_stopped<T>(
         &self,
         purpose: Purpose,
@@ -88,23 +90,24 @@ impl Maintenance {
         }
     }
 
-    /// Those of the running server's command line.
+    /// Returns the settings given on the running server's command line.
     pub(super) fn arguments(&self) -> &[String] {
         self.running.as_ref().map_or(&[], |running| &running.settings)
     }
 }
 
-/// A server that waits since an earlier attempt has no socket, and no instance in the metadata.
+/// Returns the PID of a server that is still waiting to start since an earlier attempt. Such a server has no socket,
+/// and no instance in the metadata store.
 fn waiting_server(dir: &Path) -> Option<u32> {
     let server = running::processes(dir).into_iter().find(|process| process.kind == ProcessKind::Server)?;
     Some(server.pid.as_raw_nonzero().get().cast_unsigned())
 }
 
-/// Fails if the server of an instance, or the only one, could not start again.
+/// Fails if the server of `instance` (or the only server, for `None`) would be unable to restart.
 fn rehearse(dir: &Path, instance: Option<u16>) -> Result<()> {
     match Recipient::Owner(instance).ask(dir, &Request::Rehearse, instance.map(|_| REHEARSAL_LIMIT)) {
         Err(error @ Error::NoAnswer(_)) if instance.is_none() => Err(error),
-        // One of an earlier release does not answer.
+        // A server of an earlier release does not respond to this request.
         Err(error) if error.class() == Class::Unavailable => {
             tracing::warn!(%error, "it is unverified that the server can start again");
             Ok(())
@@ -113,7 +116,8 @@ fn rehearse(dir: &Path, instance: Option<u16>) -> Result<()> {
     }
 }
 
-/// The outcome of some work, which is a success only if the cluster has a writer again.
+/// Waits for the cluster to restart, then returns `done`. The result is a success only if the cluster has a writer
+/// again.
 fn once_restarted<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T> {
     let restarted = wait_for_writer(dir, pid);
     if let (Err(_), Err(error)) = (&done, &restarted) {
@@ -122,8 +126,8 @@ fn once_restarted<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T>
     done.and_then(|done| restarted.map(|()| done).context("the volume has been changed"))
 }
 
-/// Does `work` while the instances of all machines are stopped. After the outer error none starts: they could not open half of
-/// a backtrack, and would try for ever.
+/// Reserves the volume, which stops the instances on all machines, and runs `work`. If the outer result is an error,
+/// the instances stay stopped: they could not open a half-backtracked volume, and would retry forever.
 fn while_reserved<T>(
     directory: &DataDirectory,
     purpose: Purpose,
@@ -135,7 +139,7 @@ fn while_reserved<T>(
         return Err("a backtrack is under way or was interrupted; finish or undo it first".into());
     }
     let (reservation, begun) = (Reservation::take(&*metadata, purpose)?, std::time::Instant::now());
-    // A writer that takes longer to notice is fenced, and no other can open the volume.
+    // A writer that takes longer to notice the reservation is fenced, and no other writer can open the volume.
     while begun.elapsed() < 3 * reservation::POLL || owner::is_there(directory.path()) {
         std::thread::park_timeout(LOOK);
     }
@@ -155,7 +159,7 @@ pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::Prom
     Ok(report)
 }
 
-/// Does `work` while a running cluster is stopped. It starts again however that ends.
+/// Stops a running cluster and runs `work`. The cluster restarts whatever the outcome.
 fn while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
     let lock = File::create(directory.join(MAINTENANCE_FILE))?;
     lock.try_lock().map_err(|_| "another backtrack or upgrade is under way")?;
@@ -164,13 +168,13 @@ fn while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
     Ok(work())
 }
 
-/// `pid` is the process that is to start one, if that is on this machine.
+/// Waits until the cluster has a writer. `pid` is the process expected to start it, if that process is on this machine.
 fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
     let lives =
         |pid| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
-    // The directory is read again each time, because a promotion changes what it is.
+    // The directory is re-read each time, because a promotion changes its topology.
     let has_writer = |_awake| Status::of(directory).is_ok_and(|status| status.writer.is_some());
-    // Twice: a process seems dead for a moment when it starts itself again.
+    // Check twice, because a process briefly appears dead while it re-executes itself.
     let has_ended = |pid| {
         !lives(pid) && {
             std::thread::park_timeout(LOOK);
@@ -183,7 +187,8 @@ fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
             pid.is_some_and(has_ended).then(|| Err("the server did not start again; its log says why".into()))
         }
     };
-    // A supervisor may live on while its instance fails again and again, so it counts only until it has a router.
+    // A supervisor may stay alive while its instance keeps failing, so its CPU time counts as progress only until it
+    // has a router.
     let sign = || match Overview::of(directory).ok().and_then(|overview| overview.instances) {
         Some(members) => waiting::starting(&members),
         None => waiting::processor_time(pid?),

@@ -1,7 +1,7 @@
-//! `redoubt upgrade-postgres`: a cluster becomes a later major version of PostgreSQL, in place.
+//! `redoubt upgrade-postgres`: upgrades a cluster in place to a later major version of PostgreSQL.
 //!
-//! The check is the upgrade itself, on a copy of the catalogs in memory. A running cluster is stopped only once that has
-//! succeeded.
+//! The check runs the real upgrade on an in-memory copy of the catalogs. A running cluster is stopped only after that
+//! has succeeded.
 
 use super::maintenance::Maintenance;
 use crate::backup::branch::{self, Source};
@@ -23,15 +23,15 @@ use redoubt_session::settings::{Parameter, Settings};
 use redoubt_version::PostgresVersion;
 use std::path::Path;
 
-/// The least that is taken to be written to the catalogs, compressed.
+/// The minimum estimate of the compressed bytes that an upgrade writes to the catalogs.
 const CATALOG_BYTES: u64 = 4 << 20;
 
-/// What an upgrade or a check has found.
+/// The result of an upgrade or of its check.
 pub(crate) struct Outcome {
     pub(crate) from: PostgresVersion,
-    /// If there are any, nothing was changed.
+    /// The problems that prevent the upgrade. If there are any, nothing was changed.
     pub(crate) blockers: Vec<String>,
-    /// A backtrack to this position undoes the upgrade.
+    /// The LSN before the upgrade. Backtracking to it undoes the upgrade.
     pub(crate) before: Option<Lsn>,
 }
 
@@ -87,7 +87,8 @@ pub(crate) fn run(
     cluster.while_stopped(Purpose::Upgrade, check, work)
 }
 
-/// Whether the cluster's last archive can take the upgrade. One that does not answer may have standbys, so that is an error.
+/// Returns whether the cluster's last archive can record the upgrade. An unreachable archive is an error, because
+/// standbys may be following it.
 fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
     let dir = Path::new(place);
     let Some(folder) = location::last_folder(dir) else { return Ok(false) };
@@ -129,7 +130,7 @@ fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
     let engine = open_engine(volume, &Settings::default())?;
     redoubt_catalog::bootstrap(&engine)?;
     attempt(to, &catalog_copy::prepared_transactions(&engine), || {
-        // What a start would do first. Snapshots see a commit once it is durable.
+        // First do what a normal start would do. Snapshots see a commit only once it is durable.
         let instance = Instance::offline(&engine);
         for step in [Instance::sweep_temporary, Instance::migrate] {
             step(&instance)?;
@@ -140,7 +141,8 @@ fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
     })
 }
 
-/// Calls `change` if there is something to do, on a stack like a session's, which held the definitions when they were made.
+/// Calls `change` if an upgrade is needed and possible. It runs with a session's stack size, which was enough for the
+/// definitions when they were created.
 fn attempt(
     to: PostgresVersion,
     prepared: &[String],

@@ -1,4 +1,4 @@
-//! `redoubt ctl node`: which storage nodes of a cluster on several machines hold segments.
+//! `redoubt ctl node`: manages which storage nodes of a multi-machine cluster store segments.
 
 use crate::datadir::joining::Machine;
 use crate::datadir::members::NodeEntry;
@@ -10,7 +10,7 @@ use redoubt_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
-/// How often `drain` looks how far the writer is.
+/// How often `drain` polls the writer's progress.
 const LOOK: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub(crate) enum State {
     Spare,
 }
 
-/// A member that has joined and was not removed, whether it runs or not.
+/// A member that has joined the cluster and has not been removed, whether or not it is running.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub(crate) enum Registered {
@@ -30,7 +30,8 @@ pub(crate) enum Registered {
 }
 
 impl Registered {
-    /// Writes nothing to the member's directory, so any user who can read that may ask.
+    /// Lists all registered members. Writes nothing to the member's directory, so any user with read access can call
+    /// this.
     pub(crate) fn all(machine: &Machine) -> Result<Vec<Self>> {
         let store = machine.connect()?;
         let (registry, placement) = (Registry::read(&store)?, Placement::read(&store)?);
@@ -52,7 +53,7 @@ pub(crate) struct NodeRow {
     pub(crate) state: State,
 }
 
-/// The storage nodes of a cluster, as its metadata have them.
+/// The storage nodes of a cluster, as recorded in its metadata store.
 pub(crate) struct Nodes {
     machine: Machine,
     store: MirroredMetadata,
@@ -86,7 +87,8 @@ impl Nodes {
     pub(crate) fn add(&self, id: u16) -> Result<()> {
         let NodeRow { entry, state, .. } = self.find(id)?;
         if state != State::Active {
-            // First here, where members keep copies: an opening asks the node even if etcd forgets the next step.
+            // Update the registry first, because members keep copies of it: volume recovery then queries this node even
+            // if etcd loses the next write.
             Registry::change(&self.store, |registry| {
                 registry.never_added.remove(&id);
                 Ok(())
@@ -103,8 +105,8 @@ impl Nodes {
         Ok(())
     }
 
-    /// Returns when the node holds no segment. `report` gets the number that are left whenever it changes.
-    /// Fails if that number stays the same for `limit`. The writer goes on with the drain then.
+    /// Drains a node and waits until it has no segments. Calls `report` whenever the number of remaining segments
+    /// changes. Fails if that number does not change for `limit`; the writer continues the drain regardless.
     pub(crate) fn drain(&self, id: u16, limit: Duration, report: impl Fn(usize)) -> Result<()> {
         let (node, mut said, mut changed) = (NodeId::new(id), None, Instant::now());
         self.begin_drain(id)?;

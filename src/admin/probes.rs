@@ -1,9 +1,9 @@
-//! The probes of load balancers. They ask no other member, so they answer while those hang.
+//! Health probes for load balancers. They contact no other member, so they respond even while other members hang.
 
 use crate::instance::health::{InstanceStatus, Obstacle, Probe};
 use redoubt_session::cluster::Role;
 
-/// Whether an instance can do the work of its role now, and has the role that is asked for.
+/// Checks that an instance can currently perform its role, and that this is the role that the probe asks for.
 pub(super) fn answer(status: &InstanceStatus, probe: Probe) -> Result<(), Obstacle> {
     match (&status.writer, probe) {
         _ if status.is_closed => Err(Obstacle::Closed),

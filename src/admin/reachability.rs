@@ -1,4 +1,4 @@
-//! Which storage nodes answer this machine now. It needs no writer.
+//! Checks which storage nodes are reachable from this machine. This works without a writer.
 
 use crate::datadir::endpoints::Endpoints;
 use crate::datadir::topology::DataDirectory;
@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The nodes that do not complete a handshake, which the threads that serve their segments make.
+/// Returns the nodes that do not complete a handshake in time. A node's handshakes are done by the same threads that
+/// serve its segments.
 pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>> {
     let cluster = directory.cluster()?;
     let own_node = cluster.machine.as_ref().filter(|machine| machine.is_node);
@@ -30,7 +31,8 @@ pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>
     Ok(silent)
 }
 
-/// A command may run where the member's own address is not: outside its container, say.
+/// Node addresses with a wildcard source address. A command may run where the member's own address is not available,
+/// such as outside its container.
 struct FromAnywhere(Arc<Endpoints>);
 
 impl Addresses for FromAnywhere {

@@ -1,4 +1,4 @@
-//! `redoubt stop` and `reload`: signals to the processes that run in a directory.
+//! `redoubt stop` and `reload`: sends signals to the processes that run in a data directory.
 
 use crate::admin::status::Status;
 use crate::datadir::directory::{self, Found, Mode};
@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Stops all that runs in a directory, also what was started by hand.
-/// Even without `waits`, it waits for a process that needs one of those that are signalled later.
+/// Stops all processes of a directory, including those started by hand. Even if `waits` is false, it waits for each
+/// process that depends on one that is signalled later.
 pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration) -> Result<()> {
     let (mut processes, begun) = (find(dir)?, Instant::now());
     leave_writer_to_server(dir, &mut processes);
@@ -47,7 +47,8 @@ pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration)
     Ok(())
 }
 
-/// An added instance that is the writer is stopped by `redoubt start`. Before that, it would resign and expect a successor.
+/// Leaves it to `redoubt start` to stop a manually added instance that is now the writer. If that instance were stopped
+/// earlier, it would resign and expect a successor.
 fn leave_writer_to_server(dir: &Path, processes: &mut [Process]) {
     if processes.iter().any(|process| process.kind == ProcessKind::Server) {
         let writers = running::processes(&dir.join(MemberName::Writer.to_string()));
@@ -60,15 +61,15 @@ fn leave_writer_to_server(dir: &Path, processes: &mut [Process]) {
     }
 }
 
-/// Has the instances read their configuration again. Fails if the directory's files do not load.
-/// `limit` is how long it waits for a server that is starting.
+/// Makes the instances reload their configuration. Fails if the directory's configuration files do not load. `limit` is
+/// how long to wait for a server that is still starting.
 pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
     let (mut servers, begun) = (find(dir)?, Instant::now());
     servers.retain(|process| process.kind <= ProcessKind::Server);
     if servers.is_empty() {
         return Err("only storage nodes run here, and they read their settings when they start".into());
     }
-    // The signal would kill a server of 0.5.0 or earlier that is still starting.
+    // The signal would kill a server of release 0.5.0 or earlier that is still starting.
     while !servers.iter().all(|server| server.catches(Signal::HUP)) {
         if begun.elapsed() > limit {
             return Err(Error::Unavailable(
@@ -87,7 +88,8 @@ pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
     Ok(())
 }
 
-/// What a reload would give the directory's server, if one runs. Only for commands: it sets the process's PostgreSQL version.
+/// Returns the settings that the directory's server would have after a reload, or `None` if no server is running. Only
+/// for command-line use, because it sets this process's PostgreSQL version.
 pub(super) fn load_settings(dir: &Path, status: &Status) -> Result<Option<Settings>> {
     let server = running::processes(dir).into_iter().rfind(|process| process.kind <= ProcessKind::Server);
     let Some(server) = server else { return Ok(None) };
@@ -98,7 +100,7 @@ pub(super) fn load_settings(dir: &Path, status: &Status) -> Result<Option<Settin
     };
     match status.any_writer().and_then(|writer| PostgresVersion::from_major(writer.postgres_version?)) {
         Some(version) => load(version),
-        // Only a writer tells its version.
+        // Only a writer reports its version, so try them all.
         None => PostgresVersion::ALL.into_iter().map(load).reduce(Result::or).expect("there are versions"),
     }
 }

@@ -1,4 +1,4 @@
-//! What all members of a cluster say of themselves.
+//! Collects the status reports of all members of a cluster.
 
 pub(crate) mod diagnosis;
 
@@ -17,32 +17,32 @@ use redoubt_session::cluster::Member;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
-/// The facts in the document of `redoubt ctl status --json`.
+/// The members' reports in the JSON output of `redoubt ctl status --json`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Status {
     pub(crate) mode: Kind,
     pub(crate) writer: Option<WriterStatus>,
-    /// See [`Status::seen_from`].
+    /// The writer, if it runs in another directory. See [`Status::query_with_remote_writer`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) remote_writer: Option<WriterStatus>,
-    /// Left out where there can be only one.
+    /// The cluster's instances. Omitted if the topology allows only one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) instances: Option<Vec<Member>>,
     pub(crate) nodes: Vec<NodeStatus>,
-    /// See [`Status::with_members`].
+    /// The registered members of a multi-machine cluster. See [`Status::with_members`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<Vec<Registered>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) standby: Option<StandbyStatus>,
-    /// What was found and is not resolved. [`Status::of`] leaves it empty.
+    /// Damage that was detected and is not yet resolved. [`Status::query_dir`] leaves this empty.
     #[serde(default)]
     pub(crate) damage: Vec<Damage>,
-    /// This directory's router runs, but does not answer.
+    /// Whether this directory's router is running but not responding.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) router_hangs: bool,
 }
 
-/// The name of a [`Topology`].
+/// The kind of a [`Topology`], without its data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kind {
@@ -65,23 +65,23 @@ impl Kind {
 }
 
 impl Status {
-    /// The writer, wherever it runs.
+    /// Returns the writer's status, whether it runs in this directory or another.
     pub(crate) fn any_writer(&self) -> Option<&WriterStatus> {
         self.writer.as_ref().or(self.remote_writer.as_ref())
     }
 
-    /// Asks the writer or the standby, if that has answered, which settings wait for a restart.
+    /// Returns the changed settings that need a restart, by querying the writer or standby if it has responded.
     pub(crate) fn pending_restart(&self, dir: &Path) -> Vec<String> {
         let has_server = self.any_writer().is_some() || self.standby.is_some();
         if has_server && !self.router_hangs { crate::cluster::pending_restart(dir) } else { Vec::new() }
     }
 
-    /// [`Status::ask`] for a caller that has not read the directory.
+    /// Like [`Status::query`], for a caller that has not read the data directory yet.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
         Self::ask(&DataDirectory::read(dir)?)
     }
 
-    /// Asks the members of the cluster that a directory is a part of.
+    /// Queries the members of the cluster that a directory belongs to.
     pub(crate) fn ask(directory: &DataDirectory) -> Result<Self> {
         let mut status = Self::as_reported(directory)?;
         let down: Vec<_> =
@@ -91,8 +91,8 @@ impl Status {
         Ok(status)
     }
 
-    /// The same, but a writer that runs in another directory is `remote_writer`. Scripts tell by `writer` whether it is
-    /// here, and send signals to its process id.
+    /// Like [`Status::query`], but reports a writer that runs in another directory as `remote_writer`. Scripts use
+    /// `writer` to tell whether the writer is local, and send signals to its PID.
     pub(crate) fn seen_from(directory: &DataDirectory) -> Result<Self> {
         let mut status = Self::ask(directory)?;
         if status.mode == Kind::Machine {
@@ -104,7 +104,7 @@ impl Status {
         Ok(status)
     }
 
-    /// On several machines, adds the members that the metadata store lists, if it answers.
+    /// For a multi-machine cluster, adds the members listed in the metadata store, if the store is reachable.
     pub(crate) fn with_members(self, topology: &Topology) -> Self {
         let members = topology.machine().and_then(|machine| {
             Registered::all(machine)
@@ -158,7 +158,7 @@ impl Status {
     }
 }
 
-/// Asks side by side, so that the timeouts of nodes that hang do not add up.
+/// Queries the nodes in parallel, so that the timeouts of hung nodes do not add up.
 fn ask_all(nodes: &[NodeEntry], ask: impl Fn(&NodeEntry) -> NodeStatus + Sync) -> Vec<NodeStatus> {
     let ask = &ask;
     std::thread::scope(|scope| {

@@ -1,4 +1,5 @@
-//! `redoubt ctl upgrade`: the members of a running cluster start again from the binary that is installed now, one at a time.
+//! `redoubt ctl upgrade`: a rolling upgrade, which restarts the members of a running cluster one at a time from the
+//! currently installed binary.
 
 pub(crate) mod nodes;
 
@@ -21,22 +22,22 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// In the directory of a server without a router: a request here has it start again.
+/// The socket in the directory of a server without a router. A request to it makes the server restart.
 pub(crate) const RESTART_SOCKET: &str = "restart";
-/// How long a running member may take to answer what needs no work.
+/// The timeout for a running member to respond to a request that needs no work.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The outcome of an upgrade.
 pub(crate) struct Upgraded {
     pub(crate) version: String,
-    /// The instances that are members and were not heard. One that is cut off still runs the old binary.
+    /// The registered instances that did not respond. Any that is merely unreachable still runs the old binary.
     pub(crate) silent: Vec<u16>,
 }
 
-/// What an upgrade tells as it goes, each with the name of a member.
+/// A progress event of an upgrade. Each carries the name of a member.
 pub(crate) enum Event<'a> {
     Upgraded(&'a str),
-    /// Members of release 0.4.0 do not count theirs.
+    /// How many of the member's sessions were moved. `None` for members of release 0.4.0, which do not count them.
     Sessions(&'a str, Option<MoveReport>),
 }
 
@@ -52,12 +53,13 @@ const PREVIOUS_FORMATS: [&str; 3] = [
     "directory 6, catalog 5, storage protocol 3, instance protocol 3",
 ];
 
-/// The formats of the clusters that this binary can join, a line each. Release 0.3.0 does not ask for `all`, and expects only its own.
+/// Returns the formats of the clusters that this binary can join, one per line. Release 0.3.0 does not pass `all`, and
+/// expects only its own formats.
 pub(crate) fn compatible_formats(all: bool) -> String {
     if all { format!("{}\n{}", formats(), PREVIOUS_FORMATS.join("\n")) } else { PREVIOUS_FORMATS[0].into() }
 }
 
-/// What this binary writes.
+/// Returns the format and protocol versions that this binary writes.
 pub(crate) fn formats() -> String {
     let (directory, catalog) = (directory::FORMAT_VERSION, redoubt_catalog::CATALOG_VERSION);
     let (storage, instances) = (redoubt_protocol::PROTOCOL_VERSION, cluster::PROTOCOL_VERSION);
@@ -66,21 +68,23 @@ pub(crate) fn formats() -> String {
     )
 }
 
-/// Whether this process could start again from its binary and stay in its cluster. Returns that binary's version.
+/// Checks that this process could restart from its installed binary and stay in its cluster. Returns that binary's
+/// version.
 pub(crate) fn check_server() -> Result<String> {
     let version = check(&program::binary()?, &formats())?;
     rehearsal::run().map(|()| version)
 }
 
-/// Nodes, then readers, then the writer, each before its supervisor. It stops at the first member that does not come back.
-/// Members finish by themselves what they are asked, so this can be killed anywhere and repeated.
+/// Upgrades the storage nodes, then the readers, then the writer, each before its supervisor. Stops at the first member
+/// that does not come back. Members complete a requested restart on their own, so this command can be killed at any
+/// point and repeated.
 pub(crate) fn run(dir: &Path, tell: &dyn Fn(Event<'_>) -> Result<()>) -> Result<Upgraded> {
     let (directory, upgrade) = (DataDirectory::read(dir)?, Upgrade { dir, tell });
     if directory.is_standby() {
         return upgrade.standby().map(|version| Upgraded { version, silent: Vec::new() });
     }
     let owner = describe(dir, None)?;
-    // An owner of release 0.2.0 cannot check its binary. Another machine's file may have another path.
+    // A supervisor of release 0.2.0 cannot check its binary. On another machine the binary may have a different path.
     let is_machine = directory.member().is_some();
     check(&if is_machine { program::binary()? } else { owner.binary }, &owner.formats)?;
     let version = installed_version(dir, None)?;
@@ -102,7 +106,7 @@ pub(crate) fn run(dir: &Path, tell: &dyn Fn(Event<'_>) -> Result<()>) -> Result<
     if !is_machine {
         upgrade.supervisor(None)?;
     }
-    // A paused cluster has not shown yet that the new binary opens it.
+    // If the cluster is paused, it has not yet been shown that the new binary can open it.
     wait("a writer to start", || upgrade.next_writer_sign(), || Awake::keep(dir, Some(PATIENCE)).ok())?;
     Ok(Upgraded { version, silent })
 }
@@ -111,7 +115,8 @@ fn describe(dir: &Path, instance: Option<u16>) -> Result<Description> {
     Recipient::Owner(instance).ask(dir, &Request::Describe, Some(PATIENCE))
 }
 
-/// The answer takes a rehearsal of a start, which is waited for however slow it is, once its owner is known to run.
+/// Returns the version of the binary installed for an instance. This requires a startup dry run, so once the supervisor
+/// is known to be running, the request has no timeout.
 fn installed_version(dir: &Path, instance: Option<u16>) -> Result<String> {
     describe(dir, instance)?;
     Recipient::Owner(instance).ask(dir, &Request::CheckBinary, None)
@@ -134,7 +139,7 @@ fn expect_version(member: &str, installed: Result<String>, version: &str) -> Res
 }
 
 impl Upgrade<'_> {
-    /// Returns the version that it runs now.
+    /// Upgrades a standby. Returns the version that it now runs.
     fn standby(&self) -> Result<String> {
         let (dir, name) = (self.dir, "the standby");
         let (pid, old, version) =
@@ -144,7 +149,7 @@ impl Upgrade<'_> {
             || processor_time(pid),
             || standby::current_run(dir).ok().filter(|new| *new != old),
         )?;
-        // It answers that before it has an engine.
+        // The standby responds to that request before its engine is open.
         wait(
             "the standby to serve",
             || processor_time(pid),
@@ -153,10 +158,10 @@ impl Upgrade<'_> {
         (self.tell)(Event::Sessions(name, restart::report(dir))).map(|()| version)
     }
 
-    /// An embedded server, or a writer without a router.
+    /// Upgrades an embedded server, or a writer without a router.
     fn server(&self, home: &Path) -> Result<()> {
         let (name, status) = ("the writer", || control::ask::<WriterStatus>(home));
-        // As in `installed_version`.
+        // As in `installed_version`: first check that it is running, then wait without a timeout.
         let old = poll(PATIENCE, "the writer to answer", || None, status);
         let pid = old.ok_or_else(|| Error::Unavailable("the writer does not answer".into()))?.pid;
         let call = Call::to(home, RESTART_SOCKET).context("the writer does not answer")?;
@@ -169,16 +174,17 @@ impl Upgrade<'_> {
         (self.tell)(Event::Sessions(name, restart::report(home)))
     }
 
-    /// A `redoubt start` that owns other processes, with its router.
+    /// Upgrades a `redoubt start` process that supervises other processes, along with its router.
     fn supervisor(&self, instance: Option<u16>) -> Result<()> {
         let name =
             instance.map_or_else(|| "redoubt start".into(), |id| format!("redoubt start of instance-{id}"));
         let current = || Some(describe(self.dir, instance).ok()?.run);
         let run = wait(&format!("{name} to answer"), || None, current)?;
         match Recipient::Owner(instance).ask::<()>(self.dir, &Request::Upgrade { run }, None) {
-            // The answer may be lost when the router that passes it on starts again.
+            // The response may be lost when the router that forwards it restarts.
             Err(error) if error.class() != Class::Unavailable => Err(error),
-            // Its router waits for instances that are starting. That the old run still answers is no progress.
+            // Its router waits for instances that are starting. A response from the old process does not count as
+            // progress.
             _ => {
                 let awaited = format!("{name} to start again, once its instances serve");
                 wait(&awaited, || self.next_writer_sign(), || current().filter(|new| *new != run)).map(drop)
@@ -221,10 +227,11 @@ impl Upgrade<'_> {
         Ok(())
     }
 
-    /// Until every segment takes the writer's records, and has all that were durable at the call.
+    /// Waits until every segment accepts the writer's records and has all the records that were durable at the time of
+    /// the call.
     fn wait_for_segments(&self) -> Result<()> {
         let before = wait("a writer to answer", || self.next_writer_sign(), || groups(self.dir))?;
-        // The nodes and positions of those that do not.
+        // The node and SCL of each segment that has not caught up.
         let behind = || {
             let segments = groups(self.dir)?.into_iter().zip(&before).flat_map(|(now, before)| {
                 now.segments.into_iter().filter(|segment| !segment.ready || segment.scl < before.tail)
@@ -238,7 +245,7 @@ impl Upgrade<'_> {
             ))
         };
         let caught_up = || behind().filter(Vec::is_empty).map(drop);
-        // Under load any node may be behind for a moment, and is not to be blamed.
+        // Under load any node may lag briefly, so do not name one in a message yet.
         if poll(Duration::ZERO, "the nodes to catch up", || None, caught_up).is_some() {
             return Ok(());
         }
@@ -251,7 +258,7 @@ impl Upgrade<'_> {
         instances.sort_by_key(|member| member.role == Role::Writer);
         for old in instances {
             self.instance(&old)?;
-            // By now its instance is a reader if it can be, so a slow start of the router causes no failover.
+            // By now its instance is a reader if possible, so a slow restart of the router causes no failover.
             if have_own_supervisors {
                 self.supervisor(Some(old.id))?;
             }
@@ -272,9 +279,9 @@ impl Upgrade<'_> {
                 false => cluster::restart_instance(self.dir, old.id),
             };
             match asked {
-                // The router has stopped waiting, but the switchover goes on.
+                // The router has stopped waiting, but the switchover continues.
                 Err(error) if error.to_string() == cluster::SWITCHOVER_IS_SLOW => break current.role,
-                // A router that has just started again may not have been heard yet.
+                // A router that has just restarted may not be known to the others yet.
                 Err(error)
                     if error.class() == Class::Unavailable
                         && refused_at.get_or_insert_with(Instant::now).elapsed() < PATIENCE =>
@@ -289,7 +296,8 @@ impl Upgrade<'_> {
         (self.tell)(Event::Sessions(&old.name(), next.and_then(|next| manifests::report(self.dir, &next))))
     }
 
-    /// The members, once this one has a role in a run other than `not`. A pause has upgraded them all.
+    /// Waits until instance `old` has a role under a run ID other than `not`, and returns all members. If the cluster
+    /// has paused, all instances count as upgraded.
     fn settled(&self, old: &Member, not: Option<u64>) -> Result<Vec<Member>> {
         let is_back = |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
         let is_settled =
@@ -308,7 +316,7 @@ impl Upgrade<'_> {
     }
 }
 
-/// As the writer sees them. A paused cluster has none to wait for.
+/// Returns the protection groups as the writer sees them. A paused cluster has none to wait for.
 fn groups(dir: &Path) -> Option<Vec<GroupStatus>> {
     let Overview { instances, writer } = Overview::of(dir).ok()?;
     instances.filter(Vec::is_empty).map(|_| Vec::new()).or(writer.map(|writer| writer.groups))

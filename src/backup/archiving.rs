@@ -1,4 +1,4 @@
-//! The archive of a running writer: its settings, and what it tells SQL, `ctl` and `/metrics`.
+//! Runs the writer's archiver: applies its settings, and reports its state to SQL, `ctl` and `/metrics`.
 
 use crate::backup::drill::Drills;
 use crate::backup::{location, restore};
@@ -26,40 +26,45 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// What is archived beside the volume. Keys are not.
+/// The configuration files that are archived along with the volume. Encryption keys are not archived.
 pub(crate) const FILES: [&str; 4] = ["postgresql.conf", config::AUTO_FILE, "pg_hba.conf", "pg_ident.conf"];
-/// The engine counts time from 2000-01-01.
+/// The start of the engine's clock, 2000-01-01, in microseconds since the Unix epoch.
 pub(crate) const ENGINE_EPOCH: Time = Time(946_684_800_000_000);
-/// Left by a writer that ended before everything was archived. It holds the volume's last LSN.
+/// The marker file left by a writer that stopped before everything was archived. It contains the volume's last LSN.
 pub(crate) const BEHIND_FILE: &str = "archive_behind";
-/// After so long, a paused cluster whose archive is behind starts a writer to try again.
+/// The delay after which a paused cluster whose archive is behind starts a writer to retry archiving.
 const WAKE_AFTER: Duration = Duration::from_secs(15);
-/// This part of the nodes' log may be pinned. Six nodes may share one, and small commits leave its blocks half empty.
+/// At most the storage nodes' log size divided by this number may be pinned. Six nodes may share one log, and small
+/// commits leave its blocks half empty.
 const LOG_PER_PINNED: usize = 32;
-/// Where commands reach the archiver, whichever process is the writer.
+/// The socket on which commands reach the archiver, whichever process is the writer.
 pub(crate) const SOCKET: &str = "archiver";
-/// How often a session that waits for the archive looks whether it was cancelled.
+/// How often a session that is waiting for the archiver checks for cancellation.
 const LOOK: Duration = Duration::from_millis(50);
-/// An instance that has not repeated for so long that it does not see the archive has left the cluster.
+/// An instance's report that it cannot see the archive expires after this time unless repeated. The instance is then
+/// assumed to have left the cluster.
 const VIEW_LIFETIME: Duration = Duration::from_secs(120);
 
-/// A process has one writer at most, which it may become long after it began to answer `ctl` and `/metrics`.
+/// This process's archiver, if any. It is global because a process may become the writer long after it has started
+/// serving `ctl` and `/metrics`.
 static RUNNING: Mutex<Option<Arc<Running>>> = Mutex::new(None);
-/// From the opening of the volume until the process ends: a writer that stops still tells the nodes its read floor.
+/// Pins the unarchived log from the time the volume is opened until the process exits, because a stopping writer still
+/// sends its read floor to the nodes.
 static PINNED: Mutex<Option<LogPin>> = Mutex::new(None);
 
-/// What the archiver's socket takes.
+/// A request to the archiver's socket.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Question {
     Drill,
-    /// The name of the newest object of the log, which no other place and no older copy has.
+    /// Requests the name of the newest log object. No other archive, and no older copy of this one, contains that
+    /// object.
     NewestObject,
-    /// Whether an instance finds that object.
+    /// Reports whether an instance can see the newest log object.
     View {
         instance: String,
         problem: Option<String>,
     },
-    /// A command has made a snapshot, which the console is to list.
+    /// Reports that a command has created a snapshot, so that the console lists the event.
     SnapshotTaken {
         name: String,
         lsn: u64,
@@ -73,7 +78,7 @@ struct Running {
     volume: Volume,
     directory: PathBuf,
     drills: Arc<Drills>,
-    /// The instances that do not see the archive: why, and when they last said so.
+    /// The instances that cannot see the archive, each with the reason and the time of its last report.
     unshared: parking_lot::Mutex<BTreeMap<String, (String, Instant)>>,
 }
 
@@ -117,7 +122,7 @@ fn log_snapshot(name: &str, lsn: Lsn) {
     tracing::info!(target: "event::backup", lsn = %Position(lsn), "the snapshot {name:?} is taken");
 }
 
-/// The archive that a user means: that of a data directory, or one by its own path.
+/// Opens the archive that `place` refers to: the archive of a data directory, or an archive given by its own location.
 pub(crate) fn open(place: &str, source: CatalogSource) -> Result<Archive> {
     let directory = Path::new(place);
     let location = match location::last_folder(directory) {
@@ -133,7 +138,7 @@ pub(crate) fn open(place: &str, source: CatalogSource) -> Result<Archive> {
     Ok(Archive::open(&location?, source)?)
 }
 
-/// Why the archive of `place` is known not to have all of its cluster's commits.
+/// Returns why the archive of `place` is missing commits of its cluster, if it is known to.
 pub(crate) fn shortfall(place: &str, archive: &Archive) -> Option<String> {
     let last = fs::read_to_string(Path::new(place).join(BEHIND_FILE))
         .ok()
@@ -152,13 +157,14 @@ pub(crate) fn shortfall(place: &str, archive: &Archive) -> Option<String> {
     behind.or(lost).or(stale.or(archive.departure()).map(String::from))
 }
 
-/// Whether a paused cluster should start a writer for the archive's sake.
+/// Returns whether a paused cluster should start a writer so that the archive can catch up.
 pub(crate) fn wants_writer(directory: &Path) -> bool {
     let left = fs::metadata(directory.join(BEHIND_FILE)).and_then(|file| file.modified());
     left.is_ok_and(|left| !left.elapsed().is_ok_and(|since| since < WAKE_AFTER))
 }
 
-/// Keeps the log that earlier writers have not archived. For a writer, before its engine raises the read floor.
+/// Pins the log that earlier writers have not archived. A writer must call this before its engine raises the read
+/// floor.
 pub(crate) fn pin_log(volume: &Volume, settings: &Settings) -> Result<()> {
     if settings.text(Parameter::ArchiveMode) != "off" {
         *PINNED.lock().expect("nothing panics under it") = Some(new_pin(volume, settings)?);
@@ -168,13 +174,13 @@ pub(crate) fn pin_log(volume: &Volume, settings: &Settings) -> Result<()> {
 
 fn new_pin(volume: &Volume, settings: &Settings) -> Result<LogPin> {
     let bytes = |parameter| settings.int(parameter) as usize * 1024;
-    // What is pinned is measured in the archiver's buffers, which never fill to the last byte.
+    // The pinned amount is measured in the archiver's buffers, which never fill completely.
     let limit_bytes =
         (bytes(Parameter::ArchiveBuffers) / 8 * 7).min(bytes(Parameter::LogSize) / LOG_PER_PINNED);
     LogPin::start(volume, limit_bytes, bytes(Parameter::LogSize)).map_err(Error::Threads)
 }
 
-/// Begins to archive, if the settings say so. For the writer, once its volume holds a database.
+/// Starts archiving if the settings enable it. The writer calls this once its volume contains a database.
 pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path) -> Result<()> {
     let settings = instance.settings();
     let location = settings::archive_location(&settings, directory)?;
@@ -218,7 +224,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
     Ok(())
 }
 
-/// Goes on with the archive of a cluster that does not run, wherever that was last kept. Nothing expires meanwhile.
+/// Resumes archiving for a stopped cluster, at its last archive location. Nothing is expired in the meantime.
 pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver> {
     let noted = location::last_folder(directory).ok_or("the cluster has no archive")?;
     let location = &*Location::parse(&noted, Path::new(""))?.parent().to_string();
@@ -231,7 +237,8 @@ pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver> {
     spawn(volume, directory, move || Arc::clone(&settings))
 }
 
-/// Archives the last records. For when sessions have ended and the volume has not. Only the first call counts.
+/// Archives the last records and stops the archiver. Call this after sessions have ended and before the volume is
+/// closed. Only the first call has an effect.
 pub(crate) fn stop(stop: Stop) {
     let Some(running) = RUNNING.lock().expect("nothing panics under it").take() else {
         return;
@@ -251,7 +258,7 @@ pub(crate) fn stop(stop: Stop) {
     }
 }
 
-/// Nothing when nothing is archived here.
+/// Returns the archiver's status, or `None` if this process is not archiving.
 pub(crate) fn describe() -> Option<ArchiverStatus> {
     let running = running()?;
     let (status, drills, mut warnings) =
@@ -270,7 +277,7 @@ pub(crate) fn describe() -> Option<ArchiverStatus> {
     })
 }
 
-/// Brings the archive's metrics up to date.
+/// Updates the archive's metrics.
 pub(crate) fn measure() {
     let Some(running) = running() else { return };
     let (status, drills) = (running.archiver.status(), running.drills.record());
@@ -382,7 +389,7 @@ impl Host for Server {
     }
 }
 
-/// With the data directory.
+/// The archiver's interface for SQL sessions: the archiver and the path of the data directory.
 struct ForSessions(Archiver, PathBuf);
 
 impl Archiving for ForSessions {

@@ -1,7 +1,7 @@
-//! `redoubt backtrack`: a cluster is made what it was, in place. One that runs is stopped meanwhile.
+//! `redoubt backtrack`: rewinds a cluster to an earlier state, in place. A running cluster is stopped for the duration.
 //!
-//! The pages that have changed since get their old images as new records. The log only grows, so that the archive keeps what
-//! was undone, and another backtrack brings it back.
+//! The old images of the pages changed since the target are written as new log records. The log only grows, so the
+//! archive keeps the undone changes, and another backtrack can bring them back.
 
 use crate::backup::branch::{self, Source};
 use crate::backup::reservation::{Purpose, Reservation};
@@ -19,19 +19,19 @@ use redoubt_page::{Lsn, PageId};
 use redoubt_session::settings::Settings;
 use std::path::Path;
 
-/// Holds the log before the target, sorted by pages.
+/// The scratch directory for the log before the target, sorted by page.
 const SCRATCH: &str = "backtrack.tmp";
 const REHEARSAL_SCRATCH: &str = "backtrack-rehearsal.tmp";
 
-/// What a backtrack has done.
+/// The result of a backtrack.
 pub(crate) struct Backtracked {
     pub(crate) pages: usize,
     pub(crate) to: AsOf,
-    /// A backtrack to this position undoes it.
+    /// The LSN before the backtrack. Backtracking to it undoes this backtrack.
     pub(crate) from: Lsn,
 }
 
-/// Backtracks a cluster whose instances do not run. `stop` says whether they start afterwards.
+/// Backtracks a cluster whose instances are stopped. `stop` indicates whether they will restart afterwards.
 pub(crate) fn run(
     place: &str,
     target: &RecoveryTarget,
@@ -51,12 +51,13 @@ pub(crate) fn run(
     })
 }
 
-/// Reads all that a backtrack would need now, and looks for room, while the cluster runs or waits for an interrupted one.
+/// Reads everything that a backtrack would need now, and checks for disk space. The cluster may be running, or waiting
+/// for an interrupted backtrack to be finished.
 pub(crate) fn rehearse(place: &str, target: &RecoveryTarget, directory: &DataDirectory) -> Result<()> {
     let (dir, machine) = (directory.path(), directory.machine());
     let reservation = machine.map(|machine| Reservation::read(&machine.store()?)).transpose()?;
     let is_resumed = reservation.is_some_and(|found| found.purpose == Some(Purpose::Backtrack));
-    // Under one name, so that each attempt clears away what a killed one has left.
+    // The name is fixed, so that each attempt cleans up after a killed one.
     let folder = dir.join(REHEARSAL_SCRATCH);
     std::fs::create_dir_all(&folder)?;
     let (lock, scratch) = (std::fs::File::open(&folder)?, folder.join(SCRATCH));
@@ -68,8 +69,9 @@ pub(crate) fn rehearse(place: &str, target: &RecoveryTarget, directory: &DataDir
     rehearsed
 }
 
-/// The old images of the pages that have changed up to `end`, or else up to the archive's end. It refuses without room to
-/// unpack and write them, unless a backtrack `is_resumed`: an estimate must not keep a volume from becoming whole again.
+/// Reads the old images of the pages changed up to `end` (by default the end of the archive). Fails if there is not
+/// enough disk space to unpack and write them, unless `is_resumed`: a mere estimate must not prevent an interrupted
+/// backtrack from making the volume consistent again.
 fn read(
     place: &str,
     target: &RecoveryTarget,

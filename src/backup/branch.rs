@@ -1,5 +1,5 @@
-//! The last step of every command that makes a volume or takes one back: it opens the result as a start would, and tells
-//! slots and subscriptions that the history has branched (`docs/decisions/0066-branches.md`).
+//! The last step of every command that creates or rewinds a volume: opens the result as a start would, and marks
+//! replication slots and subscriptions to show that the history has branched (`docs/decisions/0066-branches.md`).
 
 use crate::error::{Context, Result};
 use crate::instance::server::open_engine;
@@ -15,14 +15,14 @@ use redoubt_version::PostgresVersion;
 use std::path::Path;
 use std::sync::Arc;
 
-/// What became of the history that a volume was taken from.
+/// The state of the cluster that a volume was copied from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// The volume is the same one. If it has gone back, its control page says so already.
+    /// The volume is not a copy. If it was backtracked, its control page already records that.
     Same,
-    /// It was stopped cleanly here, and the volume takes its place.
+    /// The source was shut down cleanly at this LSN, and the new volume replaces it.
     Replaced(Lsn),
-    /// It was stopped cleanly here, and may well be started again.
+    /// The source was shut down cleanly at this LSN, but may be started again.
     Stopped(Lsn),
     MayHaveGoneOn,
 }
@@ -38,10 +38,11 @@ impl Source {
     }
 }
 
-/// For a volume that has all its pages, or has inherited them. The process takes on its version of PostgreSQL.
+/// Opens a new or rewound volume as a start would, and records the branch. The volume must have all its pages, or have
+/// inherited them. This process switches to the volume's PostgreSQL version.
 pub(crate) fn open(volume: &Volume, source: Source) -> Result<()> {
     let open = || -> Result<()> {
-        // An engine reads pages as of the durable end. Its records would not fit a page that has later ones.
+        // An engine reads pages as of the VDL. Its records would not apply to a page that has later records.
         wait_for_all_records(volume)?;
         let engine = open_engine(volume, &Settings::default())?;
         redoubt_catalog::bootstrap(&engine)?;
@@ -73,7 +74,8 @@ pub(crate) fn open(volume: &Volume, source: Source) -> Result<()> {
     open().context("the resulting volume does not open")
 }
 
-/// For a writer, before anything is replicated: marks slots and subscriptions if it is the first on a branch.
+/// Marks replication slots and subscriptions if this writer is the first on a new branch. Must be called before
+/// anything is replicated.
 pub(crate) fn mark_if_new(engine: &Arc<Engine>, instance: &Instance) -> Result<()> {
     if engine.space().register(Register::NewBranch) != 0 {
         engine.txns().branch_slots()?;
@@ -84,11 +86,12 @@ pub(crate) fn mark_if_new(engine: &Arc<Engine>, instance: &Instance) -> Result<(
     Ok(())
 }
 
-/// After [`open`], for the finished directory. It is kept, since an editor can mend it.
+/// Checks the configuration files of the finished directory, after [`open`]. The directory is kept on failure, because
+/// the files can be fixed by hand.
 pub(crate) fn check_files(dir: &Path) -> Result<()> {
     let checked = rehearsal::check_files(dir, &[], PostgresVersion::current())
         .context("the data are in place, but no server starts until this is corrected");
-    // No archive has the files that rules refer to. Copying them in is a step of every such restore.
+    // Files that access rules refer to are never archived. The user has to copy them in after every such restore.
     let refers_to_files = |name: &&str| {
         let text = std::fs::read_to_string(dir.join(name)).unwrap_or_default();
         let mut rules = text.lines().filter_map(|line| line.split('#').next());

@@ -1,6 +1,6 @@
-//! `redoubt ctl clone` and `detach`. A clone is a data directory whose volume begins empty. It reads the pages that it has not
-//! changed from the folder `origin`, which shares its objects with the parent's archive or reads them there on demand.
-//! A restore on demand is a clone that detaches itself.
+//! `redoubt ctl clone` and `detach`. A clone is a data directory whose volume starts out empty. It reads unmodified
+//! pages from its origin, the `origin` subdirectory, which shares objects with the parent's archive or fetches them
+//! from there on demand. An on-demand restore is a clone that detaches itself.
 
 pub(crate) mod machines;
 
@@ -32,34 +32,35 @@ use std::{fs, thread};
 
 pub(crate) use crate::datadir::origin::ORIGIN;
 
-/// While it is there, writers copy the inherited pages into the volume. It holds why the last attempt failed.
+/// While this file exists, writers copy the inherited pages into the volume. It contains the error of the last failed
+/// attempt.
 const DETACH_FILE: &str = "detach.signal";
 const PAGES_TOGETHER: usize = 64;
 pub(crate) const LOOK: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// How often a writer looks whether the parent's archive still has what the clone reads from it.
+/// How often a writer checks that the parent's archive still has the objects that the clone needs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
-/// A writer tries so often to release a hold. The archive may be gone for good.
+/// How many times a writer tries to release a retention hold. The archive may be permanently gone.
 const RELEASE_ATTEMPTS: u32 = 30;
 
-/// Why this writer's last attempt to fetch, check or take over its origin failed.
+/// The error of this writer's last attempt to fetch, check or detach from its origin.
 static FAILURE: Mutex<Option<String>> = Mutex::new(None);
 
-/// Whether a volume reads from an origin.
+/// Whether a volume still reads pages from an origin.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum State {
     Attached,
-    /// Writers copy the inherited pages into the volume. `error` is why the last attempt failed.
+    /// Writers are copying the inherited pages into the volume. `error` is why the last attempt failed.
     Detaching {
         error: Option<String>,
     },
     Detached,
 }
 
-/// Where a clone's [`State`] is kept.
+/// Where a clone's [`State`] is stored.
 pub(crate) enum StateStore {
     Directory(PathBuf),
-    /// On several machines.
+    /// The metadata store, for a multi-machine cluster.
     Metadata(MirroredMetadata),
 }
 
@@ -81,7 +82,7 @@ impl StateStore {
         })
     }
 
-    /// Has the cluster's writers detach it, until one has finished.
+    /// Requests that the clone be detached. Successive writers work on it until one finishes.
     pub(crate) fn request_detach(&self) -> Result<()> {
         self.set(&State::Detaching { error: None })
     }
@@ -96,7 +97,8 @@ impl StateStore {
         }
     }
 
-    /// For a volume that is detached. On one machine, fetching the origin has released the hold.
+    /// Releases the retention hold of a detached volume. For a single-machine cluster, fetching the origin has released
+    /// it already.
     fn release_hold(&self) {
         let Self::Metadata(store) = self else { return };
         for _ in 0..RELEASE_ATTEMPTS {
@@ -107,17 +109,17 @@ impl StateStore {
     }
 }
 
-/// How a new origin gets the archive's objects.
+/// How a new origin obtains the archive's objects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reading {
     OnDemand,
-    /// Linked or copied. Links are not read.
+    /// Objects are hard-linked or copied. Linked objects are not read.
     Shared,
-    /// The same, and all are read back.
+    /// Like `Shared`, and all objects are read back to verify them.
     Verified,
 }
 
-/// Makes a clone in `directory` of the archive or the cluster at `from`.
+/// Creates a clone in `directory` from the archive or cluster at `from`.
 pub(crate) fn run(
     from: &str,
     target: &RecoveryTarget,
@@ -132,14 +134,14 @@ pub(crate) fn run(
         copies::choose(dir, copies)?;
         let origin = begin(archive, plan, reading, dir, room::of_new_volume(dir, 0)?)?;
         if !shared_config::is_declared(dir.path())? {
-            // Its first base backup would take the space that it has saved.
+            // The clone's first base backup would use up the space that cloning has saved.
             config::alter_system(dir.path(), &SystemChange::Set("archive_mode", "off"))?;
         }
         finish(archive, target, &origin, dir, State::Attached, Source::MayHaveGoneOn)
     })
 }
 
-/// As [`restore::make`], but the pages are left to the cluster's writers.
+/// Like [`restore::restore_into`], but leaves it to the cluster's writers to copy the pages.
 pub(crate) fn restore_on_demand(
     archive: &Archive,
     plan: &Plan,
@@ -154,7 +156,8 @@ pub(crate) fn restore_on_demand(
     finish(archive, target, &origin, dir, State::Detaching { error: None }, source)
 }
 
-/// Makes the volume over a new origin, and has the archive keep what that needs. `dir` is still to be moved up.
+/// Creates the volume on top of a new origin, and makes the archive retain the objects that it needs. `dir` is still
+/// the staging directory.
 fn finish(
     archive: &Archive,
     target: &RecoveryTarget,
@@ -178,7 +181,7 @@ fn finish(
     Ok(describe(origin))
 }
 
-/// What a complete origin takes in `dir`.
+/// Returns the disk space that a complete origin takes in `dir`.
 fn copied_bytes(archive: &Archive, plan: &Plan, dir: &Path) -> u64 {
     let is_linked = archive.location().directory().is_some_and(|folder| room::is_same_disk(folder, dir));
     if is_linked { 0 } else { archive.base_bytes(plan) }
@@ -188,7 +191,8 @@ pub(crate) fn describe(origin: &Origin) -> AsOf {
     AsOf::new(origin.lsn(), origin.last_commit())
 }
 
-/// Gives a new directory its configuration files and an origin, if it has room for `other_bytes` too.
+/// Writes a new directory's configuration files and creates its origin. Fails unless the disk also has space for
+/// `other_bytes`.
 pub(crate) fn begin(
     archive: &Archive,
     plan: &Plan,
@@ -210,7 +214,7 @@ pub(crate) fn begin(
     Ok(origin)
 }
 
-/// Makes the volume over an origin that is saved.
+/// Creates the volume on top of an origin that has been saved to disk.
 pub(crate) fn make_volume(
     origin: &Origin,
     dir: &DataDirectory,
@@ -227,7 +231,7 @@ pub(crate) fn make_volume(
     })
 }
 
-/// For [`Volume::inherit`].
+/// Returns a function that opens the directory's origin, for [`Volume::inherit`].
 pub(crate) fn opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn Inherited>, String> {
     move || match CachedOrigin::open(&dir.join(ORIGIN)) {
         Ok(origin) => Ok(Arc::new(origin) as _),
@@ -235,7 +239,8 @@ pub(crate) fn opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn Inherited>, Stri
     }
 }
 
-/// For a writer: completes or watches its origin, and detaches its volume when that is wished.
+/// Starts the writer's thread that fetches the rest of its origin or keeps checking it, and detaches the volume on
+/// request.
 pub(crate) fn attend(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
     let (volume, pool, origin, store) =
         (volume.clone(), pool.clone(), dir.join(ORIGIN), StateStore::of(dir, Machine::read(dir)?.as_ref())?);
@@ -272,7 +277,7 @@ pub(crate) fn attend(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<(
     thread::Builder::new().name("redoubt-detach".into()).spawn(attend).map(drop).map_err(Error::Threads)
 }
 
-/// For the writer's status.
+/// Returns the last error concerning the origin, for the writer's status.
 pub(crate) fn failure() -> Option<String> {
     FAILURE.lock().clone()
 }
@@ -297,7 +302,7 @@ fn take_over(volume: &Volume, pool: &BufferPool, origin: &Path) -> Result<()> {
             }
         }
         volume.wait_durable_blocking(last)?;
-        // A read at an earlier position, a reader's for one, still needs the origin.
+        // A read at an earlier LSN, such as by a reader instance, still needs the origin.
         while volume.lowest_read_point() < last {
             volume.ended().map_or(Ok(()), Err)?;
             thread::park_timeout(LOOK);

@@ -1,4 +1,5 @@
-//! The writer's drills: when they run, and what they have proven. The metadata keep that for the next writer.
+//! Schedules and runs the writer's restore tests (`ctl backup drill`). Their results are kept in the metadata store for
+//! the next writer.
 
 use crate::backup::{location, update_json};
 use crate::datadir::permissions;
@@ -17,14 +18,15 @@ use std::{fs, thread};
 const KEY: &str = "archive-drill";
 const SCRATCH: &str = "drill.tmp";
 const LOOK: Duration = Duration::from_secs(1);
-/// A writer begins no scheduled drill in its first minutes, while its caches are cold.
+/// A writer starts no scheduled restore test during this time after startup, while its caches are cold.
 const WARM_UP: Duration = Duration::from_secs(300);
-/// While sessions wait for the write throttle, a scheduled drill pauses so many times as long as it works.
+/// While sessions are waiting on the write throttle, a scheduled restore test pauses for this multiple of the time that
+/// it works.
 const PAUSE_MULTIPLE_UNDER_THROTTLE: u32 = 10;
-/// One that has failed is repeated after this time at the latest.
+/// A failed restore test is retried after this time at the latest.
 const RETRY_AFTER: Duration = Duration::from_secs(3600);
 
-/// The document of `redoubt ctl backup drill --json`.
+/// The JSON output of `redoubt ctl backup drill --json`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Drilled {
     pub(crate) proven: ArchivedMoment,
@@ -32,13 +34,13 @@ pub(crate) struct Drilled {
     pub(crate) warnings: Vec<String>,
 }
 
-/// The drills of one folder.
+/// The stored results of the restore tests of one archive folder.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Record {
     folder: Option<String>,
-    /// An LSN and its time.
+    /// The LSN and time that the last successful test verified.
     proven: Option<(u64, i64)>,
-    /// When the last one ended, and why it failed.
+    /// When the last test ended. `error` is why it failed.
     ended_us: i64,
     pub(super) error: Option<String>,
 }
@@ -49,15 +51,15 @@ impl Record {
     }
 }
 
-/// See the module.
+/// Runs the writer's restore tests, on a schedule and on request.
 pub(super) struct Drills {
     volume: Volume,
     archiver: Archiver,
     directory: PathBuf,
-    /// The setting as it is now; zero is never.
+    /// Returns the current setting for the interval between tests. Zero disables scheduled tests.
     pub(super) interval: Box<dyn Fn() -> Duration + Send + Sync>,
     record: Mutex<Record>,
-    /// Held while one runs.
+    /// Held while a test is running.
     turn: Mutex<()>,
 }
 
@@ -82,13 +84,14 @@ impl Drills {
         Ok(drills)
     }
 
-    /// What was proven of another folder does not count.
+    /// Returns the results for the current archive folder. Results for another folder are ignored.
     pub(super) fn record(&self) -> Record {
         let (record, folder) = (self.record.lock().clone(), location::in_file(&self.directory));
         if record.folder == folder { record } else { Record::default() }
     }
 
-    /// Runs one after that under way. `is_paced` leaves half of the time of nodes and store to others.
+    /// Runs a restore test, after waiting for any in progress. With `is_paced`, it uses the storage nodes and the
+    /// object store only half of the time.
     pub(super) fn run(&self, is_paced: bool) -> Result<Drilled> {
         let _turn = self.turn.lock();
         let mut proof = self.prove(is_paced);
@@ -161,7 +164,7 @@ impl Drills {
             return false;
         }
         let record = self.record();
-        // After a jump of the clock, in either direction, one comes early.
+        // If the clock jumps in either direction, the next test runs early.
         let since = Time::now()
             .0
             .checked_sub(record.ended_us)

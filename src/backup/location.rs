@@ -1,5 +1,6 @@
-//! Where a cluster was last archived, whichever way its writer was told. The metadata say so to every machine, and a file in
-//! the directory to commands that find the metadata closed or lost.
+//! Tracks where a cluster was last archived, however its writer was configured. The location is recorded in the
+//! metadata store, for all machines, and in a file in the data directory, for commands that find the store unavailable
+//! or lost.
 
 use crate::datadir::directory;
 use crate::datadir::joining::Machine;
@@ -17,32 +18,32 @@ use std::{fs, io, thread};
 
 const FILE: &str = "archive_location";
 const KEY: &str = "archive-location";
-/// A former archive is tried so often, twice as late each time: for about an hour.
+/// How many times to try to reach a former archive. The delay doubles each time, for about an hour in total.
 const ATTEMPTS: u32 = 12;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Noted {
-    /// The volume's folder. A relative path is within the data directory.
+    /// The volume's archive folder. A relative path is relative to the data directory.
     folder: Option<String>,
-    /// A writer has run without it since.
+    /// Whether a writer has since run without archiving to that folder.
     is_left: bool,
-    /// Folders that do not say yet that they were left.
+    /// Former archive folders that have not yet been marked as abandoned.
     former: Vec<String>,
 }
 
-/// The folder of a directory's cluster.
+/// Returns the folder in which the directory's cluster was last archived.
 pub(crate) fn last_folder(dir: &Path) -> Option<String> {
     on_several_machines(dir, in_metadata).or_else(|| in_file(dir))
 }
 
-/// On several machines: the epoch of the last writer that has archived, wherever that ran.
+/// For a multi-machine cluster, returns the epoch of the last writer that archived, on whichever machine it ran.
 pub(super) fn last_epoch(dir: &Path) -> Option<VolumeEpoch> {
     on_several_machines(dir, claimed_epoch)
 }
 
 fn on_several_machines<T>(dir: &Path, read: fn(&dyn MetadataStore) -> Option<T>) -> Option<T> {
     let shared = || read(&*Cluster::read(dir).ok()?.metadata().ok()?);
-    // A read may write the member's copy of the metadata, which root must not do in another user's directory.
+    // A read may update the member's copy of the metadata, which root must not do in another user's directory.
     let is_own = dir.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
     (is_own && matches!(Machine::read(dir), Ok(Some(_)))).then(shared).flatten()
 }
@@ -51,13 +52,14 @@ pub(crate) fn in_metadata(metadata: &dyn MetadataStore) -> Option<String> {
     update(metadata, |_| ()).ok()?.folder
 }
 
-/// Whether a writer has run without the last folder since.
+/// Returns whether a writer has since run without archiving to the last archive folder.
 pub(crate) fn is_left(volume: &Volume) -> Result<bool> {
     Ok(update_of(volume, |_| ())?.is_left)
 }
 
-/// Whether a volume's folder is known to be gone for good. One that is missing may be on a disk that is not mounted, or on
-/// another machine, unless its archive was an entry of the only data directory: a mount point or a link would still be there.
+/// Returns whether a volume's archive folder is known to be permanently deleted. A missing folder may be on an
+/// unmounted disk or on another machine. That is ruled out only if the archive was directly inside the cluster's only
+/// data directory, where a mount point or symlink would still be visible.
 pub(crate) fn is_deleted(dir: &Path, folder: &Location) -> bool {
     let is_absent = |archive: &Path| {
         archive.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
@@ -68,7 +70,7 @@ pub(crate) fn is_deleted(dir: &Path, folder: &Location) -> bool {
         && archive.directory().is_some_and(is_absent)
 }
 
-/// The writer archives in this folder.
+/// Records that the writer archives to `folder`.
 pub(super) fn note(volume: &Volume, dir: &Path, folder: &str) -> Result<(), MetadataError> {
     write_file(dir, folder);
     let change = |noted: &mut Noted| {
@@ -86,8 +88,8 @@ pub(crate) fn write_file(dir: &Path, folder: &str) {
     }
 }
 
-/// For a writer that starts. Unless it archives where the last one did, it says so there, or that archive would go on
-/// telling its standbys that the cluster has stopped.
+/// Called when a writer starts. If it does not archive where the previous writer did, marks the old archive as
+/// abandoned. Otherwise that archive would keep indicating to its standbys that the cluster is stopped.
 pub(super) fn leave_former(volume: &Volume, dir: &Path, location: Option<&Location>) -> Result<()> {
     let noted = update_of(volume, |noted| {
         let is_other =
@@ -115,8 +117,8 @@ pub(super) fn leave_former(volume: &Volume, dir: &Path, location: Option<&Locati
     Ok(())
 }
 
-/// What tells the cluster in this directory from its copies. An archive within the directory is copied with it, and then
-/// the copy passes for the original.
+/// Returns the identity that distinguishes the cluster in this directory from copies of it. An archive inside the
+/// directory is copied along with it, and the copy is then treated as the original.
 pub(super) fn home(volume: &Volume, dir: &Path, location: &Location) -> Result<ClusterHome> {
     if let Some(machine) = Machine::read(dir)? {
         return Ok(ClusterHome { id: machine.cluster, ..ClusterHome::default() });
@@ -126,7 +128,7 @@ pub(super) fn home(volume: &Volume, dir: &Path, location: &Location) -> Result<C
         Ok(found) => {
             found.dev() == inode.dev() && archive.canonicalize().is_ok_and(|at| at.starts_with(&path))
         }
-        // It is still to be made, unless it is a link to a disk that is away.
+        // The archive has yet to be created, unless it is a symlink to an unavailable disk.
         Err(_) => !archive.is_symlink(),
     };
     let is_child =
@@ -136,7 +138,7 @@ pub(super) fn home(volume: &Volume, dir: &Path, location: &Location) -> Result<C
     {
         return Ok(home);
     }
-    // No program can set a time of birth. Some file systems have none, and some renumber their inodes.
+    // No program can set a file's creation time. Some file systems lack it, and some renumber their inodes.
     let born = inode
         .created()
         .ok()
@@ -153,7 +155,8 @@ pub(super) fn in_file(dir: &Path) -> Option<String> {
     fs::read_to_string(dir.join(FILE)).ok().map(|text| text.trim_end().into())
 }
 
-/// The follower ends at once, since appends copy their records while there is one.
+/// Updates the record in the volume's metadata store. The log follower used to reach the store is dropped at once,
+/// because appends copy their records while one exists.
 fn update_of(volume: &Volume, change: impl Fn(&mut Noted)) -> Result<Noted, MetadataError> {
     update(volume.follow(0, || ()).metadata(), change)
 }

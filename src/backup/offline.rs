@@ -1,4 +1,5 @@
-//! The volume of a cluster that does not run, with no engine. On one machine its storage nodes run in this process.
+//! Opens the volume of a stopped cluster, without an engine. For a single-machine cluster, the storage nodes run in
+//! this process.
 
 use crate::backup::{archiving, cloning, location};
 use crate::datadir::directory::{self, Found, Mode};
@@ -17,14 +18,14 @@ use redoubt_page::Lsn;
 use redoubt_session::settings::Settings;
 use std::path::Path;
 
-/// What a volume that is still to be made is like.
+/// The parameters of a volume that is to be created.
 #[derive(Clone, Copy)]
 pub(crate) struct NewVolume {
     pub(crate) segment_pages: u64,
     pub(crate) base_lsn: Lsn,
 }
 
-/// Opens or makes the volume, lets `work` have it, and stops the nodes.
+/// Opens or creates the volume, passes it to `work`, and then stops the storage nodes.
 pub(crate) fn with_volume<T>(
     data: &DataDirectory,
     new: Option<NewVolume>,
@@ -73,18 +74,20 @@ pub(crate) fn with_volume<T>(
     Ok(done)
 }
 
-/// Refuses unless there is room to write pages that compress to `packed_bytes`, and perhaps to archive them.
+/// Fails unless there is disk space to write pages that compress to `packed_bytes`, and to archive them if
+/// `is_archived`.
 pub(crate) fn check_room(data: &DataDirectory, packed_bytes: u64, is_archived: bool) -> Result<()> {
     let dir = data.path();
     let folder = location::last_folder(dir).filter(|_| is_archived);
     let archive = folder.map(|folder| Location::parse(&folder, dir)).transpose()?;
     let mut needs = vec![(dir, room::of_pages(data, packed_bytes)?)];
-    // Once in its log, and once in its head.
+    // The archive stores the pages twice: in its log and in its head.
     needs.extend(archive.as_ref().and_then(Location::directory).map(|folder| (folder, 2 * packed_bytes)));
     room::check(&needs)
 }
 
-/// For a cluster that was stopped during a pause, when it had no writer to tell its standbys.
+/// Records a clean shutdown in the archive. Needed for a cluster that was stopped while paused, when it had no writer
+/// to notify its standbys.
 pub(crate) fn archive_clean_stop(dir: &Path, settings: &Settings) -> Result<()> {
     with_volume(&DataDirectory::to_start(dir, Mode::Processes)?, None, settings, |volume| {
         volume.inherit(&cloning::opener(dir))?;

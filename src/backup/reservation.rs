@@ -1,5 +1,6 @@
-//! On several machines, a restore or a backtrack reserves the volume in the metadata. Instances stop, and start when it is
-//! free. A command that is killed leaves it reserved, and the next run takes the reservation over.
+//! In a multi-machine cluster, a restore or backtrack reserves the volume in the metadata store. Instances stop, and
+//! start again when the reservation is released. A killed command leaves the volume reserved, and the next run takes
+//! over the reservation.
 
 use crate::backup::cloning::machines::SharedOrigin;
 use crate::backup::offline::{self, NewVolume};
@@ -16,20 +17,22 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 const KEY: &str = "reservation";
-/// How often each machine reads it.
+/// How often each machine reads the reservation.
 pub(crate) const POLL: Duration = Duration::from_millis(500);
 
-/// See the module.
+/// The volume's reservation, as stored in the metadata store.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Reservation {
-    /// Counts reservations, so that a machine notices one that it has slept through.
+    /// Incremented for each reservation, so that a machine can detect one that began and ended between two of its
+    /// polls.
     pub(crate) serial: u64,
     pub(crate) purpose: Option<Purpose>,
-    /// The archive's folder and the LSN that the volume is filled from.
+    /// The archive folder and the LSN that the volume is restored from.
     pub(super) source: Option<(String, u64)>,
-    /// The target of the last command that set out to fill it. Releases up to 0.4.0 noted none.
+    /// The recovery target of the last command that started to restore the volume. Releases up to 0.4.0 did not record
+    /// it.
     pub(super) target: Option<String>,
-    /// If the volume was made as a clone.
+    /// The volume's origin, if it was created as a clone.
     pub(super) origin: Option<SharedOrigin>,
 }
 
@@ -55,12 +58,12 @@ impl Reservation {
         update_json(metadata, KEY, |_| Ok(()))
     }
 
-    /// Whether the cluster has a volume that no restore may write to.
+    /// Returns whether the cluster already has a volume, which a restore must not overwrite.
     pub(crate) fn has_data(&self, metadata: &dyn MetadataStore) -> Result<bool> {
         Ok((self.purpose != Some(Purpose::Restore) || self.source.is_none()) && Placement::exists(metadata)?)
     }
 
-    /// The LSN of which an interrupted restore or clone has left pages on the nodes.
+    /// Returns the target LSN of an interrupted restore or clone that has left pages on the storage nodes.
     pub(crate) fn begun_at(&self, metadata: &dyn MetadataStore) -> Result<Option<Lsn>> {
         let has_pages = Placement::exists(metadata)?;
         Ok(self.source.as_ref().filter(|_| has_pages).map(|(_, lsn)| Lsn::new(*lsn)))
@@ -87,7 +90,7 @@ impl Reservation {
         update_json(metadata, KEY, note).map(drop)
     }
 
-    /// Refuses when another command has finished the volume meanwhile.
+    /// Records the clone's origin. Fails if another command has finished the volume in the meantime.
     pub(super) fn set_origin(metadata: &dyn MetadataStore, origin: &SharedOrigin) -> Result<()> {
         let set = |found: &mut Self| {
             found.origin = Some(origin.clone());
@@ -107,7 +110,7 @@ impl Reservation {
         update_json(metadata, KEY, change).map(|changed| changed.origin)
     }
 
-    /// Unless another command has taken it over.
+    /// Releases the reservation, unless another command has taken it over.
     pub(crate) fn release(&self, metadata: &dyn MetadataStore) -> Result<()> {
         let release = |found: &mut Self| {
             found.purpose.take_if(|_| found.serial == self.serial);
@@ -123,7 +126,8 @@ pub(super) fn has_a_volume() -> Error {
         .into()
 }
 
-/// For an instance that is about to open the volume, and would fence the command.
+/// Fails if the volume is reserved. An instance calls this before opening the volume, which would fence the command
+/// that reserved it.
 pub(crate) fn refuse_if_reserved(cluster: &Cluster) -> Result<()> {
     match cluster.machine.as_ref().map(|_| Reservation::read(&*cluster.metadata()?)).transpose()? {
         Some(Reservation { purpose: Some(purpose), .. }) => {
@@ -133,7 +137,8 @@ pub(crate) fn refuse_if_reserved(cluster: &Cluster) -> Result<()> {
     }
 }
 
-/// For a command that writes all pages. It would take those of an interrupted clone for the first of its own, and skip others.
+/// Fails if a clone was started in this cluster. A command that writes all pages would mistake the interrupted clone's
+/// pages for the first of its own, and would skip other pages.
 pub(crate) fn refuse_if_begun_as_clone(dir: &DataDirectory) -> Result<()> {
     match dir.machine().map(|machine| Reservation::read(&machine.store()?)).transpose()? {
         Some(Reservation { origin: Some(_), .. }) => {
@@ -143,8 +148,8 @@ pub(crate) fn refuse_if_begun_as_clone(dir: &DataDirectory) -> Result<()> {
     }
 }
 
-/// Has `fill` write the volume that was reserved for the instance in `dir`, and frees it. It can be repeated for the same
-/// moment of the same `archive`.
+/// Calls `fill` to write the volume that was reserved for the instance in `dir`, then releases the reservation. Can be
+/// repeated for the same point in time of the same `archive`.
 pub(crate) fn fill_cluster(
     dir: &DataDirectory,
     archive: &str,
@@ -169,7 +174,7 @@ pub(crate) fn fill_cluster(
                 )));
             }
             (Some(_), true) => {}
-            // An instance was faster than the reservation.
+            // An instance created the volume before the reservation took effect.
             (None, true) => found.purpose = None,
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! `redoubt restore`: a new data directory from an archive.
+//! `redoubt restore`: creates a new data directory from an archive.
 
 use crate::backup::archiving::{self, ENGINE_EPOCH};
 use crate::backup::branch::{self, Source};
@@ -23,13 +23,13 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::Path;
 
-/// The moment that a restore, a clone or a backtrack goes to.
+/// The point in time that a restore, a clone or a backtrack recovers to.
 pub(crate) enum RecoveryTarget {
     Log(Target),
     Snapshot(String),
 }
 
-/// Of when a volume is, in the forms that users give as targets.
+/// The point in time that a volume was recovered to, in the formats that users give as recovery targets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AsOf {
     pub(crate) lsn: String,
@@ -75,7 +75,7 @@ impl RecoveryTarget {
     }
 }
 
-/// Whether the archive at `from` is that of the cluster which a token admits to.
+/// Returns whether the archive at `from` belongs to the cluster that the join token is for.
 pub(crate) fn is_archive_of(from: &str, joining: &Joining) -> bool {
     let own = metadata_of(joining).ok().and_then(|metadata| location::in_metadata(&*metadata));
     let own = own.and_then(|folder| Location::parse(&folder, Path::new(from)).ok());
@@ -85,8 +85,8 @@ pub(crate) fn is_archive_of(from: &str, joining: &Joining) -> bool {
     })
 }
 
-/// Has `make` fill a new data directory, which is there whole or not at all. With `joining` it is an instance of a cluster on
-/// several machines, whose volume is reserved for it.
+/// Creates a new data directory atomically, with contents written by `make`. With `joining`, the directory becomes an
+/// instance of a multi-machine cluster, whose volume is reserved for it.
 pub(crate) fn make_directory<T>(
     from: &str,
     source: CatalogSource,
@@ -112,8 +112,8 @@ pub(crate) fn make_directory<T>(
     })
 }
 
-/// For a command that is repeated until its cluster has a volume: the target that is still to be reached. If there is none,
-/// `dir` is left fit for `redoubt start --join`.
+/// Returns the recovery target that has yet to be restored, for a command that is repeated until its cluster has a
+/// volume. If there is none, leaves `dir` ready for `redoubt start --join`.
 pub(crate) fn remaining(
     target: RecoveryTarget,
     dir: &Path,
@@ -126,14 +126,15 @@ pub(crate) fn remaining(
     let reservation = Reservation::read(&*metadata)?;
     if !reservation.has_data(&*metadata)? {
         return Ok(Some(match (target, reservation.begun_at(&*metadata)?) {
-            // These move on with the archive, and the nodes take only the moment that they have begun with.
+            // These targets advance with the archive, but the nodes accept only the LSN that the first attempt started
+            // with.
             (RecoveryTarget::Log(Target::Latest | Target::Name(_)), Some(lsn)) => {
                 RecoveryTarget::Log(Target::Lsn(lsn))
             }
             (target, _) => target,
         }));
     }
-    // An attempt may have ended between the volume and the directory.
+    // An earlier attempt may have stopped after finishing the volume but before finishing the directory.
     if staging::is_there(dir) {
         Staging::lock(dir)?.finish_or_discard()?;
         if let Some((archive, lsn)) = reservation.source {
@@ -150,7 +151,7 @@ pub(crate) fn remaining(
     Ok(None)
 }
 
-/// Whether an attempt in `dir` was interrupted when its cluster had the whole volume already.
+/// Returns whether an attempt in `dir` was interrupted after the cluster's volume was already complete.
 pub(crate) fn lacks_only_directory(dir: &Path, joining: &Joining) -> Result<bool> {
     if !staging::is_there(dir) {
         return Ok(false);
@@ -160,7 +161,7 @@ pub(crate) fn lacks_only_directory(dir: &Path, joining: &Joining) -> Result<bool
     Ok(reservation.begun_at(&*metadata)?.is_some() && reservation.has_data(&*metadata)?)
 }
 
-/// Refuses unless the cluster's volume was filled from this archive, for this target.
+/// Fails unless the cluster's volume was restored from this archive, to this target.
 pub(crate) fn check_is_repeated(from: &str, target: &RecoveryTarget, joining: &Joining) -> Result<()> {
     let reservation = Reservation::read(&*metadata_of(joining)?)?;
     let (source, lsn) = reservation.source.ok_or_else(reservation::has_a_volume)?;
@@ -178,7 +179,7 @@ pub(crate) fn check_is_repeated(from: &str, target: &RecoveryTarget, joining: &J
     .into())
 }
 
-/// Has `fill` work in a folder of an empty directory, and moves the result up.
+/// Runs `fill` in a staging subdirectory of the empty `dir`, then moves the result into `dir`.
 pub(crate) fn make_whole<T>(
     dir: &Path,
     mode: Mode,
@@ -206,7 +207,7 @@ pub(crate) fn make_whole<T>(
     Ok(report)
 }
 
-/// The store of a token's cluster, to be read before joining.
+/// Opens the metadata store of the cluster that a join token is for, so that it can be read before joining.
 fn metadata_of(joining: &Joining) -> Result<Box<dyn redoubt_client::MetadataStore>> {
     Ok(Box::new(Token::resolve(joining.join.as_deref().unwrap_or(""))?.store()?))
 }
@@ -222,10 +223,11 @@ fn begin(dir: &Path, mode: Mode, joining: Option<&Joining>) -> Result<DataDirect
     Ok(joined)
 }
 
-/// Fills a data directory, and says of which moment it is.
+/// Restores an archive into a data directory. Returns the point in time that was restored.
 pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &DataDirectory) -> Result<AsOf> {
     write_files(dir, &archive.files(plan)?)?;
-    // The pages take at least as much while they are put together. What the volume takes is known only afterwards.
+    // Reconstructing the pages needs at least the size of the base backup. The size of the volume is known only
+    // afterwards.
     room::check(&[(dir.path(), archive.base_bytes(plan) + room::of_new_volume(dir, 0)?)])?;
     let past = read(archive, plan, dir.path())?;
     room::check_new_volume(dir, past.packed_bytes()?)?;
@@ -243,7 +245,7 @@ pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &DataDirectory) -> Resul
     Ok(AsOf::new(past.lsn, past.last_commit))
 }
 
-/// The volume at a plan's target, if an engine can open that.
+/// Reconstructs the volume's pages as of a plan's target. Fails if an engine could not open the result.
 fn read<'a>(archive: &'a Archive, plan: &Plan, scratch: &Path) -> Result<Restored<'a>> {
     let mut past =
         progress::show("reading", |progress| archive.restore(plan, commit_time, scratch, progress))?;
@@ -251,7 +253,7 @@ fn read<'a>(archive: &'a Archive, plan: &Plan, scratch: &Path) -> Result<Restore
     Ok(past)
 }
 
-/// Fails unless an engine can open the volume with this first page.
+/// Fails unless an engine can open a volume with this manifest and control page.
 pub(crate) fn check(manifest: &Manifest, control: &Page) -> Result<()> {
     let version = manifest.format_version;
     if version > directory::FORMAT_VERSION {

@@ -1,6 +1,7 @@
-//! `redoubt salvage`: a new data directory from the storage nodes that are left, when they are too few to open the volume.
+//! `redoubt salvage`: creates a new data directory from the surviving storage nodes, when too few survive to open the
+//! volume.
 //!
-//! The result is another volume, so the old one can still be opened if more nodes turn up.
+//! The result is a separate volume, so the old one can still be opened if more nodes are recovered.
 
 use crate::backup::archiving::{ENGINE_EPOCH, FILES};
 use crate::backup::branch::{self, Source};
@@ -28,14 +29,14 @@ use std::rc::Rc;
 
 type Files = Within<PortableStorage>;
 
-/// What was salvaged. Whatever committed after `as_of` is missing.
+/// The result of a salvage. Transactions that committed after `as_of` are missing.
 #[derive(Serialize)]
 pub(crate) struct Report {
     #[serde(flatten)]
     pub(crate) as_of: AsOf,
-    /// Whether every page is there, and as of that moment.
+    /// Whether every page is present and is exactly as of `as_of`.
     pub(crate) consistent: bool,
-    /// A later position that the nodes know to have been durable.
+    /// A later LSN that was durable according to the surviving nodes.
     pub(crate) known_durable: Option<String>,
     pub(crate) groups: Vec<GroupReport>,
 }
@@ -44,14 +45,14 @@ pub(crate) struct Report {
 pub(crate) struct GroupReport {
     pub(crate) pg: u32,
     pub(crate) nodes: Vec<u16>,
-    /// Changes after this position may be missing, if it is before the others'.
+    /// Set if this group is behind the other groups: its changes after this LSN may be missing.
     pub(crate) behind_at: Option<String>,
     pub(crate) missing_pages: u64,
-    /// Pages that hold changes from after the report's moment.
+    /// The number of pages that contain changes made after the report's `as_of`.
     pub(crate) newer_pages: u64,
 }
 
-/// Makes `directory` from the nodes in the `sources`, none of which may run.
+/// Creates `directory` from the storage nodes in `sources`, none of which may be running.
 pub(crate) fn run(
     sources: &[PathBuf],
     directory: &Path,
@@ -78,7 +79,7 @@ pub(crate) fn run(
     })
 }
 
-/// The shards of all nodes in a directory. Those that cannot be read are left out.
+/// Opens the shards of all storage nodes in a directory. Unreadable ones are skipped.
 fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Remains<Files>>> {
     let mode = Mode::of(source).ok_or_else(|| Error::NoCluster(source.into()))?;
     directory::examine(source, mode)?;

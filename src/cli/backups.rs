@@ -13,17 +13,19 @@ const DAMAGED: &str = "(damaged)";
 /// Arguments of `redoubt ctl backup`.
 #[derive(Subcommand)]
 pub(crate) enum Arguments {
-    /// Which moments can be restored, base backups, restore points, snapshots, and how the archiver is doing.
+    /// Lists the recovery windows, base backups, restore points and snapshots, and the archiver's status.
     List(Which),
-    /// Has a running cluster make a base backup now, and waits for it.
+    /// Makes a running cluster take a base backup now, and waits for it.
     Create(CreateArguments),
-    /// Reads the archive as a new machine would, and compares every page with the running cluster.
+    /// Tests a restore: reads the archive as a new machine would, and compares every page with the running cluster.
     Drill(Which),
-    /// Declares a running cluster the primary after a copy of it has claimed its archive too, so that standbys follow again.
+    /// Declares a running cluster the primary after a copy of it has also claimed its archive, so that standbys resume
+    /// following it.
     Claim(Which),
-    /// Releases the hold of a clone on demand that was deleted. A clone that still needs it loses its data.
+    /// Releases the retention hold of a deleted on-demand clone. A clone that still needs the hold loses its data.
     Release {
-        /// The hold's number, as `list` shows it. The name `clone-ID` of a clone on several machines also drops its snapshot.
+        /// The hold's number, as shown by `list`. Giving a multi-machine clone's name, `clone-ID`, also drops its
+        /// snapshot.
         #[arg(value_parser = parse_hold)]
         id: Hold,
         #[command(flatten)]
@@ -31,15 +33,15 @@ pub(crate) enum Arguments {
     },
     /// Reads every object, and restores every base backup with its log into a temporary file.
     Verify(Which),
-    /// Deletes a whole archive with its snapshots, unless a clone needs it. Stop its cluster first.
+    /// Deletes an entire archive and its snapshots, unless a clone needs it. Stop its cluster first.
     Destroy {
-        /// The archive.
+        /// The archive's location.
         #[arg(short = 'D', long = "from", value_name = "LOCATION")]
         place: String,
     },
 }
 
-/// What `release` is to release.
+/// The argument of `release`: a hold's number or a clone's name.
 #[derive(Clone)]
 pub(crate) enum Hold {
     Number(i64),
@@ -69,7 +71,7 @@ pub(crate) struct Which {
     /// A cluster's directory, or an archive.
     #[arg(short = 'D', long = "pgdata", visible_alias = "from", value_name = "DIR")]
     place: String,
-    /// One JSON document instead of text.
+    /// Prints JSON instead of text.
     #[arg(long)]
     json: bool,
 }
@@ -77,11 +79,11 @@ pub(crate) struct Which {
 /// Arguments of `redoubt ctl snapshot`.
 #[derive(Subcommand)]
 pub(crate) enum SnapshotArguments {
-    /// Keeps the present moment of a running cluster in its archive, whatever else expires.
+    /// Takes a snapshot of a running cluster, which stays in its archive until it is dropped.
     Create(Named),
-    /// The snapshots, with their times and sizes.
+    /// Lists the snapshots, with their times and sizes.
     List(Which),
-    /// Deletes a snapshot, and frees what nothing else needs.
+    /// Deletes a snapshot, and frees the objects that nothing else needs.
     Drop(Named),
 }
 
@@ -161,7 +163,7 @@ fn verify(place: &str, json: bool) -> Result<()> {
     }
 }
 
-/// What drills have proven.
+/// Describes the latest point in time that a restore test has verified.
 pub(super) fn proof(archiver: &ArchiverStatus) -> String {
     archiver.proven.as_ref().map_or("nothing yet; redoubt ctl backup drill proves the archive".into(), |at| {
         format!("the archive at {} (LSN {})", at.time, at.lsn)

@@ -7,7 +7,7 @@ use clap::Args;
 use redoubt_session::check::{Counts, Finding, Report, Request};
 use std::path::{Path, PathBuf};
 
-/// The kind of the finding that stands for all pages whose copies differ.
+/// The `kind` of the single finding that represents all pages whose copies differ.
 const COPIES: &str = "copies";
 
 /// Arguments of `redoubt ctl check`.
@@ -16,20 +16,20 @@ pub(crate) struct Arguments {
     /// The cluster's directory.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
-    /// Only this database.
+    /// Checks only this database.
     #[arg(short, long, value_name = "NAME")]
     database: Option<String>,
-    /// Only this table, named as in SQL, with its partitions and children. Needs `--database`. May be repeated.
+    /// Checks only this table, named as in SQL, with its partitions and children. Needs `--database`. May be repeated.
     #[arg(short, long = "table", value_name = "NAME", requires = "database")]
     tables: Vec<String>,
     /// Only compares the storage nodes' copies of each page. Fails if a node cannot be compared.
     #[arg(long, conflicts_with_all = ["database", "tables", "lock_timeout"])]
     copies: bool,
-    /// How long to wait for a table that is locked exclusively before reporting it as not checked; 0 is without limit.
+    /// How long to wait for an exclusively locked table before reporting it as not checked; 0 waits forever.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     #[arg(value_parser = clap::value_parser!(u32).range(..=i64::from(i32::MAX / 1000)))]
     lock_timeout: u32,
-    /// One JSON document instead of text.
+    /// Prints JSON instead of text.
     #[arg(long)]
     json: bool,
 }
@@ -45,7 +45,7 @@ pub(super) fn run(
     for finding in &mut report.damaged {
         finding.repair = finding.repair.as_deref().map(escaping::sql);
     }
-    // Copies that cannot be compared do not fail the check: it has always passed while a node was away.
+    // A failure to compare copies does not fail the check, which has always passed while a node was down.
     let (comparison, mut lines) = match if is_whole { copies::compare(&directory) } else { Ok(None) } {
         Ok(Some(findings)) => {
             report.damaged.splice(..0, finding_of(&findings.differing_pages));

@@ -1,4 +1,4 @@
-//! `redoubt cluster`, and the options with which a member joins.
+//! `redoubt cluster`, and the options for joining a cluster.
 
 use crate::cli::{Place, output};
 use crate::datadir::copies;
@@ -15,28 +15,30 @@ use std::path::PathBuf;
 
 const ETCD_VARIABLES: &str = "Access to etcd: REDOUBT_ETCD_CACERT, REDOUBT_ETCD_CERT, REDOUBT_ETCD_KEY (files), REDOUBT_ETCD_USER (NAME:PASSWORD).";
 
-/// `redoubt cluster`.
+/// Arguments of `redoubt cluster`.
 #[derive(clap::Subcommand)]
 pub(crate) enum Arguments {
-    /// Makes a cluster in a metadata store, and prints a token that admits machines to it. Keep the token secret.
+    /// Creates a cluster in a metadata store, and prints a token with which machines join it. Keep the token secret.
     #[command(after_help = ETCD_VARIABLES)]
     Init {
-        /// etcd://HOST[:PORT],...[/NAME], or etcds:// for TLS. In a pod also kubernetes://NAMESPACE/SECRET, which is its own token.
+        /// etcd://HOST[:PORT],...[/NAME], or etcds:// for TLS. In a pod, also kubernetes://NAMESPACE/SECRET, which
+        /// doubles as the join token.
         #[arg(long, value_name = "URL")]
         metadata: String,
-        /// Pages of 8 KiB in a segment of the volume. 1310720 (10 GiB) by default.
+        /// The number of 8 KiB pages in a segment of the volume. 1310720 (10 GiB) by default.
         #[arg(long, value_name = "PAGES", value_parser = clap::value_parser!(u64).range(1024..))]
         segment_pages: Option<u64>,
         /// Copies of the volume: 1 (in zone a), 3 (one in each zone) or 6 (two in each). Six by default.
         #[arg(long, value_name = "N", value_parser = copies::parse)]
         copies: Option<Copies>,
-        /// The major version of PostgreSQL that the cluster is: 15 or 18. 15 by default.
+        /// The cluster's major version of PostgreSQL: 15 or 18. 15 by default.
         #[arg(long, value_name = "MAJOR")]
         postgres_version: Option<PostgresVersion>,
-        /// A folder with the cluster's postgresql.conf, pg_hba.conf and pg_ident.conf. A restore or a clone keeps them.
+        /// A directory with the cluster's postgresql.conf, pg_hba.conf and pg_ident.conf. A restore or a clone does not
+        /// replace them.
         #[arg(long, value_name = "DIR")]
         config: Option<PathBuf>,
-        /// Does nothing if the store holds a cluster already.
+        /// Does nothing if the store already contains a cluster.
         #[arg(long)]
         if_missing: bool,
         #[command(flatten)]
@@ -46,26 +48,26 @@ pub(crate) enum Arguments {
     Token {
         #[command(flatten)]
         token: Lifetime,
-        /// Makes all join tokens invalid instead. Members stay.
+        /// Revokes all join tokens instead. Existing members are not affected.
         #[arg(long, conflicts_with = "lifetime_s")]
         revoke_all: bool,
-        /// The cluster's earlier token; needed once by a member that joined under an earlier release.
+        /// The cluster's earlier token; needed once on a member that joined under an earlier release.
         #[arg(long, value_name = "TOKEN", env = "REDOUBT_JOIN", hide_env_values = true)]
         join: Option<String>,
         #[command(flatten)]
         place: Place,
     },
-    /// Removes an instance for good: it stops, and its certificate is refused.
+    /// Removes an instance permanently: it stops, and its certificate is rejected.
     RemoveInstance {
         /// The instance's number.
         instance: u16,
         #[command(flatten)]
         place: Place,
     },
-    /// Fills a store that has lost the cluster's metadata, from any member's directory.
+    /// Rebuilds a store that has lost the cluster's metadata, from any member's directory.
     #[command(after_help = ETCD_VARIABLES)]
     Rebuild {
-        /// Where the store is from now on. Run it for every member then, while they are stopped.
+        /// The store's new URL. With this option, run the command for every member while they are stopped.
         #[arg(long, value_name = "URL")]
         metadata: Option<String>,
         #[command(flatten)]
@@ -75,15 +77,15 @@ pub(crate) enum Arguments {
 
 #[derive(clap::Args)]
 pub(crate) struct Lifetime {
-    /// For how many seconds machines can join with the token.
+    /// How many seconds the token stays valid for joining.
     #[arg(long, default_value_t = 86_400, value_parser = clap::value_parser!(u64).range(1..))]
     lifetime_s: u64,
 }
 
-/// How a member joins, and where it is reached.
+/// The options for joining a cluster and advertising this member's address.
 #[derive(clap::Args)]
 pub(crate) struct JoinArguments {
-    /// Makes a new directory a member of the cluster for which `redoubt cluster init` or `token` printed this token.
+    /// Joins a new directory to a cluster, with a token printed by `redoubt cluster init` or `token`.
     #[arg(long, value_name = "TOKEN", env = "REDOUBT_JOIN", hide_env_values = true)]
     join: Option<String>,
     /// The address or host name at which other machines reach this member; by default the address from which it reaches the metadata store.

@@ -14,20 +14,20 @@ pub(crate) enum Arguments {
         /// The directory of any member of the cluster.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
         directory: PathBuf,
-        /// One JSON document instead of text.
+        /// Prints JSON instead of text.
         #[arg(long)]
         json: bool,
     },
-    /// Makes all that a directory's files say the cluster's configuration, and has all instances reload.
+    /// Publishes a directory's configuration files as the cluster's configuration, and makes all instances reload.
     Publish {
         /// An instance's directory.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
         directory: PathBuf,
     },
-    /// Replaces the cluster's whole configuration, also what ALTER SYSTEM has set, and has all instances reload.
+    /// Replaces the cluster's entire configuration, including ALTER SYSTEM settings, and makes all instances reload.
     ///
-    /// Standard input is a JSON object with the texts of "postgresql.conf", "pg_hba.conf" and "pg_ident.conf". The answer lists
-    /// those of the settings that only a start applies.
+    /// Standard input is a JSON object with the contents of "postgresql.conf", "pg_hba.conf" and "pg_ident.conf". The
+    /// output lists the given settings that need a restart.
     Replace {
         /// The directory of any member of the cluster.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]

@@ -10,10 +10,10 @@ pub(crate) struct TokenArguments {
     /// The role to log in as.
     #[arg(required_unless_present = "revoke_all")]
     role: Option<String>,
-    /// For how many seconds it can be used to log in.
+    /// How many seconds the token stays valid for logging in.
     #[arg(long, default_value_t = 900, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     lifetime_s: u64,
-    /// Makes all tokens issued so far invalid.
+    /// Revokes all tokens issued so far.
     #[arg(long, conflicts_with = "role")]
     revoke_all: bool,
     #[command(flatten)]
@@ -29,11 +29,11 @@ pub(crate) enum KeyArguments {
         #[command(flatten)]
         place: Place,
     },
-    /// The keys and their roles.
+    /// Lists the keys and their roles.
     List(Place),
     /// Revokes a key.
     Drop {
-        /// The key's id, as `list` shows it.
+        /// The key's ID, as shown by `list`.
         id: String,
         #[command(flatten)]
         place: Place,

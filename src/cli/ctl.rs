@@ -13,76 +13,77 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// As `redoubt status`, but it fails only without a cluster, or if an embedded server or a standby does not answer.
+    /// Like `redoubt status`, but fails only if there is no cluster, or if an embedded server or a standby does not
+    /// respond.
     Status(status::Arguments),
     /// The same as `redoubt stop`.
     Stop(signalling::StopArguments),
     /// The same as `redoubt reload`.
     Reload(signalling::ReloadArguments),
-    /// Checks the indexes and constraints of a running cluster against its rows, and says how to mend what is damaged.
+    /// Checks the indexes and constraints of a running cluster against its rows, and explains how to repair any damage.
     ///
     /// Without `--database` it also compares the storage nodes' copies of each page.
     Check(check::Arguments),
     /// Shows the pages whose copies differ between storage nodes. Changes nothing without `--keep` or `--restore`.
     Repair(repair::Arguments),
-    /// Makes a reader the writer. Sessions that are between transactions move with the role.
+    /// Promotes a reader to writer. Sessions that are between transactions move to the new writer.
     Failover {
         /// The cluster's directory.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
         directory: PathBuf,
-        /// The reader; by default the one that is furthest.
+        /// The reader to promote; by default the most up-to-date one.
         #[arg(long, value_name = "INSTANCE", value_parser = parse_instance)]
         to: Option<u16>,
         /// Does nothing unless the writer runs in this directory and has a reader. For a machine that is about to stop.
         #[arg(long)]
         if_writer: bool,
     },
-    /// Adds, drains and removes the storage nodes of a cluster on several machines.
+    /// Adds, drains and removes the storage nodes of a multi-machine cluster.
     Node(nodes::Arguments),
-    /// The configuration that the members of a cluster on several machines share.
+    /// Manages the configuration that the members of a multi-machine cluster share.
     #[command(subcommand)]
     Config(config::Arguments),
-    /// Ends the warning that the last start lacks options of an earlier one.
+    /// Clears the warning that the last start omitted options of an earlier one.
     ForgetOptions {
         /// The directory that was started.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
         directory: PathBuf,
     },
-    /// Prints a short-lived token, which is the password where pg_hba.conf says `token`.
+    /// Prints a short-lived token, to be used as the password where pg_hba.conf specifies `token`.
     Token(credentials::TokenArguments),
-    /// Access keys of the Data API.
+    /// Manages the access keys of the Data API.
     #[command(subcommand)]
     AccessKey(credentials::KeyArguments),
-    /// A page, or a stretch of a storage node's log, in words. The cluster must not be running.
+    /// Prints a page, or a range of a storage node's log, in readable form. The cluster must not be running.
     Inspect(inspect::Arguments),
-    /// Master keys of encryption at rest, which REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND gives.
+    /// Manages the master keys for encryption at rest, which come from REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND.
     #[command(subcommand)]
     Key(keys::Arguments),
-    /// Lists the archive, makes base backups, and verifies them.
+    /// Lists the archive, takes base backups, and verifies them.
     #[command(subcommand)]
     Backup(backups::Arguments),
-    /// Moments that are kept until they are dropped.
+    /// Manages snapshots: points in time that stay restorable until they are dropped.
     #[command(subcommand)]
     Snapshot(backups::SnapshotArguments),
-    /// Makes a new data directory that shares its pages with an archive, as of now or of any moment in it.
+    /// Creates a new data directory that shares its pages with an archive, as of now or any point in time in it.
     ///
     /// `--from DIR -D NEW_DIR` works too, as with `restore`.
     Clone(restore::CloneArguments),
-    /// Has a running clone copy the pages that it shares into its own volume, and waits for that.
+    /// Makes a running clone copy its shared pages into its own volume, and waits until that is done.
     Detach {
         /// The clone's directory.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
         directory: PathBuf,
     },
-    /// Makes a running standby a cluster of its own. Stop its primary first.
+    /// Promotes a running standby to an independent cluster. Stop its primary first.
     Promote(restore::PromoteArguments),
-    /// Starts the members of a cluster again, one at a time, from the binary that is installed now.
+    /// Restarts the members of a cluster one at a time from the currently installed binary.
     Upgrade {
         /// The cluster's directory.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
         directory: PathBuf,
     },
-    /// Answers a request of the console.
+    /// Executes a request from the web console.
     #[command(hide = true)]
     Request { encoded: String },
 }

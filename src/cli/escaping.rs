@@ -1,11 +1,12 @@
-//! Names and messages come from users of the database. A terminal must show them, and not obey them.
+//! Escapes control characters in output. Names and messages come from database users, so a terminal must display them
+//! and not interpret them.
 
 use std::fmt::{self, Write};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
-/// The usual format of a log line's message and fields, but escaped.
+/// Formats a log line's message and fields as usual, but with control characters escaped.
 pub(super) struct LogFields;
 
 impl<'writer> FormatFields<'writer> for LogFields {
@@ -16,7 +17,8 @@ impl<'writer> FormatFields<'writer> for LogFields {
     }
 }
 
-/// Keeps line feeds and tabs. The escapes are JSON's, so a document keeps its meaning.
+/// Escapes control characters other than line feeds and tabs. It uses JSON's escapes, so a JSON document keeps its
+/// meaning.
 pub(super) fn lines(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -29,17 +31,20 @@ pub(super) fn lines(text: &str) -> String {
     out
 }
 
-/// For a text that must not begin a line of its own, which could pass for ours.
+/// Escapes all control characters, including line feeds, so that the text cannot forge a line of the program's own
+/// output.
 pub(super) fn one_line(text: &str) -> String {
     lines(text).replace('\n', "\\n").replace('\t', "\\t")
 }
 
-/// For a text that may have several lines. All but the first are indented, so that none passes for ours.
+/// Escapes text that may span lines, and indents every line after the first so that none can be mistaken for the
+/// program's own output.
 pub(super) fn continued(text: &str) -> String {
     lines(text).replace('\n', "\n  ")
 }
 
-/// Writes the quoted names that have control characters as `U&"..."`, which means the same. The server has escaped the literals.
+/// Rewrites quoted identifiers that contain control characters in the equivalent `U&"..."` form. The server has already
+/// escaped the literals.
 pub(super) fn sql(statement: &str) -> String {
     let (mut out, mut chars, mut is_in_literal) = (String::new(), statement.chars().peekable(), false);
     while let Some(c) = chars.next() {
@@ -65,7 +70,8 @@ pub(super) fn sql(statement: &str) -> String {
     out
 }
 
-/// Also those of Unicode that break a line or change the direction of text.
+/// Returns whether `c` is a control character, including the Unicode characters that break a line or change the text
+/// direction.
 fn is_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61C}' | '\u{200E}' | '\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2066}'..='\u{2069}')

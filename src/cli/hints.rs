@@ -1,10 +1,11 @@
-//! Hints for wrong guesses. clap compares a word only with the commands beside it, and so offers `restore` for `restart`.
+//! Suggestions for mistyped commands. clap compares a word only with the commands at the same level, and so suggests
+//! `restore` for `restart`.
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::ffi::OsString;
 
-/// Commands of other tools, and what does their job here.
+/// Commands of other tools, each with a hint at its equivalent here.
 const COMMANDS: &[(&[&str], &str)] = &[
     (
         &["init", "initdb"],
@@ -27,7 +28,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["version"], "try 'redoubt --version'"),
 ];
 
-/// Options of `pg_ctl start` and `postgres`.
+/// Options of `pg_ctl start` and `postgres`, each with a hint at its equivalent here.
 const START_OPTIONS: &[(&[&str], &str)] = &[
     (
         &["-l", "--log", "-w", "--wait", "-W", "--no-wait", "-d", "--daemon"],
@@ -40,7 +41,7 @@ const START_OPTIONS: &[(&[&str], &str)] = &[
 const SYNONYMS: &[(&[&str], &str)] =
     &[(&["delete", "remove", "rm"], "drop"), (&["ls", "show"], "list"), (&["add", "new", "take"], "create")];
 
-/// Replaces clap's hints, if there is a better one.
+/// Replaces clap's suggestion in `error` if there is a better one.
 pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) -> clap::Error {
     let words = words.iter().skip(1).filter_map(|word| word.to_str());
     let words = Vec::from_iter(words.filter(|word| *word != "--detailed-exit-codes"));
@@ -81,7 +82,8 @@ pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) ->
     error
 }
 
-/// The command of any level whose name is nearest. Among equals, that which shares most words with what was typed.
+/// Suggests the command, at any level, with the most similar name. Ties go to the command that shares the most words
+/// with what was typed.
 fn for_command(root: &Command, typed: &[&str], wrong: &str) -> Option<String> {
     if let Some(hint) = look_up(COMMANDS, wrong) {
         return Some(hint.into());
@@ -103,7 +105,7 @@ fn for_command(root: &Command, typed: &[&str], wrong: &str) -> Option<String> {
     below_ctl(root, typed).or(Some(format!("try {}", Vec::from_iter(nearest).join(" or "))))
 }
 
-/// If the words are right but for a missing `ctl`.
+/// Suggests the `ctl` form if the typed words are correct except for a missing `ctl`.
 fn below_ctl(root: &Command, typed: &[&str]) -> Option<String> {
     let line = [&["redoubt", "ctl"], typed].concat();
     let error = root.clone().try_get_matches_from(&line).err();
@@ -112,7 +114,7 @@ fn below_ctl(root: &Command, typed: &[&str]) -> Option<String> {
         .then(|| format!("try '{}'", line.join(" ")))
 }
 
-/// The words of every command below this one.
+/// Returns the words of every subcommand of `command`, at any depth.
 fn paths(command: &Command) -> Vec<Vec<&str>> {
     let mut all = Vec::new();
     for below in super::reference::visible(command) {

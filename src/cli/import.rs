@@ -14,45 +14,48 @@ use std::process::Command;
     after_help = "Passwords: REDOUBT_SOURCE_PASSWORD and REDOUBT_TARGET_PASSWORD in the environment, or ~/.pgpass."
 )]
 pub(super) struct Arguments {
-    /// The database to move, as a URI or a connection string.
+    /// The database to migrate, as a URI or a connection string.
     source: String,
-    /// The cluster, as a superuser. The database has the source's name unless one is given, and is created if missing.
+    /// The target cluster, with a superuser login. The database gets the source's name unless one is given, and is
+    /// created if missing.
     #[arg(long, value_name = "URI", default_value = "postgres://postgres@127.0.0.1:5432")]
     target: String,
-    /// Rehearses the import and its cutover, before or during the move, and lists what would not work.
+    /// Does a dry run of the import and its cutover, before or during the migration, and lists what would fail.
     #[arg(long, group = "action")]
     check: bool,
-    /// Finishes the move. Stop the source's writers first.
+    /// Finishes the migration. Stop all writes to the source first.
     #[arg(long, group = "action")]
     cutover: bool,
-    /// Gives the move or its way back up: removes the slot, the publications and the subscription. Copied data stays.
+    /// Abandons the migration or its reverse replication: removes the slot, the publications and the subscription.
+    /// Copied data stays.
     #[arg(long, group = "action")]
     abort: bool,
-    /// Returns to the source after a cutover with --way-back. Stop the cluster's writers first.
+    /// Switches back to the source after a cutover with --way-back. Stop all writes to the cluster first.
     #[arg(long, group = "action", conflicts_with = "assume")]
     go_back: bool,
-    /// With --cutover, has the source follow the cluster from then on. With --check, rehearses that.
+    /// With --cutover, sets up reverse replication from the cluster to the source. With --check, does a dry run of
+    /// that.
     #[arg(long, requires = "action", conflicts_with_all = ["abort", "go_back"])]
     way_back: bool,
-    /// Connection key words that differ when the source connects to the cluster.
+    /// Connection parameters to override when the source connects to the cluster.
     #[arg(long, value_name = "KEY=VALUE ...", requires = "way_back")]
     way_back_connection: Option<String>,
-    /// Copies a table again if replication is stuck at it; with --cutover or --go-back, also if it differs.
+    /// Copies a table again if replication is stuck on it; with --cutover or --go-back, also if its contents differ.
     #[arg(long, conflicts_with_all = ["check", "abort"])]
     recopy: bool,
-    /// Leaves out an object, named as in messages, and all that depends on it. Later runs remember this.
+    /// Excludes an object, named as in messages, and everything that depends on it. This also applies to later runs.
     #[arg(long, value_name = "OBJECT")]
     exclude: Vec<String>,
-    /// Says that you have created, changed or dropped an object on the target yourself.
+    /// Declares that you have created, changed or dropped an object on the target yourself.
     #[arg(long, value_name = "OBJECT")]
     assume: Vec<String>,
     /// How many tables are copied, indexed or compared at once.
     #[arg(short, long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: u16,
-    /// Connection key words that differ when the cluster connects to the source, such as host or sslrootcert.
+    /// Connection parameters to override when the cluster connects to the source, such as host or sslrootcert.
     #[arg(long, value_name = "KEY=VALUE ...")]
     subscription_connection: Option<String>,
-    /// The pg_dump to run. By default it is looked for on PATH and in /usr/lib/postgresql.
+    /// The pg_dump to run. By default it is searched for on PATH and in /usr/lib/postgresql.
     #[arg(long, value_name = "FILE")]
     pg_dump: Option<PathBuf>,
 }
@@ -107,7 +110,8 @@ fn overridden(info: &ConnectionInfo, key_words: Option<String>) -> Result<Connec
     connection::parse(&format!("{} {}", info.to_text(), overrides.to_text()))
 }
 
-/// If the argument has a password, the program starts again with that in `variable`, so that process lists do not show it.
+/// Parses a connection string. If it contains a password, re-executes the program with the password in the environment
+/// variable `variable` instead, so that process listings do not show it.
 fn parse_without_password(argument: &str, variable: &str) -> Result<ConnectionInfo> {
     let mut info = connection::parse(argument)?;
     let Some(password) = info.get("password").map(str::to_owned) else { return Ok(info) };

@@ -15,16 +15,17 @@ pub(crate) struct Arguments {
     /// The cluster's directory.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
-    /// The storage node: 0 to 5 in an embedded cluster, 1 to 6 in one of processes, as `ctl status` shows them.
+    /// The storage node: 0 to 5 in an embedded cluster, 1 to 6 in a multi-process cluster, as shown by `ctl status`.
     #[arg(long, value_name = "N")]
     node: u16,
-    /// The number of a page of the volume: its newest image, the records above that, and what they make of it.
+    /// A page number. Prints the page's newest image, the later records, and the result of applying them.
     #[arg(long, value_name = "PAGE")]
     page: Option<u64>,
-    /// With --page: as of this LSN or record number; without, as far as the node knows that everything is durable.
+    /// With --page: reads as of this LSN or record number; by default as of the latest LSN that the node knows to be
+    /// durable.
     #[arg(long, value_name = "LSN", requires = "page")]
     lsn: Option<Position>,
-    /// LSNs or record numbers: the blocks of the node's log that hold them, and these records.
+    /// A range of LSNs or record numbers. Prints those records and the blocks of the node's log that contain them.
     #[arg(long, value_name = "FROM..TO", value_parser = stretch)]
     log: Option<(Lsn, Lsn)>,
 }
@@ -36,7 +37,7 @@ pub(super) fn run(Arguments { directory, node, page, lsn, log }: Arguments) -> R
     output::print(&inspect::run(&directory, node, subject)?)
 }
 
-/// Reads `FROM..TO`, both included.
+/// Parses an inclusive range `FROM..TO`.
 fn stretch(text: &str) -> Result<(Lsn, Lsn)> {
     let (from, to) = text.split_once("..").ok_or("a stretch is FROM..TO")?;
     let number = |text: &str| text.trim().parse().map(|Position(lsn)| lsn);

@@ -12,13 +12,13 @@ use std::path::PathBuf;
 pub(crate) enum Arguments {
     /// Prints a new master key.
     New,
-    /// Says which master keys a directory needs.
+    /// Shows which master keys a directory needs.
     Status {
         /// The cluster's directory.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
         directory: PathBuf,
     },
-    /// Puts a directory under the first of the master keys. Its present one must be among the others.
+    /// Re-encrypts a directory's data key with the first master key. Its current master key must be among the others.
     Rotate {
         /// The cluster's directory.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]

@@ -1,4 +1,4 @@
-//! Copies the server's own events to the files of `logging_collector`.
+//! Copies the server's own log events to the log files of `logging_collector`.
 
 use super::escaping::LogFields;
 use tracing::{Event, Subscriber};
@@ -12,7 +12,7 @@ impl<S: Subscriber> Layer<S> for ToLogFiles {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         redoubt_session::log_server_event(*event.metadata().level(), || {
             let mut text = String::new();
-            // A field that cannot be printed leaves the text as far as it got.
+            // If a field cannot be formatted, the text written so far is used.
             let _printed = LogFields.format_fields(Writer::new(&mut text), event);
             text
         });

@@ -15,7 +15,7 @@ pub(crate) struct Arguments {
     /// The new major version: 18.
     #[arg(long, value_name = "MAJOR")]
     to: PostgresVersion,
-    /// Lists what is in the way, and changes nothing. A running cluster goes on running.
+    /// Lists the problems that block the upgrade, and changes nothing. A running cluster keeps running.
     #[arg(long)]
     check: bool,
     /// A setting for the storage nodes, as in postgresql.conf; may be given several times.

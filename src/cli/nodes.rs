@@ -8,13 +8,13 @@ use crate::error::Result;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Copying one large segment over a slow network can take a good part of this.
+/// The default drain timeout. Copying one large segment over a slow network can take a good part of it.
 const DRAIN_TIMEOUT_S: u64 = 3600;
 
 /// Arguments of `redoubt ctl node`.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// What to do.
+    /// The action to perform.
     #[arg(value_enum)]
     action: Action,
     /// The node's number.
@@ -23,10 +23,10 @@ pub(crate) struct Arguments {
     /// The directory of any member of the cluster.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
-    /// With drain: returns at once. The node is a spare when its segments have moved.
+    /// With drain: returns at once. The node becomes a spare when its segments have moved.
     #[arg(long)]
     no_wait: bool,
-    /// With drain: fails if no segment leaves the node for so long, by default an hour. The drain itself goes on.
+    /// With drain: fails if no segment leaves the node for this long, by default an hour. The drain itself continues.
     #[arg(short, long, value_name = "SECONDS", conflicts_with = "no_wait")]
     timeout: Option<u64>,
 }
@@ -35,15 +35,15 @@ pub(crate) struct Arguments {
 enum Action {
     /// Shows all nodes.
     List,
-    /// Lets a node that has joined get segments.
+    /// Allows segments to be placed on a node that has joined.
     Add,
-    /// Moves a node's segments to others of its zone, and waits for that. The node need not run.
+    /// Moves a node's segments to other nodes in its zone, and waits until that is done. The node need not be running.
     Drain,
-    /// Forgets a node that holds no segment.
+    /// Removes a node that has no segments from the cluster.
     Remove,
 }
 
-/// Prints the table of nodes as it is afterwards.
+/// Performs the action, then prints the updated table of nodes.
 pub(super) fn run(Arguments { action, node, directory, no_wait, timeout }: Arguments) -> Result<()> {
     if no_wait && action != Action::Drain {
         return Err("--no-wait is for drain".into());

@@ -7,7 +7,8 @@ use serde::Serialize;
 use std::fmt::Display;
 use std::io::Write;
 
-/// Control characters are escaped. A reader that has seen enough closes its end; that is an error here, and a panic in `print!`.
+/// Prints text with control characters escaped. If the reader has closed the pipe, this returns an error, where
+/// `print!` would panic.
 pub(super) fn print(text: &str) -> Result<()> {
     std::io::stdout().write_all(escaping::lines(text).as_bytes()).context("standard output")
 }
@@ -16,12 +17,12 @@ pub(super) fn line(text: impl Display) -> Result<()> {
     print(&format!("{text}\n"))
 }
 
-/// The document with `--json`, and the text without.
+/// Prints `document` as JSON if `json` is set, and `text` otherwise.
 pub(super) fn either(json: bool, document: &impl Serialize, text: &str) -> Result<()> {
     if json { line(format!("{:#}", serde_json::to_value(document)?)) } else { print(text) }
 }
 
-/// Each column is as wide as its longest cell.
+/// Formats a text table in which each column is as wide as its longest cell.
 pub(super) fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
     let rows = rows.map(|row| row.map(|cell| escaping::one_line(&cell)));
     let rows = Vec::from_iter([header.map(String::from)].into_iter().chain(rows));
@@ -38,7 +39,7 @@ pub(super) fn size(bytes: u64) -> String {
     format!("{:.1} MB", bytes as f64 / f64::from(1 << 20))
 }
 
-/// It is drawn only on a terminal.
+/// Creates a progress bar and returns the callback that updates it. It is drawn only on a terminal.
 pub(super) fn progress_bar(label: &str) -> Box<dyn FnMut(u64, u64)> {
     let style =
         ProgressStyle::with_template("{msg} [{bar:40}] {percent}%, {eta} left").expect("a valid template");

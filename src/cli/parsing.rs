@@ -1,4 +1,4 @@
-//! Reading the command line: PGDATA, the order of `pg_ctl`'s words, and the directory that a command names.
+//! Command-line parsing: PGDATA, `pg_ctl`'s argument order, and the directory that a command operates on.
 
 use super::{Arguments, hints};
 use crate::admin::status::diagnosis::start_advice;
@@ -12,13 +12,13 @@ use clap::{ArgMatches, Command, CommandFactory};
 use std::ffi::OsString;
 use std::path::Path;
 
-/// All commands, as users meet them.
+/// Returns the definition of all commands, with PGDATA as the default for `-D`.
 pub(super) fn definition() -> Command {
     let is_empty = std::env::var_os("PGDATA").is_some_and(|value| value.is_empty());
     if is_empty { Arguments::command() } else { with_pgdata(Arguments::command()) }
 }
 
-/// Exits if the words are wrong, or ask for help.
+/// Parses the command line. Exits on a usage error or a request for help.
 pub(super) fn matches() -> ArgMatches {
     let words = command_first(std::env::args_os().collect());
     let parsed = definition().try_get_matches_from(&words).or_else(|error| match error.kind() {
@@ -40,14 +40,15 @@ impl<'a> Subject<'a> {
         let (command, levels): (Vec<_>, Vec<_>) =
             std::iter::successors(matches.subcommand(), |(_, level)| level.subcommand()).unzip();
         let ids: &[&str] = if command == ["ctl", "clone"] { &["from"] } else { &["directory", "place"] };
-        // A rehearsal runs beside its server, and answers to that.
+        // A startup dry run runs alongside its server, and reports to that server.
         let level = *levels.last().filter(|level| !level.try_contains_id("rehearse").unwrap_or(false))?;
         let (id, path) = ids.iter().find_map(|id| Some((id, level.try_get_raw(id).ok()??.next()?)))?;
         let is_from_environment = level.value_source(id) == Some(ValueSource::EnvVariable);
         Some(Self { command, path: Path::new(path), is_from_environment })
     }
 
-    /// Refuses PostgreSQL's directories. Root becomes the owner of others, unless the command runs a member or makes a directory.
+    /// Rejects PostgreSQL data directories. If run by root, switches to the directory's owner, unless the command runs
+    /// a member or creates a directory.
     pub(super) fn prepare(&self) -> Result<()> {
         if self.path.join("PG_VERSION").exists() && Mode::of(self.path).is_none() {
             let dir = self.path.display();
@@ -72,7 +73,8 @@ impl<'a> Subject<'a> {
         self.command[0] == "ctl" && !is_url && matches!(self.path.try_exists(), Ok(false))
     }
 
-    /// The line for a failure. That a socket is missing has several causes, which a look at the directory tells apart.
+    /// Returns the message for a failure. A missing socket has several possible causes, which this tells apart by
+    /// examining the directory.
     pub(super) fn explain(&self, error: &Error) -> String {
         let text = match (error, Topology::of(self.path)) {
             (Error::NotRunning { .. }, Err(unusable)) => unusable.to_string(),
@@ -111,7 +113,8 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// PGDATA names the cluster that exists, so it is never taken for the target of a restore.
+/// Makes PGDATA the default for `-D`, except in `restore` and `salvage`: PGDATA names an existing cluster, so it is
+/// never their target.
 fn with_pgdata(command: Command) -> Command {
     if ["restore", "salvage"].contains(&command.get_name()) {
         return command;
@@ -122,7 +125,8 @@ fn with_pgdata(command: Command) -> Command {
     })
 }
 
-/// For `ctl clone --from OLD -D NEW`. By itself, `-D` names the clone's source.
+/// Returns the command definition that accepts `ctl clone --from OLD -D NEW`. Without `--from`, `-D` names the clone's
+/// source.
 fn with_clone_as_restore() -> Command {
     Arguments::command().mut_subcommand("ctl", |ctl| {
         ctl.mut_subcommand("clone", |clone| {
@@ -133,7 +137,8 @@ fn with_clone_as_restore() -> Command {
     })
 }
 
-/// `pg_ctl` takes its command after the options too. A member's command is never moved: it is found by its first word.
+/// Moves `stop`, `status` or `reload` in front of the options, since `pg_ctl` also accepts its command after them.
+/// Commands that run a member are never moved, because their processes are recognised by the first word.
 fn command_first(mut words: Vec<OsString>) -> Vec<OsString> {
     let is_one_of =
         |at: usize, known: &[&str]| words.get(at).is_some_and(|word| known.iter().any(|known| word == known));

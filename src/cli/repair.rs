@@ -1,4 +1,4 @@
-//! `redoubt ctl repair`, and the lines of `redoubt ctl check` about the copies of pages.
+//! `redoubt ctl repair`, and the part of `redoubt ctl check`'s output that concerns the copies of pages.
 
 use crate::admin::copies;
 use crate::cli::{escaping, output};
@@ -18,19 +18,19 @@ pub(crate) struct Arguments {
     /// The cluster's directory.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
-    /// Only this page of the volume. Also shows the items in which its copies differ. May be repeated.
+    /// Selects this page of the volume, and also shows the items in which its copies differ. May be repeated.
     #[arg(long = "page", value_name = "PAGE")]
     pages: Vec<u64>,
-    /// With --keep: every page of which that node has the newest copy, unless the copies have diverged.
+    /// With --keep: selects every page for which that node has the newest copy, unless the copies have diverged.
     #[arg(long, requires = "keep")]
     all: bool,
-    /// Saves all copies, and replaces them by that of this storage node. Needs --page or --all.
+    /// Saves all copies, then replaces them with this storage node's copy. Needs --page or --all.
     #[arg(long, value_name = "NODE", requires = "which")]
     keep: Option<u16>,
-    /// Saves all copies, and replaces them by an image in saved_pages. Needs --page.
+    /// Saves all copies, then replaces them with an image from saved_pages. Needs --page.
     #[arg(long, value_name = "FILE", requires = "pages", conflicts_with_all = ["keep", "all"])]
     restore: Option<String>,
-    /// One JSON document instead of text.
+    /// Prints JSON instead of text.
     #[arg(long)]
     json: bool,
 }
@@ -55,7 +55,7 @@ pub(super) fn run(Arguments { directory, mut pages, all, keep, restore, json }: 
     require_all_compared(&uncompared)
 }
 
-/// For a command that is about nothing else.
+/// Compares the copies of all pages, for a command that does nothing else. A standby is therefore an error.
 pub(super) fn compare(directory: &Path) -> Result<Findings> {
     copies::compare(directory)?.ok_or_else(|| "a standby has no storage nodes".into())
 }

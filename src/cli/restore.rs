@@ -21,27 +21,28 @@ const NOT_MISSING: &str = "the cluster has its volume already\n";
 #[derive(Args)]
 #[command(mut_arg("advertise", |advertise| advertise.requires("join")))]
 pub(crate) struct Arguments {
-    /// The directory of a cluster that is archived, or an archive.
+    /// The directory of an archived cluster, or an archive.
     #[arg(long, value_name = "DIR")]
     from: String,
-    /// The data directory to make; missing or empty.
+    /// The data directory to create; must be missing or empty.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
     #[command(flatten)]
     target: TargetArguments,
-    /// Makes a directory for `redoubt start --processes`.
+    /// Creates a directory for `redoubt start --processes`.
     #[arg(long)]
     processes: bool,
-    /// Copies of the new volume: 1, 3 or 6. Six by default, however many the source has.
+    /// Copies of the new volume: 1, 3 or 6. Six by default, regardless of the source.
     #[arg(long, value_name = "N", value_parser = copies::parse)]
     copies: Option<Copies>,
-    /// Makes a standby, which goes on following the archive and answers queries until it is promoted.
+    /// Creates a standby, which keeps following the archive and serves read-only queries until it is promoted.
     #[arg(long, conflicts_with = "TargetArguments")]
     standby: bool,
-    /// Writes no pages now. The cluster reads them from the archive, and answers while it fills its nodes.
+    /// Writes no pages now. The cluster reads them from the archive, and serves queries while it copies them to its
+    /// nodes.
     #[arg(long, conflicts_with = "standby")]
     on_demand: bool,
-    /// With --join: does nothing if the cluster has its volume, and goes on with an attempt that was interrupted.
+    /// With --join: does nothing if the cluster already has its volume, and resumes an interrupted attempt.
     #[arg(long, requires = "join", conflicts_with = "standby")]
     if_missing: bool,
     #[command(flatten)]
@@ -51,16 +52,16 @@ pub(crate) struct Arguments {
 #[derive(Args)]
 #[group(multiple = false)]
 pub(crate) struct TargetArguments {
-    /// With every commit up to this time, such as "2026-05-17 14:30:00+02", and none after it.
+    /// Recovers exactly the commits up to this time, such as "2026-05-17 14:30:00+02".
     #[arg(long, visible_alias = "recovery-target-time")]
     time: Option<Time>,
-    /// Up to this position, as pg_current_wal_lsn() gives it.
+    /// Recovers up to this LSN, as returned by pg_current_wal_lsn().
     #[arg(long, visible_alias = "recovery-target-lsn")]
     lsn: Option<Position>,
-    /// Up to the newest point that pg_create_restore_point() gave this name.
+    /// Recovers up to the newest restore point with this name, from pg_create_restore_point().
     #[arg(long, visible_alias = "recovery-target-name")]
     name: Option<String>,
-    /// As of this snapshot.
+    /// Recovers to this snapshot.
     #[arg(long, value_name = "NAME")]
     snapshot: Option<String>,
 }
@@ -82,36 +83,37 @@ pub(crate) struct BacktrackArguments {
 /// Arguments of `redoubt ctl clone`.
 #[derive(Args)]
 pub(crate) struct CloneArguments {
-    /// The data directory to make; missing or empty.
+    /// The data directory to create; must be missing or empty.
     #[arg(value_name = "NEW_DIR")]
     directory: PathBuf,
-    /// The directory of a cluster that is archived, or an archive.
+    /// The directory of an archived cluster, or an archive.
     #[arg(short = 'D', long = "pgdata", visible_alias = "from", value_name = "DIR")]
     from: String,
     #[command(flatten)]
     target: TargetArguments,
-    /// Makes a directory for `redoubt start --processes`.
+    /// Creates a directory for `redoubt start --processes`.
     #[arg(long)]
     processes: bool,
-    /// Copies no pages now. The clone reads them from the archive: until it has fetched them all in the background, or with --join until it is detached.
+    /// Copies no pages now. The clone reads them from the archive until it has fetched them all in the background, or,
+    /// with --join, until it is detached.
     #[arg(long)]
     on_demand: bool,
-    /// Reads all shared pages now, and takes an older base backup if one is damaged.
+    /// Reads all shared pages now, and falls back to an older base backup if one is damaged.
     #[arg(long, conflicts_with = "on_demand")]
     verify: bool,
-    /// Makes the first instance of the new cluster on several machines that has this token. REDOUBT_JOIN is not read.
+    /// Creates the first instance of the new multi-machine cluster that this token is for. REDOUBT_JOIN is not read.
     #[arg(long, value_name = "TOKEN", conflicts_with = "processes")]
     join: Option<String>,
-    /// Copies of the new volume: 1, 3 or 6. Six by default, however many the source has.
+    /// Copies of the new volume: 1, 3 or 6. Six by default, regardless of the source.
     #[arg(long, value_name = "N", value_parser = copies::parse)]
     copies: Option<Copies>,
     /// With --join: the address or host name at which other machines reach this one.
     #[arg(long, value_name = "HOST", requires = "join")]
     advertise: Option<String>,
-    /// With --join: does nothing if the cluster has its volume, and goes on with an attempt that was interrupted.
+    /// With --join: does nothing if the cluster already has its volume, and resumes an interrupted attempt.
     #[arg(long, requires = "join")]
     if_missing: bool,
-    /// One JSON document instead of text.
+    /// Prints JSON instead of text.
     #[arg(long)]
     json: bool,
 }
@@ -122,10 +124,11 @@ pub(crate) struct PromoteArguments {
     /// The standby's directory.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
-    /// Promotes with what has arrived, although the primary was not stopped cleanly or its archive is away.
+    /// Promotes with the log received so far, even if the primary was not stopped cleanly or its archive is
+    /// unreachable.
     #[arg(long)]
     allow_data_loss: bool,
-    /// One JSON document instead of text.
+    /// Prints JSON instead of text.
     #[arg(long)]
     json: bool,
 }
@@ -141,7 +144,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     let Arguments { from, directory, target, processes, copies, standby, on_demand, if_missing, joining } =
         arguments;
     let joining = Some(Joining::from(joining)).filter(|joining| joining.join.is_some());
-    // A cluster's token may still be in the environment of someone who wants a local copy of that cluster.
+    // A user who wants a local copy of a cluster may still have that cluster's join token in the environment.
     let is_left_over = |joining: &Joining| {
         joining.join == std::env::var("REDOUBT_JOIN").ok()
             && (processes || restore::is_archive_of(&from, joining))
@@ -190,7 +193,8 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     branch::check_files(&directory)
 }
 
-/// Before the archive at `from` is read. Nothing if the cluster to be joined has its volume, and that is no mistake.
+/// Resolves the recovery target and flushes the archive at `from` before it is read. Returns `None` if the cluster
+/// being joined already has its volume and that is not an error.
 fn prepare(
     from: &str,
     target: TargetArguments,
@@ -209,7 +213,8 @@ fn prepare(
         _ => Some(target),
     };
     let has_answered = target.is_some() && backups::flush(from);
-    // These mean the newest of their kind. Other targets are in a stale archive, or refused.
+    // These targets mean the newest of their kind, so the archive must be current. Any other target is either present
+    // in a stale archive or rejected.
     if has_answered && matches!(target, Some(RecoveryTarget::Log(Target::Latest | Target::Name(_)))) {
         backups::check_current(from).context("run this where the writer is, or give --lsn or --time")?;
     }

@@ -11,19 +11,19 @@ use std::path::PathBuf;
 /// Arguments of `redoubt salvage`.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// The directories of the storage nodes that are left, or that of a cluster on one machine. None may run.
+    /// The directories of the surviving storage nodes, or that of a single-machine cluster. None may be running.
     #[arg(long, value_name = "DIR", required = true, num_args = 1..)]
     from: Vec<PathBuf>,
-    /// The data directory to make; missing or empty.
+    /// The data directory to create; must be missing or empty.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
-    /// Makes a directory for `redoubt start --processes`.
+    /// Creates a directory for `redoubt start --processes`.
     #[arg(long)]
     processes: bool,
-    /// Copies of the new volume: 1, 3 or 6. Six by default, however many the source has.
+    /// Copies of the new volume: 1, 3 or 6. Six by default, regardless of the source.
     #[arg(long, value_name = "N", value_parser = copies::parse)]
     copies: Option<Copies>,
-    /// One JSON document instead of text.
+    /// Prints JSON instead of text.
     #[arg(long)]
     json: bool,
 }

@@ -10,16 +10,16 @@ use std::time::Duration;
 pub(crate) struct StopArguments {
     #[command(flatten)]
     common: Arguments,
-    /// How to stop.
+    /// The shutdown mode.
     #[arg(short, long, value_enum, default_value = "fast")]
     mode: Mode,
-    /// How long to wait.
+    /// How long to wait for the shutdown.
     #[arg(short, long, value_name = "SECONDS", env = "PGCTLTIMEOUT", default_value_t = 60)]
     timeout: u64,
-    /// Returns when all has stopped; the default.
+    /// Waits until all processes have stopped; the default.
     #[arg(short, long, overrides_with = "no_wait")]
     wait: bool,
-    /// Returns when the last process has been told to stop.
+    /// Returns once the last process has been signalled.
     #[arg(short = 'W', long)]
     no_wait: bool,
 }
@@ -32,15 +32,15 @@ pub(crate) struct ReloadArguments {
     /// How long to wait for a server that is still starting.
     #[arg(short, long, value_name = "SECONDS", default_value_t = 5)]
     timeout: u64,
-    /// Waits for such a server; the default.
+    /// Waits for a server that is still starting; the default.
     #[arg(short, long, overrides_with = "no_wait")]
     wait: bool,
-    /// Does not wait for it.
+    /// Does not wait for a server that is still starting.
     #[arg(short = 'W', long)]
     no_wait: bool,
 }
 
-/// Arguments of both commands.
+/// Arguments shared by `stop` and `reload`.
 #[derive(clap::Args)]
 struct Arguments {
     #[command(flatten)]

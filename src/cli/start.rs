@@ -18,7 +18,7 @@ use std::time::Duration;
 /// Arguments of `redoubt start`.
 #[derive(Args)]
 pub(crate) struct StartArguments {
-    /// The data directory; made and initialised if it is missing or empty.
+    /// The data directory; created and initialised if it is missing or empty.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
     /// TCP port; overrides the setting `port`.
@@ -30,43 +30,43 @@ pub(crate) struct StartArguments {
     /// A setting, as in postgresql.conf; may be given several times.
     #[arg(short = 'c', value_name = "NAME=VALUE")]
     settings: Vec<String>,
-    /// Prints the value that a setting would have, as PostgreSQL's -C does, and starts nothing.
+    /// Prints the value that a setting would have, like PostgreSQL's -C, and starts nothing.
     #[arg(short = 'C', value_name = "NAME")]
     print: Option<String>,
-    /// Pages of 8 KiB in a segment of the volume, which grows by a protection group at a time; only for
-    /// a directory that is new. 1310720 (10 GiB) by default.
+    /// The number of 8 KiB pages in a segment of the volume, which grows by one protection group at a time. Only for a
+    /// new directory. 1310720 (10 GiB) by default.
     #[arg(long, value_name = "PAGES", value_parser = clap::value_parser!(u64).range(1024..))]
     segment_pages: Option<u64>,
     /// Copies of a new volume, each on a storage node: 1, 3 or 6. Six by default.
     #[arg(long, value_name = "N", value_parser = copies::parse)]
     copies: Option<Copies>,
-    /// The major version of PostgreSQL that a new cluster is: 15 or 18. 15 by default.
+    /// The major version of PostgreSQL for a new cluster: 15 or 18. 15 by default.
     #[arg(long, value_name = "MAJOR")]
     postgres_version: Option<PostgresVersion>,
     /// If the directory is new, writes `archive_mode = on` into its postgresql.conf. Not for a member that joins a cluster.
     #[arg(long)]
     init_archive: bool,
-    /// Runs engine and storage nodes as processes of their own, which this one owns.
+    /// Runs the engine and the storage nodes as separate processes, supervised by this one.
     #[arg(long)]
     processes: bool,
-    /// With --processes: runs so many readers, of which one takes over when the writer fails. They answer at the next port.
-    /// None by default.
+    /// With --processes: runs this many readers, one of which takes over if the writer fails. They are served at the
+    /// next port. None by default.
     #[arg(long, value_name = "N", requires = "processes", conflicts_with_all = ["node", "writer"])]
     #[arg(value_parser = clap::value_parser!(u16).range(..i64::from(cluster::MAX_INSTANCES)))]
     readers: Option<u16>,
-    /// With --readers or --join: a further port, which leads to these instances; may be given several times.
+    /// With --readers or --join: an additional port that routes to these instances; may be given several times.
     #[arg(long, value_name = "NAME:PORT=INSTANCE,...")]
     endpoint: Vec<CustomEndpoint>,
-    /// With --join: before it stops, the sessions on or through this machine get so long to end between transactions.
+    /// With --join: on shutdown, how long sessions on or through this machine get to end between transactions.
     #[arg(long, value_name = "N", env = "REDOUBT_DRAIN_SECONDS")]
     drain_seconds: Option<u64>,
-    /// With --processes: starts this storage node again, in the foreground.
+    /// With --processes: restarts this storage node, in the foreground.
     #[arg(long, value_name = "N", requires = "processes", conflicts_with = "writer")]
     node: Option<u16>,
-    /// With --processes: starts the writer again, in the foreground.
+    /// With --processes: restarts the writer, in the foreground.
     #[arg(long, requires = "processes")]
     writer: bool,
-    /// Checks what a start needs, beside a server that has this port, and starts nothing.
+    /// Checks that a start would succeed, while a running server has this port, and starts nothing.
     #[arg(long, hide = true)]
     rehearse: Vec<u16>,
     #[command(flatten)]
@@ -79,25 +79,25 @@ pub(crate) struct NodeArguments {
     /// The cluster's directory.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
-    /// The node's number. One that joins is given the next.
+    /// The node's number. A joining node is assigned the next unused one.
     #[arg(long)]
     id: Option<u16>,
     #[command(flatten)]
     joining: JoinArguments,
-    /// Its availability zone; must be the one the cluster knows.
+    /// The node's availability zone; must match the zone that the cluster has recorded.
     #[arg(long)]
     zone: Option<char>,
-    /// Address and port to listen on; a free port of the loopback interface by default. Further shards take free ports. At
-    /// any address but a loopback one the node takes the machine for its own: a shard is bound to each core.
+    /// Address and port to listen on; by default a free port on the loopback interface. Additional shards use free
+    /// ports. With a non-loopback address the node assumes a dedicated machine, and pins one shard to each core.
     #[arg(long, value_name = "ADDR:PORT")]
     listen: Option<SocketAddr>,
-    /// Checks what a start needs, and starts nothing.
+    /// Checks that a start would succeed, and starts nothing.
     #[arg(long, hide = true)]
     rehearse: Vec<u16>,
     /// A setting, as in postgresql.conf; may be given several times.
     #[arg(short = 'c', value_name = "NAME=VALUE")]
     settings: Vec<String>,
-    /// Stops when standard input ends.
+    /// Stops when standard input is closed.
     #[arg(long, hide = true)]
     owned: bool,
 }
@@ -108,10 +108,10 @@ pub(crate) struct NodeArguments {
 pub(crate) struct WriterArguments {
     #[command(flatten)]
     start: StartArguments,
-    /// Refuses to start while another writer is alive on this machine.
+    /// Fails if another writer is running on this machine.
     #[arg(long)]
     exclusive: bool,
-    /// Stops when standard input ends.
+    /// Stops when standard input is closed.
     #[arg(long, hide = true)]
     owned: bool,
 }
@@ -125,10 +125,10 @@ pub(crate) struct ReaderArguments {
     /// The instance's number; the first unused one by default.
     #[arg(long, value_parser = parse_instance)]
     id: Option<u16>,
-    /// A setting for this instance, over those given to `redoubt start`; may be given several times.
+    /// A setting for this instance, overriding those given to `redoubt start`; may be given several times.
     #[arg(short = 'c', value_name = "NAME=VALUE")]
     settings: Vec<String>,
-    /// Stops when standard input ends.
+    /// Stops when standard input is closed.
     #[arg(long, hide = true)]
     owned: bool,
 }
@@ -189,7 +189,8 @@ pub(super) fn reader(ReaderArguments { directory, id, settings, owned }: ReaderA
     launch::instance(&cluster::InstanceOptions { directory, id, settings, owned })
 }
 
-/// A writer accepts all options of `start`, so that scripts can give both the same. These mean nothing to it.
+/// Hides the options that `redoubt writer` ignores. It accepts all options of `start`, so that scripts can pass the
+/// same ones to both.
 fn hide_unless_for_writer(argument: clap::Arg) -> clap::Arg {
     match argument.get_id().as_str() {
         "processes" | "readers" | "endpoint" | "node" | "writer" | "print" | "init_archive" | "join"

@@ -26,16 +26,16 @@ pub(super) const EXIT_UNKNOWN: u8 = 4;
 pub(crate) struct Arguments {
     #[command(flatten)]
     place: Place,
-    /// One JSON document instead of text.
+    /// Prints JSON instead of text.
     #[arg(long)]
     json: bool,
-    /// Prints only troubles and warnings.
+    /// Prints only problems and warnings.
     #[arg(short, long, conflicts_with = "json")]
     silent: bool,
-    /// Fails if the status is not complete in this time. Without it, each request has its own timeout.
+    /// Fails if the status is not complete within this time. Without it, each request has its own timeout.
     #[arg(short, long, value_name = "SECONDS")]
     timeout: Option<u64>,
-    /// Accepted as by pg_ctl, whose status waits for no start or stop either.
+    /// Accepted and ignored, as by pg_ctl status.
     #[arg(short = 'w', long = "wait", short_alias = 'W', alias = "no-wait", action = clap::ArgAction::Count)]
     _wait: u8,
 }
@@ -66,7 +66,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode> {
     Ok(if diagnosis.running { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_RUNNING) })
 }
 
-/// Scripts wait for an embedded server or a standby by this command's failure.
+/// Runs `redoubt ctl status`. It fails if an embedded server or a standby does not respond, which scripts rely on to
+/// wait for one.
 pub(super) fn run_ctl(arguments: &Arguments) -> Result<()> {
     Topology::of(&arguments.place.directory)?;
     let diagnosis = arguments.diagnose()?;
@@ -131,7 +132,7 @@ fn summary(status: &Status, writer: &WriterStatus) -> String {
     out.extend(writer.origin_lsn.map(|at| row("origin", format!("at LSN {}; not detached yet", lsn(at)))));
     out += &match &writer.archiver {
         None => row("archive", "off: there are no backups without archive_mode = on"),
-        // The last proof may be of a former location.
+        // The last successful restore test may have been of a former archive location.
         Some(archiver) if archiver.error.is_some() => row("archive", "failing"),
         Some(archiver) => {
             row("archive", format!("up to LSN {}, {} ms behind", archiver.archived_lsn, archiver.lag_ms))
@@ -195,7 +196,8 @@ fn instance_row(member @ Member { role, pid, port, lag_us, connections, .. }: &M
     [member.name(), role, pid.to_string(), port.to_string(), lsn(member.lsn), lag, connections.to_string()]
 }
 
-/// With the segment's part in a change of its group's membership, and how far it is with the images that a peer gives it.
+/// Formats a segment's table row, including its role in a membership change of its group, and its progress in receiving
+/// page images from a peer.
 fn segment_row(group: &GroupStatus, status: &SegmentStatus, taking: &[&HeldSegment]) -> [String; 5] {
     let SegmentStatus { node, zone, segment, scl, .. } = *status;
     let mut state =
@@ -253,7 +255,7 @@ fn row(label: &str, value: impl std::fmt::Display) -> String {
     format!("{label:<11} {}\n", escaping::one_line(&value.to_string()))
 }
 
-/// As `pg_lsn` spells it.
+/// Formats an LSN as `pg_lsn` does.
 fn lsn(number: u64) -> String {
     Position(Lsn::new(number)).to_string()
 }

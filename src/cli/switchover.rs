@@ -1,5 +1,5 @@
-//! What `ctl failover` and `ctl upgrade` print. Standard output has the outcome, which scripts compare; the fate of sessions
-//! goes to standard error.
+//! The output of `ctl failover` and `ctl upgrade`. The outcome goes to standard output, where scripts compare it. The
+//! report on moved and ended sessions goes to standard error.
 
 use super::{escaping, output};
 use crate::admin::upgrade::Event;

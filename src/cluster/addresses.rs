@@ -1,4 +1,4 @@
-//! The ports that stay, and the clients that wait there for an instance.
+//! The cluster's stable client endpoints, and the queues of clients that wait there for an instance.
 
 use super::MAX_INSTANCES;
 use crate::datadir::options::Start;
@@ -12,14 +12,14 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
-/// Beyond so many at one address, clients wait in the kernel's backlog.
+/// The most clients queued at one address. Further clients wait in the kernel's listen backlog.
 const MAX_WAITING: usize = 256;
-/// The reader address passes over a reader that is further behind.
+/// The reader address skips a reader whose lag exceeds this.
 pub(super) const MAX_LAG_US: u64 = 5_000_000;
 const DATA_API: &str = "Data API";
 const WRITER_CONSOLE: &str = "writer's console";
 
-/// Where an address leads.
+/// The instances that an address routes to.
 enum Target {
     Writer,
     Readers,
@@ -38,15 +38,15 @@ impl Target {
         if !found.is_empty() || !matches!(self, Self::Readers) {
             return found;
         }
-        // Without a writer every reader falls behind.
+        // Without a writer, every reader's lag exceeds the limit.
         let writer = Self::Writer.among(serving);
         if writer.is_empty() { serving.iter().map(|member| member.id).collect() } else { writer }
     }
 }
 
-/// A client that no instance has taken yet.
+/// A client that no instance has accepted yet.
 pub(super) struct Waiting {
-    /// Its socket; then the description of its session, if it comes from a writer that stepped down.
+    /// The client's socket, followed by its serialised session if it comes from a writer that stepped down.
     pub(super) files: Vec<OwnedFd>,
     pub(super) since_ms: u64,
     pub(super) instance: Option<u16>,
@@ -62,7 +62,7 @@ pub(super) struct Address {
 }
 
 impl Address {
-    /// The cluster address first.
+    /// Binds all client addresses. The cluster address is the first in the result.
     pub(super) fn bind_all(start: &Start, settings: &Settings) -> Result<Vec<Self>> {
         let port = settings.int(Parameter::Port) as u16;
         let last = port
@@ -88,7 +88,8 @@ impl Address {
                 settings,
             )?);
         }
-        // Last, since a router of release 0.5.0 hands its waiting clients over by the position of their address.
+        // This comes last, because a router of release 0.5.0 hands over its waiting clients by the index of their
+        // address.
         if let Some(console) = web::writer_console(settings)? {
             if (port..=last).contains(&console.port()) {
                 return Err(format!(
@@ -127,7 +128,8 @@ impl Address {
         Ok(Self { name: name.to_owned(), target, listeners, _files, waiting: VecDeque::new(), turn: 0 })
     }
 
-    /// At which of the addresses the sessions of a reader wait while it starts again. It is added if it is missing.
+    /// Returns the index of the address at which a reader's sessions wait while it restarts. Adds the address if it is
+    /// missing.
     pub(super) fn of_reader(all: &mut Vec<Self>, id: u16) -> usize {
         let (name, target) = (format!("instance-{id}"), Target::Chosen(vec![id]));
         let found = all.iter().position(|address| address.name == name && address.listeners.is_empty());
@@ -138,18 +140,18 @@ impl Address {
         })
     }
 
-    /// Whether sessions wait here for a reader that starts again.
+    /// Returns whether sessions are waiting here for a reader to restart.
     pub(super) fn awaits_reader(&self) -> bool {
         self.listeners.is_empty() && !self.waiting.is_empty()
     }
 
-    /// Its listeners and its clients, for the next program. The sockets' files stay.
+    /// Returns the listeners and waiting clients, to be passed on across `exec`. The Unix socket files are not removed.
     pub(super) fn into_sockets(self) -> (Vec<OwnedFd>, VecDeque<Waiting>) {
         std::mem::forget(self._files);
         (self.listeners, self.waiting)
     }
 
-    /// The sockets at which it accepts clients now.
+    /// Returns the sockets to accept clients on, or none while the queue is full.
     pub(super) fn listeners(&self) -> &[OwnedFd] {
         if self.waiting.len() < MAX_WAITING { &self.listeners } else { &[] }
     }
@@ -164,7 +166,7 @@ impl Address {
         }
     }
 
-    /// Gives each waiting client an instance in turn, or another if its own no longer fits.
+    /// Assigns instances to waiting clients round-robin. A client whose instance is no longer eligible is reassigned.
     pub(super) fn assign(&mut self, serving: &[&Member]) {
         let fitting = self.target.among(serving);
         for client in
@@ -175,7 +177,7 @@ impl Address {
         }
     }
 
-    /// Sends away the clients that came before `came_ms` and have nowhere to go.
+    /// Rejects the clients that arrived before `came_ms` and still have no instance.
     pub(super) fn refuse_before(&mut self, came_ms: u64) {
         while let Some(client) =
             self.waiting.pop_front_if(|client| client.since_ms < came_ms && client.instance.is_none())
@@ -184,7 +186,7 @@ impl Address {
         }
     }
 
-    /// Sends away the clients that have no session yet.
+    /// Rejects the clients that have no session yet.
     pub(super) fn refuse_new(&mut self) {
         let (new, moving) = self.waiting.drain(..).partition(|client| client.files.len() == 1);
         self.waiting = moving;
@@ -199,7 +201,8 @@ impl Address {
             WRITER_CONSOLE => redoubt_console::UNAVAILABLE.into(),
             _ => redoubt_wire::unavailable(&format!("no instance is available at the {} address", self.name)),
         };
-        // Closing a socket with unread bytes would reset it. A client that cannot be told has gone.
+        // Closing a socket with unread bytes would reset the connection. A send error only means that the client has
+        // gone.
         let _ = rustix::net::recv(socket, &mut [0; 8192], RecvFlags::DONTWAIT);
         let _ = rustix::net::send(socket, &refusal, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
     }

@@ -1,6 +1,8 @@
-//! Whether this machine sees the archive that the writer writes to. One path may be another disk on each machine.
+//! Checks that this machine sees the same archive that the writer writes to. The same path may be a different disk on
+//! each machine.
 //!
-//! The proof is the writer's newest object: its name has an LSN, an epoch and a time that no other place has.
+//! The check looks for the writer's newest object, whose name contains an LSN, an epoch and a time that no other
+//! archive has.
 
 use super::{Command, Recipient};
 use crate::backup::archiving::Question;
@@ -12,17 +14,19 @@ use std::thread;
 use std::time::Duration;
 
 const PATIENCE: Option<Duration> = Some(Duration::from_secs(5));
-/// An instance looks soon after its start and after a change, and then ever less often.
+/// The first interval between checks, used after startup and after a change. It then doubles up to the maximum.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// Why the archive of a directory's running cluster is not the one that is seen from here. Nothing if that cannot be told.
+/// Returns a message if the archive visible from here is not the one that the directory's running cluster writes.
+/// Returns `None` if it is, or if that cannot be determined.
 pub(crate) fn staleness(dir: &Path) -> Option<String> {
     let (folder, newest) = newest_object(dir)?;
     matches!(has_object(&folder, &newest), Ok(false)).then(|| describe(&folder, &newest))
 }
 
-/// For an instance on several machines: keeps looking, and tells its log and the writer.
+/// Starts a thread on an instance of a multi-machine cluster that checks periodically, and reports problems to the log
+/// and to the writer.
 pub(super) fn watch(dir: &Path, instance: String) -> Result<()> {
     let (dir, mut pause, mut misses) = (dir.to_owned(), FIRST_PAUSE, 0_u32);
     let watch = move || {
@@ -37,7 +41,7 @@ pub(super) fn watch(dir: &Path, instance: String) -> Result<()> {
             };
             misses = problem.as_ref().map_or(0, |_| misses.saturating_add(1));
             if misses == 1 {
-                // The writer may just have taken another folder.
+                // The writer may have just switched to another folder.
                 pause = FIRST_PAUSE;
                 continue;
             }
@@ -45,7 +49,7 @@ pub(super) fn watch(dir: &Path, instance: String) -> Result<()> {
                 if misses == 2 {
                     tracing::warn!("this instance does not see the writer's archive: {problem}");
                 }
-                // So a restore from what is here warns, even when the cluster is gone.
+                // Mark the local archive as abandoned, so that a restore from it warns even after the cluster is gone.
                 let _tried_again = note_departure(&folder, newest.epoch);
             }
             let view = Question::View { instance: instance.clone(), problem };
@@ -55,7 +59,7 @@ pub(super) fn watch(dir: &Path, instance: String) -> Result<()> {
     thread::Builder::new().name("redoubt-archive".into()).spawn(watch).map(drop).map_err(Error::Threads)
 }
 
-/// A paused cluster is left paused.
+/// Sends a request to the archiver without resuming a paused cluster.
 fn ask<A: serde::de::DeserializeOwned>(dir: &Path, question: &Question) -> Result<A> {
     Command::Request { to: Recipient::Archiver, request: serde_json::to_value(question)?, limit: PATIENCE }
         .run(dir)

@@ -1,5 +1,5 @@
-//! The writer's side of the streams. One thread encodes what has become durable, once for all readers, and holds the
-//! floors for them. Nothing here is on the way of a commit.
+//! The writer's side of the replication streams to readers. One thread encodes newly durable records, once for all
+//! readers, and holds back the read floor and vacuum for them. None of this is on the commit path.
 
 use super::link::Request;
 use super::state::State;
@@ -22,16 +22,17 @@ use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
 
-/// The least time between frames that nobody has asked for: each one wakes every reader.
+/// The minimum interval between frames that no reader has requested, because each frame wakes every reader.
 const PACE: Duration = Duration::from_millis(4);
-/// The most: readers answer each frame, and so show that they are alive.
+/// The maximum interval between frames. Readers reply to each frame, which shows that they are alive.
 const IDLE: Duration = Duration::from_millis(100);
-/// Records kept in memory for this thread; older ones come from the nodes.
+/// The bytes of recent records kept in memory for this thread. Older records are read from the storage nodes.
 const KEPT_BYTES: usize = 64 << 20;
-/// A reader may hold an eighth of the nodes' log, and no more than this of the writer's memory.
+/// The cap on a reader's lag, which uses the writer's memory. A reader is also limited to an eighth of the storage
+/// nodes' log.
 const MAX_LAG_BYTES: u64 = 256 << 20;
 
-/// What the thread waits for. Readers are named by their runs.
+/// An event for the feed thread. Readers are identified by their run IDs.
 pub(super) enum Event {
     Durable,
     Connected(u64, UnixStream),
@@ -51,11 +52,11 @@ impl Wake for Bell {
     }
 }
 
-/// The log of a volume that has just been opened. The nodes keep all that they have until the feed runs.
+/// The log of a newly opened volume. The storage nodes retain all the log that they have until the feed runs.
 pub(super) struct Log {
     pub(super) volume: Volume,
     follower: Follower,
-    /// Where the writers before have ended.
+    /// The LSN at which the previous writers' log ends.
     pub(super) opened_at: Lsn,
 }
 
@@ -82,14 +83,15 @@ impl Log {
     }
 }
 
-/// One reader's stream. Frames gather in the queue until it has said where it is.
+/// The stream to one reader. Frames are queued until the reader has reported its position.
 struct Outlet {
     queue: mpsc::Sender<Arc<Vec<u8>>>,
     unsent: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
     socket: Option<Arc<UnixStream>>,
-    /// The last open question for each position that must be durable before the answer.
+    /// The reader's pending sync requests: for each LSN that must be durable before the response, the number of the
+    /// latest request.
     questions: BTreeMap<Lsn, u64>,
-    /// It has followed the writer before, and this one has kept everything for it.
+    /// Whether the reader followed the previous writer, so that this writer has retained everything for it.
     is_inherited: bool,
 }
 
@@ -113,14 +115,15 @@ struct Feed {
     events: mpsc::Sender<Event>,
     roster: Roster,
     outlets: BTreeMap<u64, Outlet>,
-    /// Asks [`log_barriers`] for one.
+    /// Requests a barrier from [`log_barriers`].
     barriers: mpsc::Sender<()>,
-    /// The last frame.
+    /// The floors as of the last frame sent.
     head: Floors,
     shipped: Instant,
 }
 
-/// Feeds readers from now on. Called before any transaction commits; `readers` have followed the writer before.
+/// Starts streaming to readers. Must be called before any transaction commits. `readers` are those that followed the
+/// previous writer.
 pub(super) fn start(
     state: &Arc<State>,
     log: Log,
@@ -156,12 +159,13 @@ pub(super) fn start(
         shipped: Instant::now(),
     };
     feed.hold_vacuum();
-    // If this thread fails, its holds must outlive it: the readers may go on with the next writer.
+    // If this thread fails, the log must stay retained, because the readers may continue with the next writer.
     std::mem::forget(feed.log.clone());
     state.spawn("redoubt-feed", move || feed.run(&events.1));
 }
 
-/// On a thread of its own, because the log may be full until the feed has raised the read floor.
+/// Logs a barrier record for each request. Runs on its own thread, because the log may be full until the feed has
+/// raised the read floor.
 fn log_barriers(
     state: &State,
     volume: &Volume,
@@ -170,7 +174,7 @@ fn log_barriers(
     done: &mpsc::Sender<Event>,
 ) {
     while !state.wait(Goal::Promoted, IDLE) {}
-    // Barriers are small, and must not queue behind bulk jobs.
+    // Barriers are small, and must not be throttled behind bulk jobs.
     let _unthrottled = redoubt_client::DeferredThrottle::begin();
     for () in requests {
         let mut mtr = loop {
@@ -215,7 +219,8 @@ impl Feed {
                 if catalog_version < redoubt_catalog::CATALOG_VERSION =>
             {
                 tracing::warn!("a reader of an older release cannot follow this writer; upgrade it");
-                // One that serves starts again at once, from the installed binary. One that has just done so waits for its timeout.
+                // A reader that is serving clients restarts at once, from the installed binary. One that has just
+                // restarted waits for its timeout.
                 if applied.is_some() {
                     self.evict(reader);
                 }
@@ -267,14 +272,15 @@ impl Feed {
         Ok(())
     }
 
-    /// Makes a message on a thread of its own, so that frames go on meanwhile.
+    /// Builds a message for a reader on a separate thread, so that frames keep flowing in the meantime.
     fn answer_later(&self, reader: u64, message: impl FnOnce() -> Vec<u8> + Send + 'static) {
         let Some(queue) = self.outlets.get(&reader).map(|outlet| outlet.queue.clone()) else { return };
         let send = move || drop(queue.send(Arc::new(message())));
         let _the_reader_stays_cold = std::thread::Builder::new().name("redoubt-warming".into()).spawn(send);
     }
 
-    /// The nodes' log is let go at once: a read below the floor fails. Row versions are kept until the barrier.
+    /// Drops a reader. Its hold on the storage nodes' log is released at once, since a read below the read floor simply
+    /// fails. Its row versions are kept until the barrier is logged.
     fn evict(&mut self, reader: u64) {
         if self.outlets.remove(&reader).is_some() {
             self.state.tell_router(&Request::Evict { reader });
@@ -296,7 +302,7 @@ impl Feed {
             self.roster.attach(reader, self.state.now_ms());
             self.outlets.insert(reader, Outlet::new(false));
         }
-        // A second stream means that the first was lost on the way, perhaps with frames.
+        // A second connection means that the first was lost, possibly along with some frames.
         let Some(outlet) = self.outlets.get_mut(&reader).filter(|outlet| outlet.socket.is_none()) else {
             return self.evict(reader);
         };
@@ -310,7 +316,8 @@ impl Feed {
         });
     }
 
-    /// Begins to send: to a new reader from the end of the stream, to another from where it is.
+    /// Handles a reader's `Hello` and starts sending: to a new reader from the end of the stream, to any other from its
+    /// applied LSN.
     fn greet(&mut self, reader: u64, applied: Option<Lsn>) -> Result<()> {
         self.ship()?;
         let Some(outlet) = self.outlets.get_mut(&reader) else { return Ok(()) };
@@ -347,9 +354,9 @@ impl Feed {
         Ok(())
     }
 
-    /// Sends a frame with all that is durable, and answers the questions that came before.
+    /// Sends a frame with all durable records, and responds to the sync requests that it covers.
     fn ship(&mut self) -> Result<()> {
-        // A deposed writer does not know of all commits.
+        // A deposed writer may be unaware of some commits, so it must not respond.
         let may_answer = self.state.has_lease();
         let (settled, vdl, sent_us) = (self.txns.settled(), self.log.volume.vdl(), now_us());
         let records = self.log.records(self.head.read_point, vdl)?;
@@ -370,7 +377,7 @@ impl Feed {
                 .try_for_each(|message| outlet.queue.send(message));
         }
         if self.shipped.elapsed() > IDLE * 5 {
-            // This process has stood still. Readers had nothing to answer.
+            // This process was stalled, so the readers had no frames to reply to.
             self.roster.excuse(self.state.now_ms());
         }
         (self.head, self.shipped) =

@@ -1,6 +1,6 @@
-//! `redoubt reader`: an instance of a cluster with readers, in the role that the router gives it.
+//! `redoubt reader`: an instance of a cluster with readers. The router assigns its role.
 //!
-//! A reader becomes the writer as it runs. Every other change of role is a new start of the same process.
+//! A reader is promoted to writer without a restart. For every other role change, the process re-executes itself.
 
 use super::feed::{self, Log};
 use super::link::{Link, Order, Request};
@@ -39,32 +39,33 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
 
-/// A writer that no quorum of nodes has answered for so long lets another machine try.
+/// A writer that gets no response from a quorum of storage nodes for this long gives up its role, so that another
+/// machine can try.
 const CUT_OFF: Duration = Duration::from_secs(10);
 
-/// What an instance is started with. The router gives it the rest.
+/// An instance's command-line options. The router supplies the rest of its configuration.
 pub(crate) struct Options {
     pub(crate) directory: PathBuf,
     pub(crate) id: Option<u16>,
     pub(crate) settings: Vec<String>,
-    /// It stops when standard input ends.
+    /// Whether the instance stops when standard input is closed.
     pub(crate) owned: bool,
 }
 
-/// One run of an instance.
+/// An instance's state, from its start until it exits or restarts.
 struct Run {
     state: Arc<State>,
     start: Start,
     cluster: Cluster,
     home: PathBuf,
     nodes: Nodes,
-    /// What has to be stopped once it is the writer.
+    /// The writer's services and lock, once this instance is the writer.
     writing: Mutex<Option<(Writing, MemberLock)>>,
 }
 
-/// Runs an instance until it is told to stop.
+/// Runs an instance until it is signalled to stop.
 pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
-    // Asked now: later the file may have been replaced.
+    // Resolve the path now, because the binary may be replaced later.
     let binary = program::binary()?;
     let (link, Order::Admitted(admission)) =
         Link::ask(&options.directory, &Request::Join { id: options.id })?
@@ -103,7 +104,8 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
     }
     match run.serve(server, options.owned)? {
         None => return Ok(()),
-        // The router appoints the next writer now, and not when the kernel has taken this program's memory apart.
+        // Closing the link lets the router appoint the next writer now, rather than after the kernel has torn down this
+        // process's memory.
         Some(End::StepDown) => run.state.link.close(),
         Some(End::Failed(_)) => {}
     }
@@ -113,7 +115,8 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
     Err(format!("could not start again: {}", again.exec()).into())
 }
 
-/// On several machines nodes are drained, and a writer may reach etcd but not them.
+/// Follows changes of segment placement in a multi-machine cluster, where nodes can be drained. Fails if the writer can
+/// reach etcd but not a quorum of storage nodes.
 fn watch_nodes(
     state: &State,
     volume: &Volume,
@@ -125,7 +128,7 @@ fn watch_nodes(
         || state.status().members.len() < 2
         || metadata::check_writable(store).is_err()
     {
-        // Without the metadata store no other instance could take over, and this one could not start again.
+        // Without the metadata store, no other instance could take over, and this one could not restart.
         if follow_placement(volume).is_err() {
             begun = std::time::Instant::now();
         }
@@ -146,7 +149,7 @@ impl Run {
                 Assignment::Lead(lead) => return self.start_as_writer(front, found, lead),
                 Assignment::Follow(stream) => stream,
             };
-            // A writer that ends before it has answered is followed by another assignment.
+            // If the writer exits before it responds, another assignment follows.
             if replay::hello(&stream, None)
                 && let Ok((first, _)) = stream::read(&mut &*stream)
             {
@@ -185,8 +188,8 @@ impl Run {
         Ok(server)
     }
 
-    /// Fences the writer before. Nothing is written unless this instance is still the writer afterwards: one that was deposed
-    /// before it got here does not know its readers.
+    /// Opens the volume, which fences the previous writer. Nothing is written unless this instance is still the
+    /// appointed writer afterwards, because one that was deposed before this point does not know its readers.
     fn open(&self, found: &Found, settings: &Settings) -> Result<(Storage, Log)> {
         crate::backup::reservation::refuse_if_reserved(&self.cluster)?;
         let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO, settings)?;
@@ -214,7 +217,7 @@ impl Run {
         Ok(server)
     }
 
-    /// Follows one writer after another, until it is promoted.
+    /// Replays the streams of successive writers until this instance is promoted.
     fn read(
         &self,
         replay: &Replay,
@@ -237,7 +240,7 @@ impl Run {
         self.state.written.get_or_init(|| storage.volume.clone());
         replay.engine.txns().refuse_borrowing_below(Lsn::MAX);
         replay.engine.promote()?;
-        // The writer before may have been an older program.
+        // The previous writer may have run an older release.
         server::prepare_catalogs(&self.start, &Found::Cluster, Mode::Processes, &replay.engine)?;
         replay.catalog.invalidate(self.state.vdl());
         self.write(storage, &replay.engine, instance)?;
@@ -256,7 +259,8 @@ impl Run {
         Ok(())
     }
 
-    /// What becomes of the cluster when this writer is told to stop.
+    /// Returns what stopping this writer means for the cluster: a pause, a final shutdown, or a resignation in favour
+    /// of another instance.
     fn kind_of_stop(&self) -> Stop {
         let status = self.state.status();
         let has_others = status.members.iter().any(|member| member.id != status.own.id);
@@ -267,7 +271,7 @@ impl Run {
         }
     }
 
-    /// Serves clients. Returns why the instance is to start again, if it is.
+    /// Serves clients until the instance stops. Returns the reason for a restart, or `None` for a normal stop.
     fn serve(&self, server: Server, owned: bool) -> Result<Option<End>> {
         let (instance, host, mut watched) =
             (server.instance.clone(), server.host.clone(), self.state.end.subscribe());
@@ -302,7 +306,7 @@ impl Run {
         });
         if let Some((writing, _lock)) = self.writing.lock().take() {
             match end {
-                // Its records and its archive are the next writer's affair.
+                // Its records and its archive are left to the next writer.
                 Some(End::Failed(_)) => drop(writing),
                 _ => {
                     archiving::stop(if end.is_some() { Stop::Handover } else { self.kind_of_stop() });

@@ -1,4 +1,5 @@
-//! What instances and the router say to each other: JSON in the packets of a Unix-domain socket, with open files attached.
+//! The protocol between instances and the router: JSON messages in the packets of a Unix-domain socket, with file
+//! descriptors attached.
 
 use crate::datadir::options::Start;
 use crate::datadir::requests::{self, PING_INTERVAL};
@@ -26,107 +27,111 @@ use std::time::Duration;
 const SOCKET_NAME: &str = "router";
 const MAX_PACKET_BYTES: usize = 32 << 10;
 const MAX_FILES: usize = 2;
-/// How long a command waits for the router. That never blocks, but it pauses while an upgrade replaces its program.
+/// How long a command waits for the router. The router never blocks, but it pauses while an upgrade replaces its
+/// binary.
 const ROUTER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// To the router.
+/// A message to the router.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// An instance has started; without a number it is given one.
+    /// An instance has started. If it has no ID, the router assigns one.
     Join {
         id: Option<u16>,
     },
     Heartbeat(Heartbeat),
-    /// The answer to [`Order::Offer`].
+    /// The response to [`RouterMessage::Offer`]: the instance can accept clients.
     Ready,
-    /// The answer to [`Order::Drain`] of all connections, if there are none.
+    /// The response to a [`RouterMessage::Drain`] of all connections, once none are left.
     Drained,
-    /// From the writer: it gives a reader up.
+    /// From the writer: it has dropped this reader.
     Evict {
         reader: u64,
     },
-    /// A client's request that may be for another instance's session.
+    /// A client's cancel request, which may be for a session on another instance.
     Cancel {
         pid: i32,
         secret: CancelSecret,
     },
-    /// From an instance that steps down, with a client's socket and a file that describes its session.
+    /// Hands over a session from an instance that is stepping down. Carries the client's socket and a file with the
+    /// serialised session.
     Session,
-    /// With a socket for a reader, over which it gets parts of queries to run.
+    /// Carries a socket to pass to a reader, over which the reader receives query fragments to execute.
     Tasks {
         reader: u64,
     },
-    /// With a socket for the reader that a switchover is about to choose.
+    /// Requests a cache warm-up of the reader that a switchover is about to promote. Carries a socket to pass to it.
     Warm {
         reader: Option<u16>,
     },
     Failover {
         to: Option<u16>,
     },
-    /// An instance is to step down and start again.
+    /// Requests that an instance step down and restart.
     Restart {
         id: u16,
     },
-    /// With a socket that is to be joined to one on an instance's machine, or on the writer's.
+    /// Carries a socket to be connected to a named socket on an instance's machine (the writer's for `None`).
     Dial {
         instance: Option<u16>,
         socket: String,
     },
     Status,
-    /// Ends a pause, and prevents one while this link is open.
+    /// Resumes a paused cluster, and prevents it from pausing while this link is open.
     Wake,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Heartbeat {
-    /// Of the instance's own clock.
+    /// When the heartbeat was sent, by the instance's own clock.
     pub(super) sent_ms: u64,
     pub(super) member: Member,
-    /// Its volume epoch once it has taken over as the writer, else 0.
+    /// The instance's volume epoch once it has taken over as the writer, otherwise 0.
     pub(super) epoch: u64,
-    /// Its [`redoubt_wire::Keepalive`], for the clients that the router carries to other machines.
+    /// The instance's [`redoubt_wire::Keepalive`] settings, for the client connections that the router proxies to other
+    /// machines.
     pub(super) keepalive: Option<[u32; 4]>,
 }
 
-/// From the router. An instance whose link the router closes is out of the cluster, and starts again.
+/// A message from the router. If the router closes an instance's link, the instance has been expelled from the cluster,
+/// and restarts.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Order {
     Admitted(Admission),
     Refused(Failure),
-    /// It was still the writer when the heartbeat that was sent then arrived.
+    /// Renews the lease: the instance was still the writer when the heartbeat sent at `sent_ms` arrived.
     Renewed {
         sent_ms: u64,
         fenced_epoch: u64,
     },
     Members(Vec<Member>),
-    /// Become the writer of these readers.
+    /// Appoints the instance as the writer, with these readers.
     Lead {
         readers: Vec<u64>,
     },
-    /// With the reader's end of a new stream.
+    /// Makes the instance follow the writer. Carries the reader's end of a new replication stream.
     Follow,
-    /// With the writer's end.
+    /// Carries the writer's end of a new replication stream to `reader`.
     Feed {
         reader: u64,
     },
-    /// A reader of [`Order::Lead`] has gone, and need not be waited for.
+    /// A reader listed in [`RouterMessage::Lead`] has gone, so the writer need not wait for it.
     Release {
         reader: u64,
     },
-    /// With the socket of [`Request::Tasks`].
+    /// Carries the socket of a [`Request::Tasks`].
     Tasks,
-    /// With the socket of [`Request::Warm`].
+    /// Carries the socket of a [`Request::Warm`].
     Warm,
     StepDown,
-    /// There are clients. They are handed over only after the answer, so that an instance that hangs gets none.
+    /// Clients are waiting. They are handed over only after the instance responds, so that a hung instance gets none.
     Offer,
-    /// With a client's socket, and the description of its session if it has one.
+    /// Carries a client's socket, and its serialised session if it has one.
     Client {
         ends: Option<redoubt_wire::Ends>,
-        /// The one that carries it from another machine.
+        /// The router that proxies the connection from another machine.
         router: Option<u16>,
     },
-    /// End the connections that pass through another router, or all, between transactions.
+    /// Closes connections between transactions: those proxied by `router`, or all for `None`.
     Drain {
         router: Option<u16>,
     },
@@ -136,11 +141,12 @@ pub(super) enum Order {
     },
     Reload,
     Promoted(Member),
-    /// On this machine the caller connects by itself.
+    /// The response to [`Request::Dial`]. If `is_local`, the socket is on this machine and the caller connects to it
+    /// directly.
     Dialed {
         is_local: bool,
     },
-    /// The answer to [`Request::Wake`] while a cluster that can pause has no writer.
+    /// The response to [`Request::Wake`] while a cluster that can pause has no writer.
     Waking,
 }
 
@@ -150,14 +156,14 @@ impl Order {
     }
 }
 
-/// An instance's number, and what `redoubt start` was given.
+/// The router's response to a join: the instance's ID, and the options that `redoubt start` was given.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Admission {
     pub(super) id: u16,
     pub(super) run: u64,
-    /// Its own.
+    /// The instance's own port.
     pub(super) port: u16,
-    /// The others are on other machines.
+    /// Whether this is the only instance on its machine, as in a multi-machine cluster.
     pub(super) is_alone: bool,
     pub(super) readers: u16,
     pub(super) lease_ms: u64,
@@ -180,14 +186,15 @@ impl Admission {
 /// One end of a connection to the router.
 pub(super) struct Link(pub(super) OwnedFd);
 
-/// A socket's path has at most 107 bytes; by way of its open directory it is short.
+/// Calls `act` with a short path to the socket, through the open directory in `/proc/self/fd`. A socket path is limited
+/// to 107 bytes.
 fn at_short_path<T>(directory: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let directory = File::open(directory)?;
     act(Path::new(&format!("/proc/self/fd/{}/{SOCKET_NAME}", directory.as_raw_fd())))
 }
 
 impl Link {
-    /// The router's socket, for the cluster's own user alone. The caller has locked the directory.
+    /// Binds the router's socket, accessible only to the cluster's own user. The caller must have locked the directory.
     pub(super) fn listen(directory: &Path) -> io::Result<OwnedFd> {
         let path = directory.join(SOCKET_NAME);
         let _absent = fs::remove_file(&path);
@@ -199,7 +206,7 @@ impl Link {
         Ok(socket)
     }
 
-    /// For a command: connecting, sending and receiving time out.
+    /// Connects on behalf of a command, with timeouts on connecting, sending and receiving.
     pub(super) fn connect(directory: &Path) -> io::Result<Self> {
         Self::connect_within(directory, Some(ROUTER_TIMEOUT))
     }
@@ -211,9 +218,9 @@ impl Link {
         Ok(Self(socket))
     }
 
-    /// Connects to the router and waits for its answer to a request.
+    /// Connects to the router, sends a request and waits for the response.
     pub(super) fn ask(directory: &Path, request: &Request) -> Result<(Self, Order)> {
-        // An instance keeps its link for life, and outlasts a router that pauses.
+        // An instance keeps its link for its whole life, and must survive a stalled router, so it uses no timeout.
         let limit = (!matches!(request, Request::Join { .. })).then_some(ROUTER_TIMEOUT);
         let link =
             Self::connect_within(directory, limit).map_err(|error| match requests::is_timeout(&error) {
@@ -224,7 +231,7 @@ impl Link {
             if !matches!(request, Request::Failover { .. } | Request::Restart { .. }) {
                 return link.receive();
             }
-            // The router answers when the change is made, or after `redoubt.failover_wait_s`.
+            // The router responds when the change is complete, or after `redoubt.failover_wait_s`.
             set_socket_timeout(&link.0, Timeout::Recv, Some(PING_INTERVAL))?;
             requests::wait_while_alive(|| link.receive(), || Self::ask(directory, &Request::Status).is_ok())
         };
@@ -247,12 +254,12 @@ impl Link {
         Ok(())
     }
 
-    /// The other end still gets what was sent before.
+    /// Shuts down the sending side. The peer still receives the messages already sent.
     pub(super) fn close(&self) {
         let _closed_already = net::shutdown(&self.0, net::Shutdown::Write);
     }
 
-    /// Fails with `BrokenPipe` when, and only when, the other end has closed the link.
+    /// Receives a message and its attached files. Fails with `BrokenPipe` if and only if the peer has closed the link.
     pub(super) fn receive<T: DeserializeOwned>(&self) -> io::Result<(T, Vec<OwnedFd>)> {
         let mut bytes = [0; MAX_PACKET_BYTES];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FILES))];
@@ -264,7 +271,7 @@ impl Link {
                 &mut control,
                 RecvFlags::CMSG_CLOEXEC,
             ) {
-                // A reset is reported once, ahead of what the other end sent before it.
+                // A reset is reported once, ahead of the messages that the peer sent before it.
                 Err(rustix::io::Errno::INTR | rustix::io::Errno::CONNRESET) => {}
                 received => break received?.bytes,
             }

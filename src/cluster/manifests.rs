@@ -1,7 +1,9 @@
-//! An instance that steps down leaves a [`Manifest`] of its sessions in the metadata store, where the next one is sure to find it
-//! before it serves. That one replaces it by a report for `redoubt ctl`. The sessions themselves go through the routers.
+//! An instance that steps down stores a [`Manifest`] of its sessions in the metadata store, where its successor is sure
+//! to find it before serving clients. The successor replaces it with a report for `redoubt ctl`. The sessions
+//! themselves are transferred through the routers.
 //!
-//! No change of roles depends on this. Without a manifest there is no report, and sessions that listen or have advisory locks end.
+//! Role changes do not depend on this. Without a manifest there is no report, and sessions that use LISTEN or advisory
+//! locks are ended.
 
 use super::Overview;
 use super::state::State;
@@ -17,20 +19,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const LOOK: Duration = Duration::from_millis(20);
-/// How long a command waits for a report. None comes while the store takes no writes.
+/// How long a command waits for a report. No report appears while the store rejects writes.
 const REPORT_LIMIT: Duration = Duration::from_secs(120);
-/// Before a report is written again.
+/// The delay before retrying a failed write of the report.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 enum Entry {
-    /// It is good in one volume epoch: the next for a writer, the same for a reader. After that, a run that did not take it may
-    /// have granted its locks.
+    /// A manifest waiting for the successor. It is valid in only one volume epoch: the next one for a writer, the same
+    /// one for a reader. After that, a process that did not take it may have granted its locks to others.
     Left {
         for_epoch: u64,
         manifest: Manifest,
     },
-    /// Only one run may take a manifest: a second could not know which locks the first has granted.
+    /// The manifest was taken by the process with this run ID. Only one may take it, because a second could not know
+    /// which locks the first has granted.
     Taken {
         run: u64,
     },
@@ -40,21 +43,22 @@ enum Entry {
     },
 }
 
-/// For an instance that has given its sessions to the router.
+/// Stores the manifest of an instance that has handed its sessions to the router.
 pub(super) fn leave(dir: &Path, state: &State, manifest: Manifest) {
     if let Err(error) = try_leave(dir, state, manifest) {
         tracing::warn!(%error, "the next instance is not told of the sessions; those that listen or have advisory locks end");
     }
 }
 
-/// For an instance that is about to take a role.
+/// Takes the manifest left for this instance, if any. Called just before the instance assumes a role.
 pub(super) fn take(dir: &Path, state: &Arc<State>, role: Role) {
     if let Err(error) = try_take(dir, state, role) {
         tracing::warn!(%error, "sessions that listen or have advisory locks will end");
     }
 }
 
-/// Waits until an instance has continued the sessions that were left for it. Nothing if either is of release 0.4.0.
+/// Waits until the instance `next` has resumed the sessions left for it, and returns its report. Returns `None` if it
+/// or its predecessor is of release 0.4.0.
 pub(crate) fn report(dir: &Path, next: &Member) -> Option<MoveReport> {
     let (store, begun) = (metadata::open(dir).ok()?, Instant::now());
     while begun.elapsed() < REPORT_LIMIT {
@@ -85,11 +89,11 @@ fn try_take(dir: &Path, state: &Arc<State>, role: Role) -> Result<()> {
     let (instance, host) = state.server.get().cloned().ok_or("the instance has no server")?;
     let revision = write(&store, &key, Some(revision), &Entry::Taken { run })?;
     host.expect_sessions(&manifest);
-    // As long as routers try to deliver them.
+    // Wait for the sessions for as long as routers try to deliver them.
     let patience = Duration::from_secs(instance.settings().int(Parameter::FailoverWait) as u64);
     let waiting = state.clone();
     state.spawn("redoubt-arrival", move || {
-        // They come when it has its role, and a migration before that may be long.
+        // The sessions arrive once this instance has its role, and a catalog migration before that may take long.
         while role == Role::Writer && !waiting.wait(Goal::Promoted, patience) {}
         let done = Entry::Done { run, report: host.wait_for_sessions(&manifest, patience) };
         let is_replaced = || read(&store, &key).is_ok_and(|now| now.is_none_or(|(now, _)| now != revision));
@@ -101,7 +105,7 @@ fn try_take(dir: &Path, state: &Arc<State>, role: Role) -> Result<()> {
     Ok(())
 }
 
-/// A writer's own, even if it has been deposed.
+/// Returns the volume epoch. A writer uses its own epoch, even if it has been deposed.
 fn epoch(store: &dyn MetadataStore, state: &State) -> Result<u64> {
     Ok(match state.written.get() {
         Some(volume) => volume.volume_epoch().get(),
@@ -109,7 +113,8 @@ fn epoch(store: &dyn MetadataStore, state: &State) -> Result<u64> {
     })
 }
 
-/// A writer's sessions go to the next writer, a reader's to its own next run.
+/// Returns a manifest's key. A writer's sessions go to the next writer, and a reader's go to the same reader after its
+/// restart.
 fn key(role: Role, id: u16) -> String {
     if role == Role::Writer {
         "instances/sessions-writer".into()

@@ -1,4 +1,5 @@
-//! An instance's end of its link: heartbeats go out, and the router's orders go to the threads that carry them out.
+//! The instance's end of its link to the router: sends heartbeats, and dispatches the router's messages to the threads
+//! that handle them.
 
 use super::feed::{Event, Events};
 use super::link::{Order, Request};
@@ -14,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// How long an instance that has failed may take to end its sessions. Some may wait for storage that does not answer.
+/// How long a failed instance may take to end its sessions. Some may be waiting for unresponsive storage.
 const ENDING: Duration = Duration::from_secs(25);
 
 /// The role that the instance is to take next.
@@ -23,20 +24,21 @@ pub(super) enum Assignment {
     Lead(Lead),
 }
 
-/// [`Order::Lead`], and what arrives for the feed from then on.
+/// The contents of [`RouterMessage::Lead`], and the channel of the feed's events from then on.
 pub(super) struct Lead {
     pub(super) readers: Vec<u64>,
     pub(super) events: Events,
 }
 
-/// [`Order::Client`] with its files.
+/// A [`RouterMessage::Client`] together with its attached files.
 struct Client {
     files: Vec<OwnedFd>,
     ends: Option<Ends>,
     router: Option<u16>,
 }
 
-/// Obeys the router from now on. The assignments end when the link does.
+/// Starts the threads that send heartbeats and handle the router's messages. Returns the channel of role assignments,
+/// which closes when the link does.
 pub(super) fn obey(state: &Arc<State>) -> mpsc::Receiver<Assignment> {
     let ((assign, assignments), (admit, clients)) = (mpsc::channel(), mpsc::channel());
     let (beating, admitting, listening) = (state.clone(), state.clone(), state.clone());
@@ -65,7 +67,7 @@ fn listen(state: &Arc<State>, assign: &mpsc::Sender<Assignment>, admit: &mpsc::S
     let (feed, events) = mpsc::channel();
     let mut events = Some((feed.clone(), events));
     let mut followed = Followed(None);
-    // A receiver is gone only when the instance is ending.
+    // A channel's receiver is gone only when the instance is shutting down.
     loop {
         let (order, mut files) = state.link.receive().map_err(|_| "the router has closed its link")?;
         let mut stream = || files.pop().map(UnixStream::from).ok_or("a stream could not be received");
@@ -100,7 +102,8 @@ fn listen(state: &Arc<State>, assign: &mpsc::Sender<Assignment>, admit: &mpsc::S
             Order::Cancel { pid, secret } => {
                 instance.into_iter().for_each(|instance| instance.cancel_here(pid, secret))
             }
-            // The instance may still be starting. A reload may also wait for the metadata store, and renewals must not.
+            // Only request the reload: the instance may still be starting, and a reload may block on the metadata
+            // store, which lease renewals must not.
             Order::Reload => crate::signals::request_reload(),
             Order::Refused(reason) => tracing::warn!(%reason, "the router has refused a promotion"),
             Order::Admitted(_) | Order::Promoted(_) | Order::Dialed { .. } | Order::Waking => {}
@@ -108,7 +111,8 @@ fn listen(state: &Arc<State>, assign: &mpsc::Sender<Assignment>, admit: &mpsc::S
     }
 }
 
-/// The newest stream. The one before is shut down, for a deposed writer may never close it.
+/// The current replication stream. Replacing it shuts down the previous one, because a deposed writer may never close
+/// it.
 struct Followed(Option<Arc<UnixStream>>);
 
 impl Followed {
@@ -141,12 +145,12 @@ fn take_client(state: &State, Client { files, ends, router }: Client) {
     }
 }
 
-/// Gives a session to the router, for the next writer.
+/// Hands a session to the router, to be delivered to the next writer.
 pub(super) fn give_client(state: &State, socket: OwnedFd, session: &[u8]) -> io::Result<()> {
     state.link.send(&Request::Session, &[socket, file_of(session)?])
 }
 
-/// A session's description may be longer than a packet, so it travels as a file in memory.
+/// Writes a serialised session to an in-memory file, because it may not fit in a packet.
 pub(crate) fn file_of(session: &[u8]) -> io::Result<OwnedFd> {
     let mut file = std::fs::File::from(rustix::fs::memfd_create("session", rustix::fs::MemfdFlags::CLOEXEC)?);
     file.write_all(session)?;
@@ -159,7 +163,7 @@ pub(crate) fn contents_of(file: &OwnedFd) -> io::Result<SecretBytes> {
     file.read_exact_at(&mut session, 0).map(|()| session)
 }
 
-/// For the last reader. The file is zeroed, so its keys can be neither found nor used again.
+/// Reads the file for the last time and zeroes it, so that the keys in it can be neither recovered nor reused.
 pub(crate) fn take_contents(file: OwnedFd) -> io::Result<SecretBytes> {
     let session = contents_of(&file)?;
     std::fs::File::from(file).write_all_at(&vec![0; session.len()], 0).map(|()| session)

@@ -1,4 +1,5 @@
-//! A reader's side of the stream: records into pages, then what is derived from them, then the position that snapshots see.
+//! A reader's side of the replication stream. It applies records to pages, then refreshes the state derived from pages,
+//! and then advances the LSN that snapshots see.
 
 use super::state::State;
 use super::stream::{self, ToReader, ToWriter};
@@ -18,10 +19,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How often the writer hears of a reader that waits for a lock, or is paused.
+/// How often a reader reports to the writer while it is waiting for a lock or replay is paused.
 const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// See the module.
+/// Applies the writer's replication stream to a reader's engine.
 pub(super) struct Replay {
     state: Arc<State>,
     volume: Arc<ReaderVolume>,
@@ -29,7 +30,7 @@ pub(super) struct Replay {
     pub(super) catalog: Arc<Catalog>,
 }
 
-/// Tells a writer where this reader is. Returns whether it listens.
+/// Sends this reader's applied LSN to a writer. Returns whether the writer is still connected.
 pub(super) fn hello(mut stream: &UnixStream, applied: Option<Lsn>) -> bool {
     let hello =
         ToWriter::Hello { applied: applied.map(Lsn::get), catalog_version: redoubt_catalog::CATALOG_VERSION };
@@ -37,7 +38,7 @@ pub(super) fn hello(mut stream: &UnixStream, applied: Option<Lsn>) -> bool {
 }
 
 impl Replay {
-    /// Opens an engine at the position that the writer's first message grants.
+    /// Opens a reader engine at the LSN given in the writer's first message.
     pub(super) fn attach(
         state: &Arc<State>,
         first: ToReader,
@@ -55,13 +56,14 @@ impl Replay {
         Ok(Self { state: state.clone(), volume, engine, catalog: Catalog::new() })
     }
 
-    /// Applies a stream until it ends.
+    /// Applies a replication stream until it ends.
     pub(super) fn follow(&self, stream: &Arc<UnixStream>, instance: &Instance) -> PgResult<()> {
         let state = &self.state;
         *state.stream.lock() = Some(stream.clone());
         state.tell_writer(&ToWriter::Question(state.asked.load(Ordering::SeqCst)));
         let (start_lsn, mut input) = (state.vdl().get(), BufReader::with_capacity(64 << 10, &**stream));
-        // Since when replay has been held up without catching up. The writer's clock may differ from this machine's.
+        // When replay was first blocked since it last caught up. Measured locally, because the writer's clock may
+        // differ from this machine's.
         let mut behind = None;
         while let Ok((message, records)) = stream::read(&mut input) {
             match message {
@@ -75,7 +77,7 @@ impl Replay {
                     state.update(|status| status.receiver = Some(receiver));
                     while state.is_paused_for(LOCK_INTERVAL) {
                         behind.get_or_insert_with(Instant::now);
-                        // Without its writer it may be needed as the next one.
+                        // If the writer is gone, this reader may be needed as the next writer, so cancel the pause.
                         if !self.report() {
                             state.update(|status| status.pause.wish(false));
                         }
@@ -98,16 +100,17 @@ impl Replay {
             }
             behind.take_if(|_| input.buffer().is_empty() && rustix::io::ioctl_fionread(stream) == Ok(0));
         }
-        // If the writer is still there, it learns from this that its reader is not.
+        // If the writer is still running, this shows it that the reader has gone.
         let _closed_already = stream.shutdown(std::net::Shutdown::Both);
         state.warming.on_changes(None);
         state.update(|status| status.receiver = None);
         Ok(())
     }
 
-    /// Applies the last records of a writer that has ended.
+    /// Applies the final records of a writer that has exited.
     pub(super) fn bridge(&self, records: &[u8], vdl: Lsn) -> PgResult<()> {
-        // Before any page changes: after a barrier the records may remove what this reader's snapshots see.
+        // Check before any page changes: records after a barrier may remove row versions that this reader's snapshots
+        // can see.
         if self.engine.space().has_exclusive_commit(records)? {
             let message = "this reader has missed a lock, or was given up, under a writer that has ended";
             return Err(PgError::new(code::SNAPSHOT_TOO_OLD, message));
@@ -131,7 +134,8 @@ impl Replay {
         self.engine.after_replay(&changed)
     }
 
-    /// Sessions in the way are ended after `max_standby_streaming_delay`, or at once when the writer has gone.
+    /// Takes the locks of the replayed commits. Conflicting sessions are ended after `max_standby_streaming_delay`, or
+    /// at once if the writer has gone.
     fn lock(
         &self,
         tags: &[LockTag],
@@ -165,7 +169,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Tells the writer this reader's floors. Returns whether it listens.
+    /// Reports this reader's floors to the writer. Returns whether the writer is still connected.
     fn report(&self) -> bool {
         self.engine.pool().advance_read_floor();
         self.engine.txns().settled();

@@ -1,7 +1,7 @@
-//! A process replaces its program and keeps its clients.
+//! Re-executes the process without disconnecting its clients.
 //!
-//! Its sockets and a description of them cross `exec` as files in flight on a socket, which is the new program's standard
-//! input. New clients wait in the listeners' backlog meanwhile.
+//! The sockets and their description survive `exec` as file descriptors in flight on a socket, which becomes the new
+//! program's standard input. New clients wait in the listeners' backlog in the meantime.
 
 use super::orders::{file_of, take_contents};
 use crate::datadir::requests::{self, Call};
@@ -22,12 +22,12 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Linux takes at most 253.
+/// The number of file descriptors sent in one packet. Linux allows at most 253.
 const FILES_PER_PACKET: usize = 250;
-/// In the directory of a server without a router that has started again: answers what became of its sessions.
+/// The socket on which a restarted server without a router reports what happened to its sessions.
 const REPORT_SOCKET: &str = "sessions";
 
-/// The sessions of the program before.
+/// The sessions inherited from before the `exec`.
 #[derive(Default)]
 pub(crate) struct Inherited {
     sessions: Vec<(OwnedFd, SecretBytes)>,
@@ -35,14 +35,14 @@ pub(crate) struct Inherited {
     report: Arc<OnceLock<Option<MoveReport>>>,
 }
 
-/// The same while their advisory locks are kept for them.
+/// Inherited sessions whose advisory locks have been reserved, ready to be resumed.
 pub(crate) struct Expected(Inherited, Host);
 
-/// The open files that one program leaves to the next.
+/// The open files that are passed across `exec`.
 #[derive(Default)]
 pub(crate) struct Files(Vec<Option<OwnedFd>>);
 
-/// Stands for one of the [`Files`] in a description.
+/// The index of one of the [`HandoverFiles`], for use in the serialised description.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FileNumber(usize);
 
@@ -68,17 +68,17 @@ impl Files {
         numbers.iter().map(|number| self.take(number)).collect()
     }
 
-    /// Returns only if that fails.
+    /// Re-executes the program, passing it these files and `description`. Returns only on failure.
     pub(crate) fn start_again(self, description: impl Serialize) -> Result<()> {
         let mut json = SecretBytes::default();
         serde_json::to_writer(&mut json, &description)?;
         let head = [signals::standard_input()?, file_of(&json)?];
-        // `exec` runs no destructor.
+        // `exec` runs no destructors, so drop the secrets now.
         drop((json, description));
         program::start_again_reading(send(head.iter().chain(self.0.iter().flatten()))?.into())
     }
 
-    /// Takes what the program before has left, if anything.
+    /// Receives the description and the files passed across `exec`, if there are any.
     pub(crate) fn inherit<T: DeserializeOwned>() -> Result<Option<(T, Self)>> {
         if !program::is_restarted() || net::sockopt::socket_type(io::stdin()) != Ok(SocketType::SEQPACKET) {
             return Ok(None);
@@ -90,7 +90,7 @@ impl Files {
     }
 }
 
-/// What a server without a router leaves.
+/// The listeners and sessions that a server without a router passes across `exec`.
 #[derive(Serialize, Deserialize)]
 struct Clients {
     listeners: Vec<FileNumber>,
@@ -98,7 +98,7 @@ struct Clients {
     manifest: Option<Manifest>,
 }
 
-/// For a server without a router. Returns only if that fails.
+/// Re-executes a server without a router, keeping its listeners and sessions. Returns only on failure.
 pub(crate) fn start_again_with(
     listeners: Vec<OwnedFd>,
     Departure { sessions, manifest }: Departure,
@@ -109,7 +109,7 @@ pub(crate) fn start_again_with(
     files.start_again(Clients { listeners, sessions, manifest: Some(manifest) })
 }
 
-/// The next program's side of that. Called before any port is bound.
+/// Receives the listeners and sessions passed by [`re_exec_with_clients`]. Must be called before any port is bound.
 pub(crate) fn inherit(home: &Path) -> Result<Inherited> {
     let Some((Clients { listeners, sessions, manifest }, mut files)) = Files::inherit()? else {
         return Ok(Inherited::default());
@@ -128,7 +128,8 @@ pub(crate) fn inherit(home: &Path) -> Result<Inherited> {
 }
 
 impl Inherited {
-    /// Called before any statement runs, a scheduled job's too.
+    /// Reserves the sessions' advisory locks. Must be called before any statement runs, including those of scheduled
+    /// jobs.
     pub(crate) fn expect_at(self, host: &Host) -> Expected {
         self.manifest.iter().for_each(|manifest| host.expect_sessions(manifest));
         Expected(self, host.clone())
@@ -136,7 +137,7 @@ impl Inherited {
 }
 
 impl Expected {
-    /// Serves them, and closes the listeners that were not used.
+    /// Resumes the sessions, and closes the inherited listeners that were not reused.
     pub(crate) fn resume(self) {
         let Self(Inherited { sessions, manifest, report }, host) = self;
         Listeners::inherit(Vec::new());
@@ -148,18 +149,18 @@ impl Expected {
     }
 }
 
-/// Asks a server that has started again. Nothing if it was of release 0.4.0.
+/// Fetches the session report from a restarted server. Returns `None` if it restarted from release 0.4.0.
 pub(crate) fn report(home: &Path) -> Option<MoveReport> {
     Call::to(home, REPORT_SOCKET).ok()?.ask(&(), None).ok()?
 }
 
-/// Takes the sessions from a server, each when its transaction has ended.
+/// Takes the sessions from a server, each once its transaction has ended.
 pub(crate) async fn take_sessions(host: &Host) -> Departure {
     host.hand_over(Duration::from_millis(host.instance.settings().int(Parameter::SwitchoverWait) as u64))
         .await
 }
 
-/// Returns the socket from which the files can be received.
+/// Sends the files over a new socket pair, and returns the end from which they can be received.
 fn send<'a>(files: impl Iterator<Item = &'a OwnedFd>) -> io::Result<OwnedFd> {
     let (ours, theirs) =
         net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;

@@ -1,5 +1,5 @@
-//! The router: a thread of `redoubt start` that takes part in the election, joins readers to the writer, and hands each accepted
-//! socket to an instance. It never waits for an instance, the metadata store or another machine.
+//! The router: a thread of `redoubt start` that takes part in the writer election, connects readers to the writer, and
+//! hands each accepted socket to an instance. It never blocks on an instance, the metadata store or another machine.
 
 mod delivery;
 mod draining;
@@ -41,24 +41,25 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use view::Gossip;
 
-/// How often leases and waiting clients are looked at when nothing happens.
+/// How often leases and waiting clients are checked while the router is idle.
 const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
-/// Taken from one link before the others have their turn.
+/// The most messages read from one link before the other links are served.
 const MESSAGES_PER_TURN: usize = 64;
-/// How long a router that ends tries to appoint its writer's successor.
+/// How long a stopping router tries to appoint a successor to its writer.
 const RESIGNATION_MS: u64 = 2000;
 
-/// An instance of this machine, or `redoubt ctl`.
+/// A local connection to the router, from an instance on this machine or from `redoubt ctl`.
 struct Local {
     link: Link,
-    /// From its admission until it is expelled.
+    /// The instance's status, from when it joins until it is expelled.
     member: Option<Member>,
-    /// The writer whose stream it was given last.
+    /// The run ID of the writer whose replication stream the instance was last given.
     follows: Option<u64>,
     has_offer: bool,
-    /// Once it steps down: the address at which its sessions wait.
+    /// Once the instance steps down: the index of the address at which its sessions wait.
     returns_at: Option<usize>,
-    /// When it asked for a switchover that is not done yet, and who was the writer.
+    /// For a pending switchover requested on this connection: the time of the request, and the run ID of the writer at
+    /// that time.
     switchover: Option<(u64, u64)>,
     is_expelled: bool,
     prevents_pause: bool,
@@ -89,40 +90,40 @@ struct Signals {
     drain: AtomicBool,
     is_drained: AtomicBool,
     end: AtomicBool,
-    /// See [`RouterHandle::begin_handover`].
+    /// The time limit of a requested handover. See [`RouterHandle::begin_handover`].
     hand_over: Mutex<Option<Duration>>,
 }
 
-/// A router that has its addresses, and has touched nothing in the directory.
+/// A router that has bound its addresses, but has not yet touched the data directory.
 pub(crate) struct BoundRouter {
     addresses: Vec<Address>,
     scaler: Option<Scaler>,
 }
 
-/// See the module.
+/// The state of the router thread.
 struct Router {
-    /// The number of its machine's instance; 0 in a cluster of one machine.
+    /// The ID of this machine's instance, or 0 in a single-machine cluster.
     id: u16,
     addresses: Vec<Address>,
-    /// By a random number, which is an instance's run.
+    /// The local connections, keyed by a random number. For an instance, that number is its run ID.
     locals: BTreeMap<u64, Local>,
-    /// By router: what it said last, and when.
+    /// The last gossip from each other router and the time it arrived, by router ID.
     others: BTreeMap<u16, (Gossip, u64)>,
     peers: Option<Arc<Peers>>,
     election: Election,
     store: mpsc::Sender<store::Job>,
     is_store_down: bool,
-    /// Operators' requests that wait for the store.
+    /// The number of operator requests that are waiting for the metadata store.
     pending_changes: usize,
-    /// It takes no new clients, and is about to hand over.
+    /// Whether the router has stopped accepting clients in preparation for a handover.
     is_suspending: bool,
-    /// While its machine is drained: when its instance was last told so.
+    /// While this machine is draining: when its instance was last sent a `Drain` message.
     drain_ordered_ms: Option<u64>,
-    /// Its last failure, until the log has said that it works again.
+    /// When the metadata store last failed. Cleared once its recovery has been logged.
     store_failed_ms: Option<u64>,
-    /// Readers that this machine's writer was told to expect.
+    /// The readers that this machine's writer was told to expect when it was appointed.
     inherited: Vec<u64>,
-    /// The last readers that it has given up.
+    /// The readers that this machine's writer has most recently evicted.
     evicted: VecDeque<u64>,
     admission: Admission,
     keepalive: Keepalive,
@@ -133,29 +134,30 @@ struct Router {
     scaler: Option<Scaler>,
 }
 
-/// The running router. It ends when this is dropped.
+/// A handle to the running router. Dropping it stops the router.
 pub(crate) struct RouterHandle(Arc<Signals>, Option<JoinHandle<Left>>);
 
-/// What a router that has ended leaves to the next program.
+/// The state that a stopped router passes across `exec`, or `None` if it stopped without a handover.
 type Left = Option<Result<(Handover, Files)>>;
 
 impl RouterHandle {
-    /// Has this machine's instances read the configuration again.
+    /// Makes this machine's instances reload their configuration.
     pub(crate) fn reload(&self) {
         self.0.reload.store(true, Ordering::SeqCst);
     }
 
-    /// Has the router end as soon as the next program could take over. Carried connections get `limit` to come to rest.
+    /// Makes the router stop as soon as a re-executed router could take over. Proxied connections get `limit` to become
+    /// idle.
     pub(crate) fn begin_handover(&self, limit: Duration) {
         *self.0.hand_over.lock() = Some(limit);
     }
 
-    /// What it has left, once it has.
+    /// Returns the router's handover state once it has stopped.
     pub(crate) fn take_handover(&mut self) -> Left {
         self.1.take_if(|thread| thread.is_finished())?.join().ok()?
     }
 
-    /// The machine stops: none of its instances joins or is appointed any more.
+    /// Prepares for this machine to stop: none of its instances may join or be appointed writer any more.
     pub(crate) fn wind_down(&self) {
         *self.0.hand_over.lock() = None;
         self.0.wind_down.store(true, Ordering::SeqCst);
@@ -177,12 +179,12 @@ impl BoundRouter {
         Ok(Self { addresses: Address::bind_all(start, settings)?, scaler })
     }
 
-    /// The instances that should run, if that follows the load.
+    /// Returns the shared set of instances that should be running, if autoscaling is enabled.
     pub(crate) fn wanted(&self) -> Option<Wanted> {
         self.scaler.as_ref().map(|scaler| scaler.wanted.clone())
     }
 
-    /// Routes from now on. The caller has locked the directory.
+    /// Starts the router thread. The caller must have locked the directory.
     pub(crate) fn spawn(
         self,
         start: &Start,
@@ -237,7 +239,7 @@ impl BoundRouter {
         let signals = router.signals.clone();
         let thread = std::thread::Builder::new().name("redoubt-router".into()).spawn(move || {
             let left = router.run(door, &inbox);
-            // A command of another machine may be waiting for this router.
+            // A command from another machine may be waiting for this router, so do not wait for the runtime's tasks.
             runtime.into_iter().for_each(tokio::runtime::Runtime::shutdown_background);
             left
         });
@@ -252,7 +254,7 @@ impl Router {
             self.listen(&door, inbox);
             self.direct();
             self.drain();
-            // A session may begin and end between two heartbeats, so it counts before it is handed over.
+            // A session may begin and end between two heartbeats, so count waiting clients before they are handed over.
             let clients_wait = self.addresses.iter().any(|address| !address.waiting.is_empty());
             if !self.is_suspending {
                 self.route();
@@ -278,7 +280,7 @@ impl Router {
         self.now_ms = self.started.elapsed().as_millis() as u64;
     }
 
-    /// Waits for something to happen, and takes the messages that have come.
+    /// Waits for activity on any socket, and processes the messages that have arrived.
     fn listen(&mut self, door: &OwnedFd, inbox: &Inbox) {
         let links = self.locals.values().map(|local| &local.link.0);
         let sockets = [door, inbox.bell()].into_iter().chain(links);
@@ -296,7 +298,7 @@ impl Router {
             && let Ok(socket) = rustix::net::accept_with(door, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)
             && let Ok(random) = getrandom::u64()
         {
-            // Below 2^53, for those who read JSON.
+            // Keep the ID below 2^53, so that JSON parsers read it exactly.
             self.locals.insert(random >> 11, Local::new(Link(socket)));
         }
         if is_ready[1] {
@@ -307,7 +309,7 @@ impl Router {
     fn receive(&mut self, key: u64) {
         for _ in 0..MESSAGES_PER_TURN {
             let Some(received) = self.locals.get(&key).map(|local| local.link.receive()) else { return };
-            // After the message has arrived: a lease must not count from before it was asked for.
+            // Read the clock after the message has arrived: a lease must not start before it was requested.
             self.read_clock();
             match received {
                 Ok((request, files)) => self.on_request(key, request, files),
@@ -397,7 +399,7 @@ impl Router {
             let id = id.filter(|id| *id == self.id);
             (id.ok_or("this directory has its instance; add another with redoubt start --join")?, 1)
         } else {
-            // The first numbers are for `redoubt start`'s own instances.
+            // The lowest IDs are reserved for the instances that `redoubt start` runs itself.
             let unused = || (self.admission.readers + 2..=MAX_INSTANCES).find(|id| !is_running(*id));
             let id = id.or_else(unused).filter(|id| *id <= MAX_INSTANCES);
             id.map(|id| (id, id)).ok_or(format!("a cluster has at most {} readers", MAX_INSTANCES - 1))?

@@ -1,7 +1,8 @@
-//! Which instances should run: none while nobody is connected, and readers by their connections.
+//! Autoscaling: decides which instances should run. None run while no client is connected, and the number of readers
+//! follows their connection count.
 //!
-//! The router decides and `redoubt start` follows. An instance gets no more clients from before it is told to stop, so those
-//! that come meanwhile wait in the router, as in a failover.
+//! The router decides, and `redoubt start` starts and stops the processes. An instance stops getting clients before it
+//! is told to stop, so clients that arrive in the meantime wait in the router, as in a failover.
 
 use crate::backup::archiving;
 use crate::error::Result;
@@ -13,18 +14,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::Thread;
 
-/// By then the last client that a reader was given shows in its heartbeats.
+/// The time after which the last client handed to a reader is sure to show in its heartbeats.
 const DRAIN_MS: u64 = 2000;
 
-/// So long before a scheduled job a writer is started, or kept.
+/// How long before a scheduled job a writer is started, or kept running.
 const WAKE_US: i64 = 2_000_000;
 
-/// The instances that should run.
+/// The IDs of the instances that should be running.
 pub(crate) type Wanted = Arc<Mutex<BTreeSet<u16>>>;
 
 pub(super) struct Scaler {
     pub(super) wanted: Wanted,
-    /// Starts and stops them.
+    /// The supervisor thread, which starts and stops the instances.
     owner: Thread,
     directory: PathBuf,
     min_readers: u16,
@@ -32,22 +33,22 @@ pub(super) struct Scaler {
     reader_connections: usize,
     pause_after_ms: u64,
     scale_down_after_ms: u64,
-    /// When there last was a client.
+    /// When the cluster last had a client, by the router's clock.
     used_ms: u64,
-    /// The same by the clock of heartbeats.
+    /// When the cluster last had a client, by the wall clock that heartbeats use.
     used_us: i64,
-    /// What the last writer has said of its jobs.
+    /// When the next scheduled job is due, as last reported by a writer.
     pub(super) next_job_us: Option<i64>,
-    /// The wall clock at the last step.
+    /// The wall-clock time of the last step.
     clock_us: i64,
-    /// When all readers were last needed.
+    /// When all running readers were last needed.
     needed_ms: u64,
-    /// A reader that stops when its clients have left, and since when it gets none.
+    /// The reader that will stop once its clients have left, and the time since which it has been given no new ones.
     draining: Option<(u16, u64)>,
 }
 
 impl Scaler {
-    /// For the calling thread to follow.
+    /// Creates a scaler. It wakes the calling thread whenever the desired instances change.
     pub(super) fn new(directory: &Path, min_readers: u16, settings: &Settings) -> Result<Self> {
         let max_readers = settings.int(Parameter::MaxReaders) as u16;
         if max_readers > 0 && !(1..=max_readers).contains(&min_readers) {
@@ -76,12 +77,12 @@ impl Scaler {
         !self.is_own(member) || self.wanted.lock().contains(&member.id) && !is_draining
     }
 
-    /// The writer, unless it is about to stop.
+    /// Returns the writer, unless it is about to stop.
     pub(super) fn writer<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
         members.iter().find(|member| member.role == Role::Writer && self.takes_clients(member))
     }
 
-    /// When the clock was set back, only a writer can tell when the next job is due.
+    /// Detects that the wall clock was set back. Only a writer can then work out when the next job is due.
     fn watch_clock(&mut self) {
         let now_us = now_us();
         if now_us < std::mem::replace(&mut self.clock_us, now_us) {
@@ -89,7 +90,7 @@ impl Scaler {
         }
     }
 
-    /// The others were started by hand.
+    /// Returns whether the scaler manages this instance. The others were started by hand.
     fn is_own(&self, member: &Member) -> bool {
         member.id <= self.max_readers + 1
     }
@@ -115,7 +116,8 @@ impl Scaler {
                 wanted.extend((is_needed && !members.iter().any(|member| self.is_own(member))).then_some(1))
             }
             None => {}
-            // The writer goes last, or a reader would be promoted. It must have told of the last client's jobs.
+            // The writer stops last, or else a reader would be promoted. It must first have reported any jobs that the
+            // last client scheduled.
             Some((_, writer))
                 if (1..=now_ms - self.used_ms).contains(&self.pause_after_ms)
                     && writer.at_us > self.used_us =>

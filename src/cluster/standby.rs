@@ -1,5 +1,6 @@
-//! A standby: a restore that never ends, for another region. It is a clone without a volume, whose origin follows the primary's
-//! archive. One process serves reads from that. A promotion makes the volume, and starts the directory as any other.
+//! A standby: a continuous restore, meant for another region. It is a clone without a volume, whose origin follows the
+//! primary's archive. A single process serves reads from that origin. Promotion creates the volume, and then starts the
+//! directory like any other.
 
 mod following;
 mod serving;
@@ -33,7 +34,7 @@ use std::time::Duration;
 
 const SOCKET: &str = "standby";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The name of the folder that the standby began with.
+/// The file that records the name of the archive folder that the standby started from.
 const VOLUME_FILE: &str = "primary_volume";
 
 #[derive(Serialize, Deserialize)]
@@ -44,7 +45,7 @@ enum Request {
     Upgrade,
 }
 
-/// What a running standby says of itself.
+/// The status that a running standby reports.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StandbyStatus {
     #[serde(flatten)]
@@ -54,7 +55,7 @@ pub(crate) struct StandbyStatus {
     pub(crate) lag_ms: u64,
     pub(crate) archive: String,
     pub(crate) received_lsn: String,
-    /// It has received every commit before this time, by the primary's clock.
+    /// The standby has received every commit before this time, by the primary's clock.
     pub(crate) complete_at: Option<String>,
     pub(crate) error: Option<String>,
 }
@@ -64,16 +65,16 @@ pub(crate) struct StandbyStatus {
 pub(crate) struct Promoted {
     #[serde(flatten)]
     pub(crate) at: AsOf,
-    /// It has every commit of the old primary.
+    /// Whether the standby has every commit of the old primary.
     pub(crate) complete: bool,
-    /// All its pages were read.
+    /// Whether all of the standby's pages were read successfully.
     #[serde(default)]
     pub(crate) verified: bool,
     pub(crate) message: String,
     pub(crate) pid: u32,
 }
 
-/// Fills an empty directory, and says of which moment it is.
+/// Creates a standby in an empty directory. Returns the point in time that it starts from.
 pub(crate) fn make(archive: &Archive, plan: &Plan, data: &DataDirectory) -> Result<AsOf> {
     let (origin, dir) = (cloning::begin(archive, plan, cloning::Reading::Verified, data, 0)?, data.path());
     check_branch(dir, archive.location())?;
@@ -81,7 +82,8 @@ pub(crate) fn make(archive: &Archive, plan: &Plan, data: &DataDirectory) -> Resu
     Ok(cloning::describe(&origin))
 }
 
-/// Every branch is archived in a folder of another name, and may have other records at the same LSNs.
+/// Fails if `source` is a different branch from the one that the standby started with. Each branch is archived in a
+/// differently named folder, and may have different records at the same LSNs.
 fn check_branch(dir: &Path, source: &Location) -> Result<()> {
     let source = source.to_string();
     let Some(folder) = source
@@ -100,22 +102,22 @@ fn check_branch(dir: &Path, source: &Location) -> Result<()> {
     }
 }
 
-/// What a running standby says of itself.
+/// Returns the status of a running standby.
 pub(crate) fn status(dir: &Path) -> Result<StandbyStatus> {
     ask(dir, &Request::Status)
 }
 
-/// Returns when the standby has its volume, and starts again as a writer.
+/// Promotes a standby. Returns once it has its volume and is restarting as a writer.
 pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<Promoted> {
     ask(dir, &Request::Promote { allow_data_loss })
 }
 
-/// Has a standby start again from the binary that is installed now. Returns that one's version.
+/// Makes a standby restart from the currently installed binary. Returns that binary's version.
 pub(crate) fn upgrade(dir: &Path) -> Result<String> {
     ask(dir, &Request::Upgrade)
 }
 
-/// See [`program::run`].
+/// Returns the standby's run ID. See [`program::run_id`].
 pub(crate) fn current_run(dir: &Path) -> Result<u64> {
     ask(dir, &Request::Run)
 }
@@ -127,10 +129,10 @@ fn ask<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -> Result<
     call.ask(request, needs_no_work.then_some(STATUS_TIMEOUT))
 }
 
-/// Follows and serves until it is told to stop, or is promoted.
+/// Follows the archive and serves reads until the standby is stopped or promoted.
 pub(crate) fn run(start: &Start, data: &DataDirectory, services: Services) -> Result<()> {
     let (dir, mode) = (&start.directory, data.mode());
-    // One without a name would refuse the settings that are for the router that it will have.
+    // An instance without a name would reject the settings meant for the router that it will have after promotion.
     let name = if mode == Mode::Processes { "instance-1" } else { "" };
     let sessions = restart::inherit(dir)?;
     let front = Front::bind(start, &directory::examine(dir, mode)?, name, 0, services)?;
@@ -198,7 +200,7 @@ pub(crate) fn run(start: &Start, data: &DataDirectory, services: Services) -> Re
     program::start_again()
 }
 
-/// The directory is a standby's until the last step.
+/// Performs the promotion. The directory remains a standby's until the last step.
 fn become_primary(
     following: &Following,
     stopped_at: Option<Time>,
@@ -214,7 +216,7 @@ fn become_primary(
     progress::step("promotion-origin-saved");
     let source = if stopped_at.is_some() { Source::Replaced(origin.lsn()) } else { Source::MayHaveGoneOn };
     if has_joined {
-        // Other machines cannot read this one's origin, so the nodes get all pages first.
+        // Other machines cannot read this machine's origin, so all pages are written to the storage nodes first.
         let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
         let page_count = redoubt_buffer::pages_in_use(&origin.page(PageId::new(0))?);
         reservation::fill_cluster(data, &following.source.to_string(), new, |volume| {
@@ -226,7 +228,7 @@ fn become_primary(
         remove_volume(dir, mode)?;
         let made = cloning::make_volume(origin, data, settings, source)
             .and_then(|()| cloning::StateStore::Directory(dir.into()).request_detach());
-        // The standby goes on, and may need the room.
+        // The standby keeps running, and may need the disk space.
         made.inspect_err(|_| drop(remove_volume(dir, mode)))?;
     }
     progress::step("promotion-volume-made");
@@ -257,7 +259,7 @@ fn become_primary(
     })
 }
 
-/// What a promotion that did not finish has made.
+/// Removes the partial volume that an unfinished promotion has left.
 fn remove_volume(dir: &Path, mode: Mode) -> Result<()> {
     let _none_runs = directory::lock_members(dir)?;
     if directory::volume_dir(dir).exists() {

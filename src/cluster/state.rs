@@ -1,4 +1,4 @@
-//! What the threads of one instance share, and what its sessions may ask of it.
+//! The state that the threads of one instance share, and the cluster operations available to its sessions.
 
 use super::addresses::MAX_LAG_US;
 use super::link::{Admission, Heartbeat, Link, Request};
@@ -21,51 +21,53 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// On several machines a writer answers for so long after the nodes last confirmed its epoch. The same for all of them.
+/// In a multi-machine cluster, a writer may respond to clients for this long after the storage nodes last confirmed its
+/// epoch. It must be the same on all instances.
 const READ_LEASE_MS: u64 = 1000;
-/// A reader that has shown no frame for so long counts that time as its lag.
+/// If a reader has applied no frame for this long, the time since its last frame is reported as its lag.
 const SILENCE_US: u64 = 1_000_000;
-/// News of another machine's instance may take so long, whatever the lease.
+/// The delay allowed for updates about an instance on another machine, however short the lease is.
 pub(super) const NEWS_MS: u64 = 2000;
 
-/// Why an instance ends its sessions and starts again.
+/// Why an instance ends its sessions and restarts.
 #[derive(Clone, Debug)]
 pub(super) enum End {
-    /// Another is to be the writer, or it is a reader that is upgraded.
+    /// Another instance is to become the writer, or this is a reader that is being upgraded.
     StepDown,
     Failed(String),
 }
 
-/// See the module.
+/// The state that the threads of one instance share.
 pub(super) struct State {
     itself: Weak<State>,
     pub(super) admission: Admission,
     pub(super) link: Link,
     started: Instant,
-    /// When the last heartbeat was sent that found it the writer.
+    /// The send time of the last heartbeat for which the router renewed the writer's lease.
     pub(super) renewed_ms: AtomicU64,
-    /// See [`Renewal::fenced_epoch`].
+    /// The `fenced_epoch` of the last lease renewal. See [`Renewal::fenced_epoch`].
     pub(super) fenced_epoch: AtomicU64,
-    /// See [`Heartbeat::epoch`].
+    /// The volume epoch that heartbeats report. See [`Heartbeat::epoch`].
     epoch: AtomicU64,
-    /// Its sessions are being ended, for whatever reason.
+    /// Whether the instance's sessions are being ended, for any reason.
     pub(super) is_stopping: AtomicBool,
-    /// What snapshots see while it is a reader.
+    /// The LSN that new snapshots see while the instance is a reader.
     pub(super) visible: AtomicU64,
-    /// The volume, once it is the writer.
+    /// The writable volume, once the instance is the writer.
     pub(super) written: Arc<OnceLock<Volume>>,
     pub(super) server: OnceLock<(Arc<Instance>, Host)>,
-    /// The stream from the writer.
+    /// The replication stream from the writer.
     pub(super) stream: Mutex<Option<Arc<UnixStream>>>,
-    /// Held while a message is written to it.
+    /// Held while a message is being written to the stream.
     writing: Mutex<()>,
-    /// The last question to the writer.
+    /// The number of the last sync request sent to the writer.
     pub(super) asked: AtomicU64,
     pub(super) answered: AtomicU64,
     pub(super) warming: Warming,
     status: Mutex<ClusterStatus>,
     changed: Condvar,
-    /// By run: the time of a member's last heartbeat on its clock, and when that was first heard here.
+    /// For each member's run ID: the time of its last heartbeat by its own clock, and when this instance first received
+    /// that heartbeat.
     heard: Mutex<BTreeMap<u64, (i64, u64)>>,
     pub(super) end: watch::Sender<Option<End>>,
 }
@@ -106,7 +108,8 @@ impl State {
         self.written.get().map_or_else(|| Lsn::new(self.visible.load(Ordering::Acquire)), Volume::vdl)
     }
 
-    /// Whether it has the router's lease, and on several machines the read lease too. Neither needs the metadata store.
+    /// Returns whether the instance holds the router's lease and, in a multi-machine cluster, also the read lease.
+    /// Neither depends on the metadata store.
     pub(super) fn has_lease(&self) -> bool {
         let is_confirmed = |volume: &Volume| {
             volume.unconfirmed_for() < Duration::from_millis(usable_lease_ms(READ_LEASE_MS))
@@ -115,7 +118,7 @@ impl State {
             && (!self.admission.is_alone || self.written.get().is_none_or(is_confirmed))
     }
 
-    /// For who has just opened the volume: waits until it may write.
+    /// Waits until an instance that has just opened the volume may write to it.
     pub(super) fn complete_takeover(&self, epoch: VolumeEpoch) -> Result<()> {
         let takeover = Takeover::new(epoch, self.now_ms(), self.read_lease_ms());
         let renewal = || Renewal {
@@ -145,7 +148,7 @@ impl State {
 
     pub(super) fn heartbeat(&self) {
         let keepalive = self.server.get().map(|(instance, _)| Keepalive::of(&instance.settings()).0);
-        // Sent under the lock: a role is not overtaken by the one before.
+        // Send under the lock, so that a heartbeat with the old role cannot arrive after one with the new role.
         let status = self.status.lock();
         let (sent_ms, epoch) = (self.now_ms(), self.epoch.load(Ordering::Acquire));
         self.tell_router(&Request::Heartbeat(Heartbeat {
@@ -181,7 +184,7 @@ impl State {
         self.heartbeat();
     }
 
-    /// Changes the status, and has those who wait for a [`Goal`] look again.
+    /// Updates the status, and wakes the threads that are waiting for a [`Goal`].
     pub(super) fn update(&self, change: impl FnOnce(&mut ClusterStatus)) {
         change(&mut self.status.lock());
         self.changed.notify_all();
@@ -198,7 +201,7 @@ impl State {
         self.update(|status| status.members = members);
     }
 
-    /// Waits while replay is paused, `patience` at most. Returns whether it still is.
+    /// Waits while replay is paused, for at most `patience`. Returns whether it is still paused.
     pub(super) fn is_paused_for(&self, patience: Duration) -> bool {
         self.changed
             .wait_while_for(&mut self.status.lock(), |status| status.pause.take_effect(), patience)
@@ -206,23 +209,23 @@ impl State {
     }
 
     pub(super) fn tell_router(&self, request: &Request) {
-        // A broken link is noticed by the thread that reads it.
+        // The thread that reads the link detects if it is broken.
         let _ = self.link.send(request, &[]);
     }
 
-    /// Returns whether there is still a stream.
+    /// Sends a message to the writer. Returns whether the stream is still open.
     pub(super) fn tell_writer(&self, message: &ToWriter) -> bool {
         let stream = self.stream.lock().clone();
         let _turn = self.writing.lock();
         stream.is_some_and(|stream| (&*stream).write_all(&stream::encode(message, &[])).is_ok())
     }
 
-    /// The first reason counts.
+    /// Makes the instance restart. If this is called more than once, the first reason is kept.
     pub(super) fn finish(&self, end: End) {
         self.end.send_modify(|known| *known = known.take().or(Some(end)));
     }
 
-    /// Runs something that the instance cannot do without: its failure or panic is the instance's end.
+    /// Spawns an essential thread. If it fails or panics, the instance restarts.
     pub(super) fn spawn(self: &Arc<Self>, name: &str, run: impl FnOnce() -> Result<()> + Send + 'static) {
         let state = self.clone();
         let spawned = std::thread::Builder::new().name(name.into()).stack_size(8 << 20).spawn(move || {
@@ -258,7 +261,7 @@ impl Cluster for State {
 
     fn ask_writer(&self) -> Option<Goal> {
         let question = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
-        // Without a writer it is put to the next one.
+        // If there is no writer, the request is sent to the next one.
         self.tell_writer(&ToWriter::Question(question));
         Some(Goal::Answered(question))
     }

@@ -1,45 +1,47 @@
-//! The stream between the writer and a reader. A message is two lengths of 32 bits, JSON, and encoded records.
+//! The replication stream between the writer and a reader. A message consists of two 32-bit lengths, a JSON header and
+//! encoded log records.
 
 use redoubt_txn::Outcomes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
 
-/// From the writer. Its records are those since the message before, up to `vdl`.
+/// A message from the writer. Its records are those after the previous message's, up to `vdl`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ToReader {
-    /// Where a new reader begins, and each group's last record.
+    /// The starting point of a new reader, with the LSN of each protection group's last record.
     Begin {
         vdl: u64,
         outcomes: Outcomes,
         tails: Vec<u64>,
-        /// See [`crate::instance::caches::Upstream::lineage`]. Release 0.4.0 has none.
+        /// See [`crate::instance::caches::Upstream::lineage`]. Release 0.4.0 does not send it.
         lineage: Option<u64>,
     },
-    /// The end of the log of the writers before this one, whose outcomes nobody has told.
+    /// The final records of the previous writers, whose transaction outcomes were never sent.
     Bridge { vdl: u64, lineage: Option<u64> },
     Frame {
         vdl: u64,
         outcomes: Outcomes,
         sent_us: i64,
-        /// The records remove no row version that a snapshot from this position on sees.
+        /// The records remove no row version that is visible to a snapshot at or after this LSN.
         horizon: u64,
     },
-    /// Every commit that was acknowledged before this question was asked has been sent.
+    /// The response to the sync request with this number: every commit acknowledged before that request has been sent.
     Answer(u64),
-    /// In the place of records, the list of the pages that the writer has cached.
+    /// The payload is not log records, but the list of pages in the writer's cache.
     Pages,
-    /// In the place of records, each changed page and its last record, as two u64. Nothing is known if the log is gone.
+    /// The payload is not log records, but each changed page and the LSN of its last record, as two u64. `are_known` is
+    /// false if that part of the log is gone.
     Changes { are_known: bool },
 }
 
-/// From a reader.
+/// A message from a reader.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ToWriter {
-    /// How far it has followed earlier writers, if it has.
+    /// The reader's first message. `applied` is the LSN up to which it has replayed earlier writers' log, if any.
     Hello {
         applied: Option<u64>,
-        /// The latest that its program understands. Release 0.3.0 does not say.
+        /// The latest catalog version that the reader's binary supports. Release 0.3.0 does not send it.
         #[serde(default)]
         catalog_version: u64,
     },
@@ -48,10 +50,10 @@ pub(super) enum ToWriter {
         read_point: u64,
         snapshot: u64,
         xmin: u64,
-        /// Asks for [`ToReader::Pages`].
+        /// Requests [`ToReader::Pages`].
         #[serde(default)]
         wants_pages: bool,
-        /// Asks for the [`ToReader::Changes`] above this position.
+        /// Requests [`ToReader::Changes`] for the log after this LSN.
         wants_changes: Option<u64>,
     },
     Question(u64),
@@ -63,12 +65,12 @@ pub(super) fn encode(message: &impl Serialize, records: &[u8]) -> Vec<u8> {
     [&length(&json)[..], &length(records), &json, records].concat()
 }
 
-/// Waits for the next message.
+/// Reads the next message, blocking until it arrives.
 pub(super) fn read<T: DeserializeOwned>(stream: &mut impl Read) -> io::Result<(T, Vec<u8>)> {
     let mut lengths = [[0; 4]; 2];
     stream.read_exact(lengths.as_flattened_mut())?;
     let [json, records] = lengths.map(u32::from_le_bytes).map(|length| {
-        // Memory is taken as the bytes come, whatever the length claims.
+        // Allocate memory as the bytes arrive, rather than trusting the length field.
         let mut part = Vec::with_capacity(length.min(1 << 20) as usize);
         let is_whole = stream.take(length.into()).read_to_end(&mut part)? == length as usize;
         if is_whole { Ok(part) } else { Err(io::Error::from(io::ErrorKind::UnexpectedEof)) }

@@ -1,4 +1,4 @@
-//! The volume under an instance's engine: read-only until the instance is promoted.
+//! The volume under an instance's engine, which is read-only until the instance is promoted.
 
 use super::state::State;
 use crate::instance::group_commit::GroupCommit;
@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// See the module.
+/// A volume that is read-only while the instance is a reader, and delegates to the writable volume after promotion.
 pub(super) struct ReaderVolume {
     pub(super) state: Arc<State>,
     pub(super) read_only: Arc<ReadOnlyVolume>,
@@ -95,7 +95,8 @@ impl PageVolume for ReaderVolume {
     }
 }
 
-/// A writer's answers wait for the volume, and leave only while its lease runs.
+/// The [`Durability`] of a cluster instance. A writer's responses wait until the volume is durable, and are sent only
+/// while its lease is valid.
 pub(super) struct Leased {
     pub(super) state: Arc<State>,
     pub(super) commits: OnceLock<GroupCommit>,

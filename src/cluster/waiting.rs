@@ -1,24 +1,26 @@
-//! Waiting for a member. The limit is on the time without a sign of work, so a slow member never fails a command.
+//! Waits for a cluster member. The timeout applies to the time without progress, so a member that is merely slow never
+//! fails a command.
 
 use crate::error::{Error, Result};
 use redoubt_session::cluster::{Member, Role};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long a member that is waited for may show no sign of work.
+/// How long an awaited member may show no progress.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 pub(crate) const LOOK: Duration = Duration::from_millis(20);
-/// How often the user is told. Only a person can tell a member that is stuck but alive from a slow one.
+/// How often the user is reminded of the wait. Only a person can tell a member that is alive but stuck from a slow one.
 const REMINDER: Duration = Duration::from_secs(30);
-/// How often a sign of work is looked for.
+/// How often progress is checked.
 const SIGN_LOOK: Duration = Duration::from_secs(1);
-/// The run that ends, the next, and one more try. A member that keeps crashing is not making progress.
+/// The most runs of a member that count as progress: the one that is stopping, the next, and one retry. A member that
+/// keeps crashing is not making progress.
 const MAX_RUNS: usize = 3;
 
-/// A run of a member, and a number that changes while that run works.
+/// A member's run ID, and a number that changes while that process is making progress.
 pub(crate) type Sign = (u64, u64);
 
-/// The last sign of each run.
+/// The last progress value seen for each run ID.
 #[derive(Default)]
 struct Signs(BTreeMap<u64, u64>);
 
@@ -28,8 +30,8 @@ impl Signs {
     }
 }
 
-/// Until `look` finds something, or there has been no new sign for [`LIMIT`]. `awaited` is like "node-1 to catch up". The
-/// caller must be safe to kill meanwhile.
+/// Polls `look` until it returns a value. Fails if `sign` shows no progress for [`STALL_TIMEOUT`]. `awaited` describes
+/// the wait, such as "node-1 to catch up". The caller must be safe to kill during the wait.
 pub(crate) fn wait<T>(
     awaited: &str,
     sign: impl Fn() -> Option<Sign>,
@@ -40,7 +42,7 @@ pub(crate) fn wait<T>(
     poll(LIMIT, awaited, sign, look).ok_or_else(|| Error::Unavailable(late()))
 }
 
-/// The same with another limit.
+/// Like [`wait`], but with the given timeout, after which it returns `None`.
 pub(crate) fn poll<T>(
     limit: Duration,
     awaited: &str,
@@ -75,19 +77,19 @@ pub(crate) fn heartbeat(member: &Member) -> Sign {
     (member.run, member.at_us.cast_unsigned())
 }
 
-/// The sign of an instance that has no role yet.
+/// Returns the progress mark of an instance that has no role yet.
 pub(crate) fn starting(members: &[Member]) -> Option<Sign> {
     members.iter().find(|member| member.role == Role::Starting).map(heartbeat)
 }
 
-/// The sign of a run that has just answered.
+/// Returns a fresh progress mark for a process that has just responded.
 pub(crate) fn answered(run: u64) -> Sign {
     (run, redoubt_session::cluster::now_us().cast_unsigned())
 }
 
-/// The sign of a process of this machine, which answers nothing while it starts again: its processor time.
+/// Returns a local process's CPU time as its progress mark, since a process does not respond while it restarts.
 pub(crate) fn processor_time(pid: u32) -> Option<Sign> {
-    /// `utime` and `stime` follow so many fields behind the command's name.
+    /// The number of fields between the command name and `utime` and `stime`.
     const FIELDS_BEFORE: usize = 11;
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let times = stat.rsplit_once(')')?.1.split_whitespace().skip(FIELDS_BEFORE).take(2);

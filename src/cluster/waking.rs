@@ -1,4 +1,4 @@
-//! Commands that need a writer end a pause, as a client does.
+//! Resumes a paused cluster for commands that need a writer, just as a client connection would.
 
 use super::link::{Link, Order, Request};
 use super::waiting;
@@ -8,14 +8,14 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// The cluster does not pause while this lives.
+/// A guard that keeps the cluster from pausing while it lives.
 pub(crate) struct Awake {
     _link: Option<Link>,
 }
 
 impl Awake {
-    /// Waits for a writer if the cluster in `dir` runs and can pause. Any other is left as it is. Without a `limit`,
-    /// it waits for as long as an instance is starting.
+    /// Resumes the cluster in `dir` and waits for a writer, if the cluster is running and can pause. Any other cluster
+    /// is left as it is. Without a `limit`, waits for as long as an instance is starting.
     pub(crate) fn keep(dir: &Path, limit: Option<Duration>) -> Result<Self> {
         let link = Link::connect(dir).ok();
         let sign = || if limit.is_some() { None } else { waiting::starting(&super::members(dir).ok()??) };
@@ -32,7 +32,8 @@ impl Awake {
     }
 }
 
-/// Only the second request is answered if there is nothing to wait for, and by routers of earlier releases.
+/// Sends `Wake` and then `Status`, and returns whether the cluster is still resuming. Only `Status` gets a response if
+/// there is nothing to wait for, or if the router is of an earlier release.
 fn is_waking(link: &Link) -> io::Result<bool> {
     [Request::Wake, Request::Status].iter().try_for_each(|request| link.send(request, &[]))?;
     match link.receive::<Order>()?.0 {

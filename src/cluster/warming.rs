@@ -1,7 +1,7 @@
-//! What a reader asks the writer to warm its caches: which pages that has cached, before a switchover and at a first start, and
-//! which have changed while the reader was away.
+//! The requests with which a reader warms its caches. Before a switchover and at its first start, it asks the writer
+//! for its list of cached pages. After an absence, it asks which pages have changed.
 //!
-//! Nothing depends on it: whatever fails or takes too long, the reader is only colder.
+//! This is only an optimisation: after any failure or timeout, the reader just has colder caches.
 
 use super::link::{Link, Request};
 use super::state::State;
@@ -18,26 +18,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-/// The most that a switchover is put off.
+/// The longest that warming may delay a switchover.
 const LIMIT: Duration = Duration::from_secs(10);
-/// How long the writer's list is waited for: a reader whose replay is paused gets none.
+/// How long to wait for the writer's page list. A reader whose replay is paused never receives it.
 const LIST_LIMIT: Duration = Duration::from_secs(2);
-/// How long the writer may take to read its log for the changes.
+/// How long the writer may take to scan its log for the changed pages.
 const CHANGES_LIMIT: Duration = Duration::from_secs(120);
 
-/// Who waits for the writer's answers.
+/// A reader's pending cache-warming requests, and the threads that wait for the writer's responses.
 #[derive(Default)]
 pub(super) struct Warming {
     is_unasked: AtomicBool,
     waiting: Mutex<Vec<mpsc::Sender<(BufferPool, String)>>>,
     lineage: Mutex<Option<u64>>,
-    /// Above where changes are wanted, until that has been asked. A run asks once.
+    /// The LSN after which changed pages are needed, until that request has been sent. It is sent once per process
+    /// start.
     question: Mutex<Option<u64>>,
     verifier: Mutex<Option<mpsc::Sender<Changes>>>,
 }
 
 impl Warming {
-    /// A reader that is promoted continues its lineage.
+    /// Starts a new lineage unless there is one already. A promoted reader continues its lineage.
     pub(super) fn begin_lineage(&self) {
         let mut lineage = self.lineage.lock();
         *lineage = lineage.or_else(|| getrandom::u64().ok());
@@ -64,7 +65,7 @@ impl Warming {
         told
     }
 
-    /// Whether the next report is to ask for the list.
+    /// Returns whether the next report should request the page list, and clears the flag.
     pub(super) fn take_wish(&self) -> bool {
         self.is_unasked.swap(false, Ordering::AcqRel)
     }
@@ -75,7 +76,7 @@ impl Warming {
         }
     }
 
-    /// Blocks until this reader has the writer's pages, as many as its own memory holds.
+    /// Blocks until this reader has loaded the writer's cached pages, as many as fit in its own buffer pool.
     pub(super) fn run(&self) {
         let (begun, told) = (Instant::now(), self.ask_for_list());
         let Ok((pool, list)) = told.recv_timeout(LIST_LIMIT) else { return };
@@ -112,7 +113,7 @@ impl Upstream for State {
     }
 }
 
-/// The writer's answer to a reader that has a file cache as of `after`.
+/// Builds the writer's response to a reader whose file cache is current as of `after`.
 pub(super) fn changes_message(volume: &Volume, after: Lsn) -> Vec<u8> {
     let changes = caches::changes_since(volume, after);
     let numbers = changes.iter().flatten().flat_map(|(page, lsn)| [page.get(), lsn.get()]);
@@ -127,7 +128,7 @@ fn decode_changes(encoded: &[u8]) -> Option<Changes> {
     pairs.map(|[page, lsn]| Some((PageId::try_new(page)?, Lsn::new(lsn)))).collect()
 }
 
-/// Carries out [`super::link::Order::Warm`]. The answer is this instance's number.
+/// Handles [`super::link::RouterMessage::Warm`], and responds with this instance's ID.
 pub(super) fn obey(state: &Arc<State>, mut asker: UnixStream) {
     let warmed = state.clone();
     state.spawn("redoubt-warming", move || {
@@ -137,7 +138,7 @@ pub(super) fn obey(state: &Arc<State>, mut asker: UnixStream) {
     });
 }
 
-/// Has a reader warm itself; the router chooses one unless it is named. Returns its number.
+/// Makes a reader warm its caches. The router chooses the reader unless one is given. Returns its ID.
 pub(super) fn ask(directory: &Path, reader: Option<u16>) -> io::Result<u16> {
     let (link, (mut ours, theirs), mut id) = (Link::connect(directory)?, UnixStream::pair()?, [0; 2]);
     link.send(&Request::Warm { reader }, &[theirs.into()])?;

@@ -1,4 +1,4 @@
-//! What runs on the writer alone, in every topology.
+//! The services that run only on the writer, in every topology.
 
 use crate::backup::{archiving, branch, cloning};
 use crate::datadir::control::Control;
@@ -15,7 +15,7 @@ use redoubt_session::settings::Parameter;
 use std::path::Path;
 use std::sync::Arc;
 
-/// See the module.
+/// The running services of a writer.
 pub(crate) struct Writing {
     storage: Storage,
     control: Control,
@@ -24,7 +24,7 @@ pub(crate) struct Writing {
 }
 
 impl Writing {
-    /// Clears up after the writer before. No session writes yet.
+    /// Cleans up after the previous writer and starts the services. No session may be writing yet.
     pub(crate) fn begin(
         storage: Storage,
         engine: &Arc<Engine>,
@@ -49,7 +49,7 @@ impl Writing {
                 "temporary tables that a crash has left were not dropped"
             );
         }
-        // Snapshots see a commit once it is durable, and each step must see the one before.
+        // Snapshots see a commit only once it is durable, and each step must see the previous one.
         volume.wait_durable_blocking(engine.txns().last_commit())?;
         migrate(instance)?;
         volume.wait_durable_blocking(engine.txns().last_commit())?;
@@ -78,19 +78,19 @@ impl Writing {
         })
     }
 
-    /// For when the sessions have ended.
+    /// Stops the services. Call this after all sessions have ended.
     pub(crate) fn stop(self) -> Result<()> {
         drop(self.control);
         drop(self.copies);
         self.reclaimer.stop();
-        // Commits that were answered without waiting are in the log when a clean stop ends.
+        // A clean stop must flush the asynchronous commits to the log.
         self.storage.volume.send();
         archiving::stop(redoubt_archive::Stop::Final);
         (self.storage.stop)()
     }
 }
 
-/// With the setting off, damaged timestamps do not keep a writer from starting.
+/// Applies `track_commit_timestamp`. If it is off, damaged timestamps do not prevent the writer from starting.
 fn track_commit_timestamps(engine: &Engine, instance: &Instance) -> Result<()> {
     let settings = instance.settings();
     let is_on = settings.bool(Parameter::TrackCommitTimestamp);
@@ -104,7 +104,8 @@ fn track_commit_timestamps(engine: &Engine, instance: &Instance) -> Result<()> {
     }
 }
 
-/// Migrates definitions on a stack like a session's, which held them when they were made.
+/// Migrates the catalog definitions on a thread with a session's stack size, which was enough for them when they were
+/// created.
 fn migrate(instance: &Arc<Instance>) -> Result<()> {
     let (instance, thread) =
         (instance.clone(), std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES));

@@ -1,5 +1,5 @@
-//! A running member's watch over the store: it keeps its copy of the metadata and its list of admitted certificates current,
-//! and stops when it has been removed.
+//! A running member's watch on the metadata store. It keeps the member's copy of the metadata and its list of accepted
+//! certificates current, and stops the member if it has been removed.
 
 use crate::datadir::join_token::GrantAges;
 use crate::datadir::joining::Machine;
@@ -15,10 +15,11 @@ use std::thread;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Different errors that are logged in one outage.
+/// The most distinct errors that are logged during one outage.
 const MAX_LOGGED: usize = 16;
 
-/// Starts the watch, for the life of the process. Returns the identity with which the member accepts connections.
+/// Starts the watch, which lasts for the life of the process. Returns the identity with which the member accepts
+/// connections.
 pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
     let (mut watch, admitted) = (Watch::new(machine)?, Admitted::default());
     let identity = machine.identity()?.admitting(admitted.clone());
@@ -28,7 +29,7 @@ pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
     };
     admitted.set(listed, thread::current());
     let run = move || {
-        // With several servers of etcd the errors take turns, so all since the last success are remembered.
+        // With several etcd servers the errors alternate, so remember all of them since the last success.
         let mut logged = BTreeSet::new();
         loop {
             match watch.refresh() {
@@ -53,8 +54,8 @@ pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
     Ok(identity)
 }
 
-/// The present members, for as long as `store` is in use. Whoever once had a token may know the authority's key, so a
-/// signature alone does not show that the one who answers is a member.
+/// Returns the set of current members' certificates, kept up to date while `store` is in use. Anyone who once had a
+/// join token may know the CA key, so a valid signature alone does not prove that a peer is a member.
 pub(crate) fn follow(store: &Arc<dyn MetadataStore>) -> Result<Admitted> {
     let (admitted, watched) = (Admitted::default(), Arc::downgrade(store));
     let (kept, listed) = (admitted.clone(), Registry::read(&**store)?.fingerprints());
@@ -74,10 +75,10 @@ struct Watch {
     machine: Machine,
     identity: Identity,
     remote: ClusterStore,
-    /// The same, with the member's copy.
+    /// The same store as `remote`, mirrored to the member's local copy.
     store: MirroredMetadata,
     grants: GrantAges,
-    /// The write of the store up to which the copy is complete.
+    /// The store's last write that the local copy is known to include.
     copied: Option<u64>,
 }
 
@@ -95,7 +96,7 @@ impl Watch {
         })
     }
 
-    /// Returns the fingerprints of all members.
+    /// Refreshes the registry and the local copy. Returns the certificate fingerprints of all members.
     fn refresh(&mut self) -> Result<BTreeSet<String>> {
         let registry = Registry::change(&self.store, |registry| {
             self.grants.expire(registry);
@@ -110,7 +111,7 @@ impl Watch {
     }
 }
 
-/// A member's entry, which is added if the member has a number but no entry yet.
+/// Returns a member's certificate entry in the registry, adding it if the member has an ID but no entry yet.
 pub(super) fn enrol<'a>(
     registry: &'a mut Registry,
     machine: &Machine,

@@ -1,10 +1,10 @@
-//! `memory.high` of cgroups version 2 (systemd's `MemoryHigh=`). Above it the kernel throttles a process, so it bounds
-//! the caches as `memory.max` does.
+//! Reads `memory.high` of cgroup v2 (systemd's `MemoryHigh=`). The kernel throttles a process above it, so it limits
+//! the cache sizes just as `memory.max` does.
 
 use std::fs;
 use std::path::Path;
 
-/// The lowest among this process's cgroup and those above it.
+/// Returns the lowest `memory.high` of this process's cgroup and its ancestors.
 pub(crate) fn memory_high_bytes() -> Option<u64> {
     lowest_high(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)
 }

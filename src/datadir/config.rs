@@ -8,12 +8,14 @@ use redoubt_session::settings::file::{self, parse_line};
 use std::fs;
 use std::path::Path;
 
-/// What ALTER SYSTEM has set. It is read after `postgresql.conf`, and need not be there.
+/// The file that ALTER SYSTEM writes. It is optional, and is read after `postgresql.conf`.
 pub const AUTO_FILE: &str = "postgresql.auto.conf";
-/// What one instance has otherwise than its cluster. It is read last, and is neither shared nor archived.
+/// The file with one instance's overrides of the cluster's settings. It is read last, and is neither shared nor
+/// archived.
 pub const LOCAL_FILE: &str = "postgresql.local.conf";
 
-/// What each line says, with its number. An included file would be neither shared nor archived.
+/// Parses each line, and returns it with its line number. Include directives are rejected, because an included file
+/// would be neither shared nor archived.
 pub fn lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String>)> {
     let refuse_include = |line: Assignment| match &*line.name.to_ascii_lowercase() {
         "include" | "include_dir" | "include_if_exists" => Err(format!("{} is not supported yet", line.name)),
@@ -22,12 +24,12 @@ pub fn lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String
     file::lines(text).map(move |(number, line)| (number, line.and_then(refuse_include)))
 }
 
-/// Reads the whole file. An error names the line.
+/// Parses a whole file. An error includes the line number.
 pub fn parse(text: &str) -> Result<Vec<Assignment>, String> {
     lines(text).map(|(number, line)| line.map_err(|error| format!("line {number}: {error}"))).collect()
 }
 
-/// Reads `name=value` of a `-c` argument.
+/// Parses the `name=value` of a `-c` argument.
 pub fn parse_argument(argument: &str) -> Result<Assignment, String> {
     match argument.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => {
@@ -37,7 +39,7 @@ pub fn parse_argument(argument: &str) -> Result<Assignment, String> {
     }
 }
 
-/// Writes [`AUTO_FILE`] anew with a change. A crash leaves the old file or the new.
+/// Rewrites [`AUTO_FILE`] with a change applied. A crash leaves either the old file or the new one.
 pub fn alter_system(directory: &Path, change: &SystemChange<'_>) -> Result<(), String> {
     let path = directory.join(AUTO_FILE);
     let failed = |error: String| format!("could not change \"{}\": {error}", path.display());
@@ -54,7 +56,7 @@ pub fn alter_system(directory: &Path, change: &SystemChange<'_>) -> Result<(), S
     write_durably(&path, &changed.map_err(failed)?).map_err(|error| failed(error.to_string()))
 }
 
-/// A file's text without its lines for a parameter, and with a new one at the end if there is a value.
+/// Returns a file's text with all lines for a parameter removed, and with a new line appended if `value` is given.
 pub fn with_setting(text: &str, name: &str, value: Option<&str>) -> Result<String, String> {
     let sets_it =
         |line: &str| matches!(parse_line(line), Ok(Some(found)) if found.name.eq_ignore_ascii_case(name));
@@ -62,7 +64,7 @@ pub fn with_setting(text: &str, name: &str, value: Option<&str>) -> Result<Strin
     let Some(value) = value else { return Ok(kept) };
     let line =
         format!("{name} = '{}'\n", value.replace('\\', "\\\\").replace('\'', "''").replace('\n', "\\n"));
-    // The name of a custom parameter may be one that a file cannot hold; the server would not start again.
+    // A custom parameter may have a name that is invalid in a file, which would prevent the server from restarting.
     if parse(&line) != Ok(vec![Assignment { name: name.into(), value: value.into() }]) {
         return Err("invalid parameter name".into());
     }

@@ -1,5 +1,5 @@
-//! A socket in a member's directory on which it says how it is: one JSON document per connection. Whoever may
-//! enter the directory may ask.
+//! The control socket in a member's directory, on which the member reports its status as one JSON document per
+//! connection. Anyone with access to the directory may query it.
 
 use crate::datadir::requests;
 use serde::Serialize;
@@ -12,26 +12,27 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const NAME: &str = "control";
-/// How long one end waits for the other.
+/// The read and write timeout on the socket.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Answers while it lives.
+/// Serves the control socket until it is dropped.
 pub(crate) struct Control {
-    /// With its inode: a newer writer may have put its own socket there.
+    /// The socket's path and inode. The inode is needed because a newer writer may have put its own socket at that
+    /// path.
     path: Option<(PathBuf, u64)>,
 }
 
 impl Control {
-    /// Begins to answer. A member whose socket cannot be made, because its path is too long for one, say, goes on
-    /// without and says so in the log.
+    /// Starts serving the socket. If it cannot be created, for example because its path is too long, the member logs a
+    /// warning and runs without it.
     pub(crate) fn serve<T: Serialize>(directory: &Path, describe: impl Fn() -> T + Send + 'static) -> Self {
         let path = directory.join(NAME);
-        // Left by a member that was killed.
+        // Remove a socket left by a member that was killed.
         let _ = fs::remove_file(&path);
         let started = UnixListener::bind(&path).and_then(|listener| {
             let answer = move || {
                 for stream in listener.incoming() {
-                    // A caller that has gone in the meantime wants no answer.
+                    // Ignore errors: the caller may have disconnected in the meantime.
                     let _ = stream.and_then(|stream| say(stream, &describe()));
                 }
             };
@@ -66,7 +67,7 @@ fn say(mut stream: UnixStream, document: &impl Serialize) -> io::Result<()> {
     stream.write_all(&serde_json::to_vec(document)?)
 }
 
-/// Asks the member whose directory this is; nothing when it does not run.
+/// Queries the status of the member in `directory`. Returns `None` if it is not running.
 pub(crate) fn ask<T: DeserializeOwned>(directory: &Path) -> Option<T> {
     let mut stream = requests::connect_to(&directory.join(NAME)).ok()?;
     stream.set_read_timeout(Some(PATIENCE)).ok()?;
@@ -75,7 +76,7 @@ pub(crate) fn ask<T: DeserializeOwned>(directory: &Path) -> Option<T> {
     serde_json::from_str(&text).ok()
 }
 
-/// Whether a member has a control socket, as it does once it is ready.
+/// Returns whether a member is listening on its control socket, which it does once it is ready.
 pub(crate) fn is_there(directory: &Path) -> bool {
     requests::has_listener(requests::connect_to(&directory.join(NAME)))
 }

@@ -1,5 +1,6 @@
-//! How many copies a new volume gets. On one machine the choice is a file of the directory, which a standby keeps until it is
-//! promoted. On several it is in the registry. A volume that exists goes by its own segments.
+//! The number of copies that a new volume gets. On a single machine it is stored in a file in the data directory, which
+//! a standby keeps until it is promoted. In a multi-machine cluster it is in the registry. For an existing volume, its
+//! segments determine the number.
 
 use crate::datadir::directory;
 use crate::datadir::joining::Machine;
@@ -15,7 +16,8 @@ pub(crate) fn parse(text: &str) -> Result<Copies> {
     Ok(text.parse().ok().and_then(Copies::new).ok_or("expected 1, 3 or 6")?)
 }
 
-/// For a directory that is being made.
+/// Records the number of copies for a directory that is being created. In a multi-machine cluster, only checks it
+/// against the registry.
 pub(crate) fn choose(dir: &DataDirectory, copies: Option<Copies>) -> Result<()> {
     match dir.machine() {
         Some(_) => check(dir, copies),
@@ -26,7 +28,8 @@ pub(crate) fn choose(dir: &DataDirectory, copies: Option<Copies>) -> Result<()> 
     }
 }
 
-/// What was chosen. Earlier releases had no choice.
+/// Returns the configured number of copies, or the default for a directory of an earlier release, which had no such
+/// option.
 pub(crate) fn chosen(dir: &Path, machine: Option<&Machine>) -> Result<Copies> {
     if let Some(machine) = machine {
         return Ok(machine.registry(&machine.store()?)?.copies());
@@ -37,7 +40,7 @@ pub(crate) fn chosen(dir: &Path, machine: Option<&Machine>) -> Result<Copies> {
     }
 }
 
-/// Refuses another number than was chosen.
+/// Fails if `wanted` differs from the configured number.
 pub(crate) fn check(dir: &DataDirectory, wanted: Option<Copies>) -> Result<()> {
     match wanted.map(|_| chosen(dir.path(), dir.machine())).transpose()? {
         Some(made) if wanted != Some(made) => Err(format!(

@@ -1,6 +1,6 @@
-//! Tokens and access keys: logins without passwords. Their secrets are one record of the cluster metadata, which is
-//! read for each use, so that a revocation holds at once on all instances. While the store is down, logins are checked
-//! against this member's copy.
+//! Login tokens and access keys, which replace passwords. Their secrets are one record in the metadata store, which is
+//! read on each use so that a revocation takes effect at once on all instances. While the store is down, logins are
+//! checked against this member's local copy.
 
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const RECORD: &str = "credentials";
 const MAX_KEYS: usize = 500;
-/// How often a store that has failed is tried again.
+/// How often a failed store is retried.
 const PROBE: Duration = Duration::from_millis(200);
 
 #[derive(Default, Serialize, Deserialize)]
@@ -25,11 +25,11 @@ struct Record {
     keys: BTreeMap<String, AccessKey>,
 }
 
-/// The record of one cluster. Nothing is opened before it is needed.
+/// Access to one cluster's credentials record. The store is opened on first use.
 pub(crate) struct Credentials {
     directory: PathBuf,
     store: OnceLock<Arc<MirroredMetadata>>,
-    /// The store has failed, and a thread waits for its return so that no login has to.
+    /// Whether the store has failed. A background thread then waits for it to recover, so that logins do not have to.
     is_down: Arc<AtomicBool>,
 }
 
@@ -63,7 +63,7 @@ impl Credentials {
         self.change(|record| Ok(record.token_secret.take())).map(drop)
     }
 
-    /// Returns the new key's id and secret.
+    /// Creates an access key for a role. Returns its ID and secret.
     pub(crate) fn create_key(&self, role: &str) -> Result<(String, String)> {
         self.change(|Record { keys, .. }| {
             if keys.len() >= MAX_KEYS {

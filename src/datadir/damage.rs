@@ -1,5 +1,5 @@
-//! The record of damage that was found and is not resolved. It outlasts restarts and failovers: on several machines it is in the
-//! metadata store, and otherwise in `DIR/damage.json`.
+//! The record of detected damage that is not yet resolved. It survives restarts and failovers: it is stored in the
+//! metadata store of a multi-machine cluster, and in `DIR/damage.json` otherwise.
 
 use crate::datadir::directory::write_durably;
 use crate::datadir::metadata::ClusterStore;
@@ -17,14 +17,14 @@ use std::time::{Duration, Instant};
 const FILE: &str = "damage.json";
 const LOCK_FILE: &str = "damage.lock";
 const KEY: &str = "instances/damage";
-/// One further entry then stands for the rest.
+/// The maximum number of entries. One additional entry represents all further damage.
 const MAX_ENTRIES: usize = 100;
-/// The most pages with differing copies that are listed one by one.
+/// The maximum number of pages with differing copies that are listed individually.
 const MAX_DIFFERING_PAGES: usize = 1000;
-/// How long another instance's change of the file is waited for.
+/// How long to wait for another instance to finish changing the file.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An entry of `damage` in the status. It has no values of rows, since members of `pg_monitor` see it.
+/// An entry of `damage` in the status. It contains no row values, because members of `pg_monitor` can see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Damage {
@@ -32,9 +32,9 @@ pub(crate) struct Damage {
     /// A page of the volume that cannot be read.
     pub(crate) page: Option<u64>,
     pub(crate) database: Option<String>,
-    /// Known only for what `ctl check` has found.
+    /// The damaged table. Known only for damage found by `ctl check`.
     pub(crate) table: Option<String>,
-    /// Only in the one entry for all pages whose copies differ between storage nodes.
+    /// Set only in the single entry that covers all pages whose copies differ between storage nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) copies: Option<DifferingPages>,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Damage {
 #[serde(default)]
 pub(crate) struct DifferingPages {
     pub(crate) pages: BTreeSet<u64>,
-    /// Where the pages lie that the list had no room for.
+    /// A range that covers the differing pages that did not fit in the list.
     more_within: Option<Range<u64>>,
 }
 
@@ -57,9 +57,9 @@ impl Damage {
         Self { problem: problem.into(), ..Self::default() }
     }
 
-    /// Returns whether the list has changed.
+    /// Adds this entry to `list` unless it is already there. Returns whether the list changed.
     pub(crate) fn add_to(self, list: &mut Vec<Self>) -> bool {
-        // The message for a page names the LSN of the read.
+        // Compare pages by number, because the message for a page includes the LSN of the read.
         let is_known =
             |new: &Self| list.iter().any(|old| old == new || new.page.is_some() && old.page == new.page);
         if is_known(&self) {
@@ -77,7 +77,8 @@ impl Damage {
 }
 
 impl DifferingPages {
-    /// Changes their entry in the list. It exists only while there are such pages, and comes first: they may explain the rest.
+    /// Updates the entry for differing pages in `list`. It exists only while there are such pages, and comes first
+    /// because it may explain the other damage.
     pub(crate) fn change(list: &mut Vec<Damage>, change: impl FnOnce(&mut Self)) {
         let entry = list.iter().position(|damage| damage.copies.is_some());
         let mut differing = entry.and_then(|index| list.remove(index).copies).unwrap_or_default();
@@ -96,7 +97,7 @@ impl DifferingPages {
         self.pages.is_empty() && self.more_within.is_none()
     }
 
-    /// A lower bound.
+    /// Returns a lower bound on the number of differing pages.
     pub(crate) fn count(&self) -> usize {
         self.pages.len() + usize::from(self.more_within.is_some())
     }
@@ -114,7 +115,8 @@ impl DifferingPages {
         self.more_within = Some(more.map_or(page..end, |more| more.start.min(page)..more.end.max(end)));
     }
 
-    /// Comparisons go upwards, so the unlisted pages are resolved from the lowest on.
+    /// Removes the pages whose copies were found equal. Pages are compared in ascending order, so the unlisted range
+    /// shrinks from its low end.
     pub(crate) fn remove(&mut self, equal: &Range<u64>) {
         self.pages.retain(|page| !equal.contains(page));
         if let Some(more) = self.more_within.take_if(|more| equal.contains(&more.start)) {
@@ -135,7 +137,8 @@ impl DamageRecord {
         self.read_with_revision().map(|(list, _)| list)
     }
 
-    /// Returns the new list. Writes nothing unless that differs. `change` may be called more than once.
+    /// Applies `change` to the list and returns the result. Writes nothing if the list is unchanged. `change` may be
+    /// called more than once.
     pub(crate) fn change(&self, change: impl Fn(&mut Vec<Damage>)) -> Result<Vec<Damage>> {
         let mut lock = None;
         loop {

@@ -1,23 +1,23 @@
-//! The data directory: whether it is ours, and what a new one gets.
+//! Recognises and initialises a data directory.
 //!
 //! ```text
-//! DIR/REDOUBT_VERSION   format version and mode, written last when the directory is made
+//! DIR/REDOUBT_VERSION   format version and mode, written last when the directory is created
 //! DIR/postgresql.conf   settings
-//! DIR/pg_hba.conf       who may connect
-//! DIR/configuration.json  its copy of the cluster's configuration (`shared_config`)
-//! DIR/keys/             with encryption at rest: the nodes' key, encrypted
-//! DIR/pgsql_tmp/        what statements hold back: files without names, nothing of it durable
-//! DIR/file_cache/       pages that the buffer pool has dropped, and their index
-//! DIR/prewarm           which pages were cached: a hint for the next start
-//! DIR/archive/          the archive, unless it is kept elsewhere
-//! DIR/archive_location  where it was last kept: a hint for ctl backup and restore
-//! DIR/damage.json       damage that was found and is not resolved (`damage`)
-//! DIR/saved_pages/      images of pages whose copies have differed (`saved_pages`)
+//! DIR/pg_hba.conf       client authentication rules
+//! DIR/configuration.json  local copy of the cluster's configuration (`shared_config`)
+//! DIR/keys/             with encryption at rest: the storage nodes' key, encrypted
+//! DIR/pgsql_tmp/        temporary files of statements: unnamed and not durable
+//! DIR/file_cache/       pages evicted from the buffer pool, and their index
+//! DIR/prewarm           the list of cached pages: a hint for the next start
+//! DIR/archive/          the archive, unless it is stored elsewhere
+//! DIR/archive_location  the last archive location: a hint for ctl backup and restore
+//! DIR/damage.json       detected damage that is not yet resolved (`damage`)
+//! DIR/saved_pages/      images of pages whose copies differed (`saved_pages`)
 //! DIR/last_start.json   the options of the last start, for the status (`last_start`)
-//! DIR/volume/           embedded: the cluster's metadata and the nodes' files (storage)
+//! DIR/volume/           embedded mode: the cluster's metadata and the storage nodes' files
 //! ```
 //!
-//! What a cluster of processes keeps beside these is in `members`.
+//! See `members` for the additional files of a multi-process cluster.
 
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
@@ -31,27 +31,27 @@ use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The format this binary writes. Since 3 a node may have several shards, and nodes may share page stores.
-/// Since 4 the catalogs store definitions as trees. Since 5 `jsonb` has PostgreSQL's hash. Since 6 a row may hold compressed values.
-/// Format 7 covers all changes since release 0.5.0.
+/// The directory format version that this binary writes. Since version 3 a node may have several shards, and nodes may
+/// share page stores. Since 4 the catalogs store definitions as trees. Since 5 `jsonb` uses PostgreSQL's hash. Since 6
+/// a row may contain compressed values. Version 7 covers all changes since release 0.5.0.
 pub const FORMAT_VERSION: u32 = 7;
-/// The oldest format it reads.
+/// The oldest format version that this binary reads.
 const OLDEST_VERSION: u32 = 2;
 pub(crate) const VERSION_FILE: &str = "REDOUBT_VERSION";
 
-/// What a new data directory's `postgresql.conf` says: everything is at its default.
+/// The contents of a new data directory's `postgresql.conf`, which leave every setting at its default.
 pub(crate) const DEFAULT_CONFIGURATION: &str = "\
 # Settings, one `name = value` a line, under PostgreSQL's names. Everything is at its default;
 # SHOW ALL lists what there is.
 ";
 
-/// How a cluster runs; fixed when its directory is made.
+/// Whether a cluster runs as one process or several. Fixed when its directory is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// Engine and storage nodes in one process.
+    /// The engine and the storage nodes run in one process.
     #[default]
     Embedded,
-    /// A process for each.
+    /// The engine and each storage node run as separate processes.
     Processes,
 }
 
@@ -63,7 +63,7 @@ impl Mode {
         }
     }
 
-    /// The mode in which the cluster in a directory was made; nothing when it cannot be told.
+    /// Returns the mode that the cluster in a directory was created with, or `None` if that cannot be determined.
     pub fn of(dir: &Path) -> Option<Self> {
         let text = fs::read_to_string(dir.join(VERSION_FILE)).ok()?;
         let name = text.split_whitespace().nth(1).unwrap_or(Self::Embedded.name());
@@ -71,18 +71,18 @@ impl Mode {
     }
 }
 
-/// What a directory turned out to be.
+/// The result of examining a data directory.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Found {
-    /// Absent or empty: a new cluster can be made here.
+    /// The directory is missing or empty, so a new cluster can be created in it.
     Empty,
-    /// A cluster of this format and mode.
+    /// The directory contains a cluster of a supported format and the expected mode.
     Cluster,
-    /// The remains of an initialisation that did not finish: nothing in it was ever acknowledged.
+    /// The directory contains the remains of an unfinished initialisation. No commit in it was ever acknowledged.
     Unfinished,
 }
 
-/// Looks without touching.
+/// Determines the state of a directory without modifying it.
 pub fn examine(dir: &Path, mode: Mode) -> Result<Found> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
@@ -137,10 +137,10 @@ fn check_version(dir: &Path, text: &str, wanted: Mode) -> Result<()> {
     Ok(())
 }
 
-/// Present from the first moment of an initialisation to its end.
+/// The marker file that exists from the very start of an initialisation until its end.
 const UNFINISHED_FILE: &str = "REDOUBT_UNFINISHED";
 
-/// Locks `folder`, which is the data directory `dir` or a part of it.
+/// Locks `folder`, which is the data directory `dir` or one of its subdirectories.
 pub(crate) fn lock(dir: &Path, folder: &Path) -> Result<DirectoryLock> {
     DirectoryLock::acquire(folder).map_err(|error| match error {
         LockError::Held { .. } => Error::InUse(dir.into()),
@@ -148,7 +148,7 @@ pub(crate) fn lock(dir: &Path, folder: &Path) -> Result<DirectoryLock> {
     })
 }
 
-/// Keeps out every member that has ever run in a directory.
+/// Locks the subdirectory of every member that has ever run in `dir`, so that none can start.
 pub(crate) fn lock_members(dir: &Path) -> Result<Vec<DirectoryLock>> {
     let mut locks = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -164,17 +164,19 @@ pub(crate) fn lock_members(dir: &Path) -> Result<Vec<DirectoryLock>> {
     Ok(locks)
 }
 
-/// Makes the directory, locks it and marks it as being initialised. What an unfinished initialisation left is removed.
-/// It refuses if another process is making the directory, or has made it since the caller looked.
+/// Creates the directory, locks it and marks it as being initialised. Removes the remains of an unfinished
+/// initialisation. Fails if another process is creating the directory, or has created it since the caller examined it.
 pub fn begin(dir: &Path) -> Result<DirectoryLock> {
     let failed = format!("could not make directory \"{}\"", dir.display());
-    // A restore takes this lock too. It needs no file, which would make an empty directory a stranger's.
+    // A restore takes this lock too. It locks the directory itself, because a lock file would make an empty directory
+    // look like a foreign one.
     let making = super::permissions::create(dir).and_then(|()| File::open(dir)).context(&failed)?;
     let is_finished = || dir.join(VERSION_FILE).exists();
     if matches!(making.try_lock(), Err(fs::TryLockError::WouldBlock)) || is_finished() {
         return Err(Error::InUse(dir.into()));
     }
-    // The caller's own sockets may be there by now. In this order, because `finish` makes the one file of the other.
+    // The caller's own sockets may exist by now. Check in this order, because `finish` renames the first file to the
+    // second.
     if !dir.join(UNFINISHED_FILE).exists() && !is_finished() {
         File::create(dir.join(UNFINISHED_FILE)).and_then(|_| making.sync_all()).context(&failed)?;
     }
@@ -188,7 +190,8 @@ pub fn begin(dir: &Path) -> Result<DirectoryLock> {
 }
 
 fn initialise(dir: &Path) -> io::Result<()> {
-    // Its own entry, and those of the directories that were made for it. One that may not be read was not made here.
+    // Sync the directory's own entry and those of any parents created for it. A parent that cannot be read was not
+    // created here.
     for parent in dir.canonicalize()?.ancestors().skip(1).flat_map(File::open) {
         if parent.metadata()?.dev() == dir.metadata()?.dev() {
             parent.sync_all()?;
@@ -206,7 +209,7 @@ fn initialise(dir: &Path) -> io::Result<()> {
 
 const ARCHIVE_LINE: &str = "archive_mode = on\n";
 
-/// As [`begin`], for a server that makes its own directory.
+/// Like [`begin`], for a server that creates its own directory.
 pub(crate) fn begin_for(start: &Start, mode: Mode) -> Result<DirectoryLock> {
     let lock = begin(&start.directory)?;
     if start.init_archive {
@@ -225,15 +228,15 @@ pub(crate) fn begin_for(start: &Start, mode: Mode) -> Result<DirectoryLock> {
     Ok(lock)
 }
 
-/// Whether a directory that is not finished will archive. The process that has begun it may be another.
+/// Returns whether an unfinished directory will have archiving enabled. Another process may have started creating it.
 pub(crate) fn begins_with_archive(start: &Start) -> bool {
     start.init_archive
         || fs::read_to_string(start.directory.join("postgresql.conf"))
             .is_ok_and(|text| text.ends_with(ARCHIVE_LINE))
 }
 
-/// Marks the directory as a finished cluster. It is never both: a mark that stayed would have the volume removed if the
-/// version were ever lost.
+/// Marks the directory as a finished cluster, by renaming the marker file to the version file. The two never coexist: a
+/// leftover marker would cause the volume to be deleted if the version file were ever lost.
 pub fn finish(dir: &Path, mode: Mode) -> io::Result<()> {
     progress::step("directory-filled");
     write_durably(&dir.join(UNFINISHED_FILE), &version_text(mode))?;
@@ -241,20 +244,21 @@ pub fn finish(dir: &Path, mode: Mode) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Marks a cluster of an older format as one of this, before anything is written that an older server would overlook.
-/// The files of older formats are valid in this one as they are.
+/// Updates the version file of an older-format cluster to the current format, before anything is written that an older
+/// server would overlook. Files of older formats are valid in the current one without conversion.
 pub fn upgrade(dir: &Path) -> Result<()> {
     let Some(mode) = Mode::of(dir) else { return Ok(()) };
     let path = dir.join(VERSION_FILE);
     let mark = || -> io::Result<()> {
-        // The members of a cluster of processes start at the same time.
+        // The members of a multi-process cluster start concurrently.
         let lock = File::open(dir)?;
         lock.lock()?;
         let old = fs::read_to_string(&path)?;
         if old != version_text(mode) {
             write_durably(&path, &version_text(mode))?;
         }
-        // Later formats have both copies, and their nodes may be running and replacing these files.
+        // Later formats already have both copies of the control files, and their nodes may be running and replacing
+        // them.
         if old.split_whitespace().next() == Some("2") {
             let nodes = (1..=6).map(|id| dir.join(format!("node-{id}")));
             let folders = [volume_dir(dir), dir.join("meta")].into_iter().chain(nodes);
@@ -269,7 +273,7 @@ pub fn upgrade(dir: &Path) -> Result<()> {
     mark().context(format!("could not write \"{}\"", path.display()))
 }
 
-/// Whether [`upgrade`] has something to do.
+/// Returns whether [`upgrade`] would change anything.
 pub(crate) fn is_of_older_format(dir: &Path) -> bool {
     fs::read_to_string(dir.join(VERSION_FILE)).ok() != Mode::of(dir).map(version_text)
 }
@@ -278,17 +282,17 @@ fn version_text(mode: Mode) -> String {
     format!("{FORMAT_VERSION}\n{}\n", mode.name())
 }
 
-/// Where storage keeps its files.
+/// Returns the directory of an embedded cluster's storage files.
 pub fn volume_dir(dir: &Path) -> PathBuf {
     dir.join("volume")
 }
 
-/// Whether there are storage nodes' files in a directory, in either mode.
+/// Returns whether a directory contains storage nodes' files, in either mode.
 pub(crate) fn has_volume(dir: &Path) -> bool {
     volume_dir(dir).exists() || dir.join("node-1").exists()
 }
 
-/// Replaces a file so that after a power loss it has its old content or its new one.
+/// Replaces a file atomically, so that after a power loss it has either its old or its new content.
 pub(crate) fn write_durably(path: &Path, content: &str) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
     let mut file = File::create(&temporary)?;

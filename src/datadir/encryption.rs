@@ -1,7 +1,7 @@
-//! A data directory's key.
+//! A data directory's encryption key.
 //!
-//! `DIR/keys/` holds the key with which the nodes encrypt, itself encrypted with a master key. A directory is encrypted if
-//! there were master keys when it was made.
+//! `DIR/keys/` contains the data key that the storage nodes encrypt with, itself encrypted with a master key. A
+//! directory is encrypted if master keys were configured when it was created.
 
 use crate::error::{Context, Result};
 use redoubt_client::{MetadataStore, Revised};
@@ -13,17 +13,17 @@ use std::{fs, io};
 const FOLDER: &str = "keys";
 const NAME: &str = "data-key";
 
-/// A random master key, as a key file holds it.
+/// Generates a random master key, in the format of a key file.
 pub(crate) fn new_master_key() -> Result<String> {
     Ok(random::<KEY_BYTES>()?.map(|byte| format!("{byte:02x}")).concat())
 }
 
-/// The master key that a directory needs.
+/// Returns the ID of the master key that a directory needs.
 pub(crate) fn master_key_of(dir: &Path) -> Result<KeyId> {
     within(dir, || Ok(KeyId::named_in(&stored(dir)?.1.value).ok_or("its key is damaged")?))
 }
 
-/// Puts a directory under the first of the master keys, and returns that.
+/// Re-encrypts a directory's data key with the first master key, and returns that key's ID.
 pub(crate) fn rotate(dir: &Path) -> Result<KeyId> {
     within(dir, || {
         let ((store, old), masters) = (stored(dir)?, MasterKeys::get()?);
@@ -33,7 +33,7 @@ pub(crate) fn rotate(dir: &Path) -> Result<KeyId> {
     })
 }
 
-/// Gives a directory that is being made its key, if encryption is on.
+/// Creates the data key of a new directory, if encryption is enabled.
 pub(crate) fn make_key(dir: &Path) -> io::Result<()> {
     let folder = dir.join(FOLDER);
     if folder.exists() {
@@ -51,7 +51,8 @@ pub(crate) fn is_encrypted(dir: &Path) -> bool {
     dir.join(FOLDER).join("metadata").join(NAME).exists()
 }
 
-/// A directory's key. Refuses an encrypted directory without its master key, and one that is not encrypted with any.
+/// Returns a directory's cipher, or `None` if it is not encrypted. Fails if it is encrypted and its master key is
+/// missing, or if it is not encrypted and master keys are configured.
 pub(crate) fn cipher_of(dir: &Path) -> Result<Option<Cipher>> {
     if !redoubt_crypto::is_on() && !is_encrypted(dir) {
         return Ok(None);
@@ -62,7 +63,7 @@ pub(crate) fn cipher_of(dir: &Path) -> Result<Option<Cipher>> {
     })
 }
 
-/// Asks the source of the master keys again.
+/// Reloads the master keys from their source.
 pub(crate) fn reload() {
     match redoubt_crypto::is_on().then(MasterKeys::reload) {
         Some(Ok(keys)) => tracing::info!(current = %keys.current(), "the master keys have been read again"),

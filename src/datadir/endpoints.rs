@@ -1,8 +1,9 @@
-//! Where storage nodes listen, as each has told the metadata store.
+//! The addresses of the storage nodes, which each node publishes in the metadata store.
 //!
-//! A copy of a directory has the original's certificates, so a handshake does not tell the two apart. On one machine the store is
-//! copied too, and its addresses count only in the directory in which they were published. On several machines copy and
-//! original share the store, and a node's entry belongs to whoever answers at it.
+//! A copy of a data directory has the original's certificates, so a handshake cannot tell the two apart. On a single
+//! machine the store is copied too, and its addresses are valid only in the directory in which they were published. In
+//! a multi-machine cluster the copy and the original share the store, and a node's entry belongs to the process that
+//! responds at that address.
 
 use crate::datadir::members::Cluster;
 use crate::datadir::metadata::STORE_FOLDER;
@@ -17,25 +18,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// On one machine: the directory in which the addresses were published.
+/// For a single-machine cluster: the key that identifies the directory in which the addresses were published.
 const HOME_KEY: &str = "endpoints-home";
-/// How often a node looks whether the store still has its address.
+/// How often a node checks that the store still has its address.
 const REPUBLISH: Duration = Duration::from_secs(1);
-/// How long a member waits for an answer from the address that it is about to replace.
+/// How long a member waits for a response from the address that it is about to replace.
 pub(crate) const PROBE_LIMIT: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// Publishes and looks up the storage nodes' addresses in the metadata store.
 pub struct Endpoints {
     pub(crate) store: Arc<dyn MetadataStore>,
     cluster: Cluster,
-    /// The store is known to have no addresses of another directory's cluster.
+    /// Whether the store is known to contain no addresses that were published in another directory.
     is_own: AtomicBool,
 }
 
-/// A node's right to its entry in the store.
+/// A node's right to overwrite its address entry in the store.
 pub(crate) struct Claim {
     node: NodeId,
-    /// The address that was found there at the start, and at which nobody answered.
+    /// The address that was in the store at startup, and at which no process responded.
     abandoned: Option<NodeAddress>,
 }
 
@@ -48,15 +49,16 @@ impl Endpoints {
         })
     }
 
-    /// For a node that has locked its directory and opened nothing yet. Refuses if it runs elsewhere.
+    /// Claims a node's address entry, after the node has locked its directory and before it opens anything. Fails if
+    /// the node is already running elsewhere.
     pub(crate) fn claim(&self, node: NodeId) -> Result<Claim> {
         let abandoned = self.address(node);
         abandoned.iter().try_for_each(|address| self.check_abandoned(node, address))?;
         Ok(Claim { node, abandoned })
     }
 
-    /// A node says where it listens, and says it again whenever the store has lost it, until this is dropped. The process ends
-    /// if a duplicate has taken its place while it did not answer.
+    /// Publishes a node's address, and republishes it whenever the store loses it, until `self` is dropped. The process
+    /// exits if a duplicate took over the entry while this node was unresponsive.
     pub(crate) fn publish(self: &Arc<Self>, mut claim: Claim, address: NodeAddress) -> Result<()> {
         match self.ensure(&mut claim, &address) {
             Err(error @ Error::Duplicate { .. }) => return Err(error),
@@ -83,7 +85,7 @@ impl Endpoints {
         let (abandoned, stored) = (claim.abandoned.take(), self.read(claim.node)?);
         match stored.as_ref().and_then(parse) {
             Some(found) if found == *own => return Ok(()),
-            // With a fixed port, this very node would answer for its earlier starts.
+            // With a fixed port, this node itself would respond at the address of its earlier starts.
             Some(found)
                 if abandoned.as_ref() != Some(&found) && found.shards.first() != own.shards.first() =>
             {
@@ -96,9 +98,10 @@ impl Endpoints {
         Ok(())
     }
 
-    /// Fails if a process with the node's certificate answers at the address.
+    /// Fails if a process with the node's certificate responds at the address.
     fn check_abandoned(&self, node: NodeId, address: &NodeAddress) -> Result<()> {
-        // On one machine the node's lock has shown that nobody does. So does a port that is free here.
+        // On a single machine, holding the node's lock proves that no such process exists. So does a port that can be
+        // bound here.
         let is_suspect =
             |first: &SocketAddr| self.cluster.machine.is_some() && UdpSocket::bind(first).is_err();
         let Some(first) = address.shards.first().copied().filter(is_suspect) else { return Ok(()) };
@@ -122,17 +125,19 @@ impl Endpoints {
         Ok(self.store.read(&key(node))?)
     }
 
-    /// Erases the addresses unless they were published in this directory. A node that does run here publishes again.
+    /// Erases the addresses unless they were published in this directory. A node that does run here will republish its
+    /// own.
     fn erase_foreign(&self) -> Result<()> {
         let folder = self.cluster.directory.join(STORE_FOLDER).metadata()?;
-        // A copy of a whole machine has the same device and inode. A chroot may have no /proc.
+        // A copy of a whole machine has the same device and inode, so include the boot ID. A chroot may have no /proc.
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let home = format!("{} {} {}", folder.dev(), folder.ino(), boot.trim_end());
-        // Members do this side by side. Revisions from before the look at the home spare what they publish meanwhile.
+        // Members do this concurrently. Reading the revisions before the home key ensures that addresses published in
+        // the meantime are not erased.
         let mut writes = Vec::new();
         for key in self.cluster.node_ids().into_iter().map(key) {
             match self.store.read(&key) {
-                // Nobody dials it, and it must not keep the other nodes away.
+                // No one can connect to a damaged entry, and it must not block access to the other nodes.
                 Err(MetadataError::Damaged(_)) => {}
                 stored => writes.extend(stored?.map(|stored| (key, Some(stored.revision), "none"))),
             }
@@ -162,7 +167,7 @@ impl Addresses for Endpoints {
     }
 }
 
-/// With the address to send from.
+/// A single node address, and the source address to send from.
 struct OneAddress(NodeAddress, IpAddr);
 
 impl Addresses for OneAddress {

@@ -1,5 +1,5 @@
-//! Join tokens. A token holds a random secret. For as long as it is in force, the registry holds the key of the cluster's
-//! certificate authority, encrypted with that secret. On Kubernetes the store's URL serves as a token.
+//! Join tokens. A token contains a random secret. While the token is valid, the registry stores the key of the
+//! cluster's certificate authority (CA), encrypted with that secret. On Kubernetes the store's URL serves as the token.
 
 use crate::datadir::admission;
 use crate::datadir::joining::Machine;
@@ -32,30 +32,31 @@ enum Proof {
         secret: String,
         expires_s: u64,
     },
-    /// What earlier releases printed.
+    /// The CA key itself, as in the tokens of earlier releases.
     Key {
         authority_key: String,
     },
-    /// Kubernetes has let this process read the store.
+    /// No secret is needed, because Kubernetes has granted this process access to the store.
     #[serde(skip)]
     Access,
 }
 
-/// The registry's side of a token.
+/// The registry's entry for a join token.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Grant {
     expires_s: u64,
-    /// Earlier releases did not note it.
+    /// The token's lifetime. Earlier releases did not record it.
     #[serde(default)]
     lifetime_s: Option<u64>,
     authority_key: SealedKey,
 }
 
-/// The authority's key, encrypted.
+/// The CA's private key, encrypted.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SealedKey(String);
 
-/// Issues a token. A member that joined under an earlier release needs a token as well, the first time.
+/// Issues a join token. The first time, a member that joined under an earlier release must supply an existing token as
+/// `earlier`.
 pub(crate) fn issue(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -> Result<String> {
     let (identity, mut text) = (machine.identity()?, String::new());
     Registry::change(&machine.store()?, |registry| {
@@ -78,7 +79,7 @@ pub(crate) fn issue(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -
     Ok(text)
 }
 
-/// Revokes every token, those of earlier releases too. Members stay.
+/// Revokes all join tokens, including those of earlier releases. Existing members are not affected.
 pub(crate) fn revoke_all(machine: &Machine) -> Result<()> {
     let revoke = |registry: &mut Registry| {
         registry.grants.clear();
@@ -89,7 +90,7 @@ pub(crate) fn revoke_all(machine: &Machine) -> Result<()> {
 }
 
 impl Token {
-    /// What `--join` was given. For a URL, the store is asked which cluster it holds.
+    /// Parses the argument of `--join`. For a Kubernetes URL, reads the cluster ID from the store.
     pub(crate) fn resolve(text: &str) -> Result<Self> {
         if Kubernetes::is_url(text) {
             let stored = RemoteStore::new(text, &Access::default())?.read(REGISTRY_KEY)?;
@@ -102,7 +103,7 @@ impl Token {
         serde_json::from_slice(&bytes).map_err(|_| "--join: this is not a cluster's token".into())
     }
 
-    /// The cluster's metadata, for a process that has no directory yet.
+    /// Opens the cluster's metadata store, for a process that has no data directory yet.
     pub(crate) fn store(&self) -> Result<MirroredMetadata> {
         Ok(MirroredMetadata::new(Box::new(self.connect()?), Box::new(MemoryMetadata::default())))
     }
@@ -112,7 +113,7 @@ impl Token {
         Ok(ClusterStore::new(remote, &self.metadata, self.cluster))
     }
 
-    /// Enters a new token in the registry, and returns its text.
+    /// Adds a new token to the registry, and returns its text.
     pub(super) fn grant(
         registry: &mut Registry,
         metadata: &str,
@@ -136,7 +137,7 @@ impl Token {
         Ok(BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token)?))
     }
 
-    /// Fails unless the token is in force.
+    /// Returns the CA key. Fails if the token has expired or was revoked.
     pub(super) fn authority_key(&self, registry: &Registry) -> Result<String> {
         let (key, has_expired) = match &self.proof {
             Proof::Access => {
@@ -165,12 +166,13 @@ impl Grant {
     }
 }
 
-/// Since when a running member has seen each grant. The wall clock deletes none, or one member's would revoke all tokens.
+/// When a running member first saw each grant. Grants are not deleted by the wall clock, because one member's wrong
+/// clock could then revoke all tokens.
 #[derive(Default)]
 pub(super) struct GrantAges(BTreeMap<String, Instant>);
 
 impl GrantAges {
-    /// Deletes the grants that it has seen for their whole lifetime.
+    /// Deletes the grants that this member has seen for longer than their lifetime.
     pub(super) fn expire(&mut self, registry: &mut Registry) {
         self.0.retain(|key, _| registry.grants.iter().any(|grant| grant.authority_key.0 == *key));
         registry.grants.retain(|grant| {

@@ -1,8 +1,8 @@
-//! A cluster on several machines: what `--join` makes of a directory.
+//! Joins a data directory to a multi-machine cluster (`--join`).
 //!
 //! ```text
-//! DIR/machine.json   where the store is and how to log in, this member's number, its address
-//! DIR/tls/           its certificate and key, and the authority's certificate; not the authority's key
+//! DIR/machine.json   the metadata store's URL and login, and this member's ID and address
+//! DIR/tls/           this member's certificate and key, and the CA certificate; not the CA key
 //! ```
 
 use crate::datadir::directory::{self, Found, Mode};
@@ -25,16 +25,16 @@ use std::{fs, io};
 
 const MACHINE_FILE: &str = "machine.json";
 
-/// How a member joins, and where it is reached.
+/// The options for joining a cluster and advertising this member's address.
 #[derive(Clone, Default)]
 pub(crate) struct Joining {
-    /// The cluster's token.
+    /// The cluster's join token.
     pub(crate) join: Option<String>,
     /// The address or host name at which other machines reach this one.
     pub(crate) advertise: Option<String>,
 }
 
-/// What a member's directory says of it.
+/// A member of a multi-machine cluster, as described by its `machine.json`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Machine {
     #[serde(skip)]
@@ -46,13 +46,13 @@ pub(crate) struct Machine {
     pub(crate) id: u16,
     pub(crate) is_node: bool,
     pub(crate) address: IpAddr,
-    /// The last `--advertise`.
+    /// The last value of `--advertise`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     advertise: Option<String>,
 }
 
 impl Machine {
-    /// Nothing unless the directory has joined a cluster.
+    /// Reads `machine.json`. Returns `None` if the directory has not joined a cluster.
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>> {
         Ok(Self::read_stored(directory)?
             .map(|stored| Self { etcd: stored.etcd.with_environment(), ..stored }))
@@ -67,7 +67,7 @@ impl Machine {
         path.exists().then(read).transpose().context(format!("\"{}\"", path.display()))
     }
 
-    /// The cluster's metadata.
+    /// Opens the cluster's metadata store, mirrored to the member's local copy.
     pub(crate) fn store(&self) -> Result<MirroredMetadata> {
         metadata::with_copy(&self.directory, self.connect()?)
     }
@@ -76,7 +76,7 @@ impl Machine {
         Registry::read(store)
     }
 
-    /// The store alone: nothing is written to the member's directory.
+    /// Connects to the metadata store without the local copy, so that nothing is written to the member's directory.
     pub(crate) fn connect(&self) -> Result<ClusterStore> {
         let directory = self.directory.clone();
         let stored_user = move || Self::read_stored(&directory).ok()??.etcd.user;
@@ -87,7 +87,7 @@ impl Machine {
         Ok(ClusterStore::new(remote, &self.metadata, self.cluster))
     }
 
-    /// For a start: the member may have come back with its disk at another address.
+    /// Updates the member's address at startup, since it may have restarted with the same disk at another address.
     fn relocate(self, advertise: Option<&str>) -> Result<Self> {
         let advertise = advertise.map(String::from).or_else(|| self.advertise.clone());
         let may_stay = advertise == self.advertise && is_own(self.address);
@@ -101,7 +101,7 @@ impl Machine {
         if (address, &advertise) != (self.address, &self.advertise)
             && let Some(stored) = Self::read_stored(&self.directory)?
         {
-            // The member may be running, at the address that it has.
+            // Take the locks first, because the member may still be running at its current address.
             let lock =
                 |dir| directory::lock(dir, dir).and_then(|own| Ok((own, directory::lock_members(dir)?)));
             let _locks = (!crate::program::is_restarted()).then(|| lock(&self.directory)).transpose()?;
@@ -123,7 +123,7 @@ impl Machine {
         if self.is_node { MemberName::Node(NodeId::new(self.id)) } else { MemberName::Writer }
     }
 
-    /// Only its owner can read the file, which may hold a password.
+    /// Writes `machine.json`. Only its owner can read it, because it may contain a password.
     pub(super) fn write(&self) -> Result<()> {
         let mut file = tempfile::NamedTempFile::new_in(&self.directory)?;
         file.write_all(&serde_json::to_vec_pretty(self)?)?;
@@ -132,8 +132,8 @@ impl Machine {
         Ok(fs::File::open(&self.directory)?.sync_all()?)
     }
 
-    /// Takes a number and makes a certificate. An attempt that reached the registry without learning so is found by
-    /// its certificate, so it leaves no member behind that will never start.
+    /// Allocates a member ID and issues a certificate. An earlier attempt whose registry write succeeded without
+    /// acknowledgement is recognised by its certificate, so it leaves behind no member that will never start.
     fn register(&mut self, registry: &mut Registry, token: &Token, zone: Option<char>) -> Result<()> {
         let is_node = self.is_node;
         for listed in registry.certificates.iter().filter(|listed| listed.is_node == is_node) {
@@ -162,7 +162,7 @@ impl Machine {
     }
 }
 
-/// What a directory joins as.
+/// The kind of member that a directory joins as.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
     Instance,
@@ -170,9 +170,11 @@ pub(crate) enum Part {
 }
 
 impl Joining {
-    /// Joins if it is asked to and has not yet. Returns the member that the directory is, if it is one.
+    /// Joins the cluster if a token was given and the directory has not joined yet. Returns the directory's member
+    /// description, if it is a member.
     pub(crate) fn enter(&self, dir: &Path, part: Part) -> Result<Option<Machine>> {
-        // A URL says nothing new to a member of that store, which may have to be rebuilt from this very directory.
+        // Skip resolving a URL that names the member's own store, which may have to be rebuilt from this very
+        // directory.
         let joined = Mode::of(dir).map(|_| Machine::read(dir)).transpose()?.flatten().map(|own| own.metadata);
         let token = self.join.as_deref().filter(|_| self.join != joined).map(Token::resolve).transpose()?;
         if let Some(token) = &token
@@ -234,7 +236,8 @@ impl Joining {
     }
 }
 
-/// The address of this machine that `--advertise` names, or else the one from which it reaches the store's `servers`.
+/// Returns this machine's address: the one that `--advertise` names, or else the one from which it reaches the store's
+/// `servers`.
 fn find_address(advertise: Option<&str>, servers: &[String]) -> Result<IpAddr> {
     let Some(host) = advertise else { return own_address(servers, sources_towards) };
     if let Ok(address) = host.parse() {
@@ -247,7 +250,7 @@ fn find_address(advertise: Option<&str>, servers: &[String]) -> Result<IpAddr> {
     }
     let resolved = (host, 0).to_socket_addrs().into_iter().flatten();
     let mut own: Vec<_> = resolved.map(|at| at.ip()).filter(|address| is_own(*address)).collect();
-    // Members reach each other within one family of addresses, which is most likely that of the store.
+    // Members reach each other within one address family, which is most likely the store's.
     let sources: Vec<_> = servers.iter().flat_map(|server| sources_towards(server)).collect();
     own.sort_by_key(|address| sources.iter().all(|source| source.is_ipv4() != address.is_ipv4()));
     own_address(servers, |_| own.clone()).map_err(|_| Error::Unresolved(host.into()))
@@ -257,8 +260,8 @@ fn is_own(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
 }
 
-/// The address to advertise. A machine's own name often resolves to a loopback address, which is taken only if the URL
-/// plainly says that the whole cluster is on this machine.
+/// Picks the address to advertise. A machine's own name often resolves to a loopback address, which is accepted only if
+/// the store's URL clearly shows that the whole cluster is on this machine.
 fn own_address(servers: &[String], sources_towards: impl Fn(&str) -> Vec<IpAddr>) -> Result<IpAddr> {
     let is_local = |server: &String| {
         server.starts_with("localhost:") || server.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_loopback())
@@ -270,7 +273,7 @@ fn own_address(servers: &[String], sources_towards: impl Fn(&str) -> Vec<IpAddr>
     )?)
 }
 
-/// The addresses that this machine would send from. Nothing is sent.
+/// Returns the source addresses that this machine would use to reach `server`. No packet is sent.
 fn sources_towards(server: &str) -> Vec<IpAddr> {
     let source = |server: SocketAddr| {
         let socket = UdpSocket::bind(if server.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" }).ok()?;

@@ -1,7 +1,7 @@
-//! The options of a directory's last start, in `DIR/last_start.json`. The status prints them, and a start that lacks one warns.
-//! They are never applied: a start does what its own command line says.
+//! Records the options of a directory's last start in `DIR/last_start.json`. The status shows them, and a start that
+//! omits one logs a warning. They are never applied: a start uses only its own command line.
 //!
-//! Options that only matter for a new directory are left out, and so is the join token.
+//! Options that only matter for a new directory are not recorded, and neither is the join token.
 
 use crate::datadir::config;
 use crate::datadir::directory::write_durably;
@@ -22,29 +22,30 @@ const READERS: &str = "--readers";
 #[serde(default)]
 pub(crate) struct LastStart {
     pub(crate) options: Vec<StartOption>,
-    /// Those of earlier starts that this one lacks. They stay until they are given again or forgotten, since a restart after
-    /// a crash shows no intent.
+    /// The options of earlier starts that this start omitted. They stay listed until they are given again or cleared
+    /// with `ctl forget-options`, because a restart after a crash does not show that the omission was intended.
     pub(crate) dropped: Vec<StartOption>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StartOption {
-    /// The setting that it sets, or else its flag.
+    /// The name of the setting that the option sets, or else its flag.
     name: String,
-    /// As a shell takes it, but without a value that may be a secret.
+    /// The option as shell text, with any value that may be secret hidden.
     text: String,
-    /// The files had another value for the setting, which returns if the option is dropped.
+    /// Whether the configuration files had a different value for the setting, which applies again if the option is
+    /// omitted.
     #[serde(default)]
     overrides_file: bool,
 }
 
 impl LastStart {
-    /// Nothing before the first start of this release.
+    /// Reads the record. Returns `None` before the directory's first start under this release.
     pub(crate) fn read(dir: &Path) -> Option<Self> {
         serde_json::from_slice(&fs::read(dir.join(FILE)).ok()?).ok()
     }
 
-    /// For a `redoubt start` that has locked its directory.
+    /// Records the options of a `redoubt start`, which must have locked its directory.
     pub(crate) fn record_server(start: &Start) {
         let mut options = Vec::new();
         options.extend(start.port.map(|port| StartOption::new("port", "-p", port)));
@@ -63,7 +64,7 @@ impl LastStart {
         Self::record(&start.directory, options);
     }
 
-    /// For a storage node that has a directory of its own.
+    /// Records the options of a storage node that has its own data directory.
     pub(crate) fn record_node(dir: &Path, listen: Option<SocketAddr>, arguments: &[String]) {
         let mut options =
             Vec::from_iter(listen.map(|address| StartOption::new("--listen", "--listen", address)));
@@ -73,7 +74,7 @@ impl LastStart {
 
     fn record(dir: &Path, mut options: Vec<StartOption>) {
         let before = Self::read(dir);
-        // An upgrade or a backtrack repeats the command line, which settles nothing.
+        // An upgrade or a backtrack re-executes the same command line, which is no new choice by the user.
         if program::is_restarted() && before.is_some() {
             return;
         }
@@ -101,7 +102,7 @@ impl LastStart {
         }
     }
 
-    /// Ends the warning about dropped options, and returns them.
+    /// Clears the warning about omitted options, and returns those options.
     pub(crate) fn forget_dropped(dir: &Path) -> Result<Vec<StartOption>> {
         let mut last = Self::read(dir).unwrap_or_default();
         let dropped = std::mem::take(&mut last.dropped);
@@ -119,7 +120,7 @@ impl LastStart {
 }
 
 impl StartOption {
-    /// Whether the cluster loses its failover or its backups without it.
+    /// Returns whether the cluster would lose its failover or its backups without this option.
     pub(crate) fn protects_cluster(&self) -> bool {
         match self.name.as_str() {
             READERS | "redoubt.archive_location" => true,
@@ -138,7 +139,7 @@ impl StartOption {
         }
     }
 
-    /// False for a hidden value.
+    /// Returns whether the option has this value. Always false if its value is hidden.
     fn has_value(&self, value: &str) -> bool {
         let given = self.text.split_once(' ').map(|(_flag, given)| given);
         given
@@ -149,7 +150,7 @@ impl StartOption {
         let config::Assignment { name, value } = config::parse_argument(argument).ok()?;
         let name = name.to_lowercase();
         if may_be_secret(&name, &value) {
-            // Unquoted, so that a shell refuses the command until the value is filled in.
+            // Left unquoted, so that a shell rejects the command until the value is filled in.
             return Some(Self {
                 text: format!("-c {}=<hidden>", quoted(&name)),
                 name,
@@ -160,12 +161,13 @@ impl StartOption {
     }
 }
 
-/// As on a command line.
+/// Joins options as on a command line.
 pub(crate) fn join(options: &[StartOption]) -> String {
     Vec::from_iter(options.iter().map(|option| option.text.as_str())).join(" ")
 }
 
-/// Applications keep keys in settings of their own, and commands and URLs can hold passwords.
+/// Returns whether a setting's value may be secret. Applications store keys in custom settings, and commands and URLs
+/// can contain passwords.
 fn may_be_secret(name: &str, value: &str) -> bool {
     let has_login =
         || ["@", "secret", "password", "token"].iter().any(|mark| value.to_lowercase().contains(mark));

@@ -1,11 +1,10 @@
-//! A cluster of processes in one directory: who its members are, where each keeps its things, how they find one
-//! another.
+//! A multi-process cluster in one directory: its members, the files of each, and how they find one another.
 //!
 //! ```text
 //! DIR/cluster.json      the storage nodes and their zones
-//! DIR/tls/              the cluster's authority, a certificate and a key per member
-//! DIR/meta/             the metadata store: the volume, its groups' members, where nodes listen
-//! DIR/meta-copy/        a copy of those of its records that the nodes cannot tell
+//! DIR/tls/              the cluster's CA, and a certificate and a key per member
+//! DIR/meta/             the metadata store: the volume, its groups' members, node addresses
+//! DIR/meta-copy/        a copy of the metadata records that cannot be recovered from the nodes
 //! DIR/node-N/           a node: pid, control (a socket), data/ (its log and page images)
 //! DIR/writer/           the writer: pid, control
 //! DIR/instance-N/       with readers, an instance: pid, its temporary files, prewarm
@@ -31,47 +30,47 @@ use std::sync::Arc;
 
 const CLUSTER_FILE: &str = "cluster.json";
 
-/// A storage node, as the cluster's description names it.
+/// A storage node's entry in the cluster description.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeEntry {
-    /// Its number, from one.
+    /// The node's ID, starting at 1.
     pub id: u16,
-    /// Its availability zone: a letter.
+    /// The node's availability zone, as a letter.
     pub zone: char,
 }
 
 impl NodeEntry {
-    /// Its number in the protocol.
+    /// Returns the node's ID as used in the storage protocol.
     pub fn node(&self) -> NodeId {
         NodeId::new(self.id)
     }
 
-    /// Its zone in the protocol.
+    /// Returns the node's zone as used in the storage protocol.
     pub fn protocol_zone(&self) -> Zone {
         Zone::new((self.zone as u8).saturating_sub(b'a'))
     }
 }
 
-/// A node for each copy.
+/// Returns the entries of a new cluster's storage nodes, one for each copy.
 fn nodes_for(copies: Copies) -> Vec<NodeEntry> {
     (0..copies.count())
         .map(|at| NodeEntry { id: at as u16 + 1, zone: char::from(b'a' + (at / copies.per_zone()) as u8) })
         .collect()
 }
 
-/// A cluster of processes.
+/// The description of a multi-process cluster.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     pub(crate) directory: PathBuf,
-    /// Its storage nodes.
+    /// The cluster's storage nodes.
     pub nodes: Vec<NodeEntry>,
-    /// Which member the directory is, if the others are on other machines.
+    /// This directory's member description, if the other members are on other machines.
     pub(crate) machine: Option<Machine>,
 }
 
 impl Cluster {
-    /// Makes the description, the certificates and the metadata store in a directory that is being initialised.
-    /// What an earlier attempt left is removed.
+    /// Creates the cluster description, the certificates and the metadata store in a directory that is being
+    /// initialised. Removes the remains of an earlier attempt.
     pub fn make(directory: &Path) -> Result<Self> {
         let cluster = Self {
             directory: directory.to_path_buf(),
@@ -88,7 +87,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Removes what [`Cluster::make`] and the members have put into a directory.
+    /// Removes the files that [`Cluster::create`] and the members have put into a directory.
     pub(crate) fn remove_members(directory: &Path) -> Result<()> {
         let left = ["tls".into(), STORE_FOLDER.into(), COPY_FOLDER.into(), "writer".into()];
         for name in
@@ -102,12 +101,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Reads the description.
+    /// Reads the cluster description.
     pub fn read(directory: &Path) -> Result<Self> {
         Self::of(directory, Machine::read(directory)?)
     }
 
-    /// The same for a caller that knows whether the directory has joined a cluster on several machines.
+    /// Like [`Cluster::read`], for a caller that already knows whether the directory has joined a multi-machine
+    /// cluster.
     pub(super) fn of(directory: &Path, machine: Option<Machine>) -> Result<Self> {
         if let Some(machine) = machine {
             let nodes = Registry::read(&machine.store()?)?.nodes;
@@ -119,18 +119,18 @@ impl Cluster {
         Ok(Self { directory: directory.to_path_buf(), nodes, machine: None })
     }
 
-    /// A node of the cluster.
+    /// Returns the entry of the node with this ID.
     pub fn node(&self, id: u16) -> Result<&NodeEntry> {
         let found = self.nodes.iter().find(|node| node.id == id);
         found.ok_or_else(|| format!("the cluster has no node {id}").into())
     }
 
-    /// The numbers of all nodes.
+    /// Returns the IDs of all nodes.
     pub fn node_ids(&self) -> Vec<NodeId> {
         self.nodes.iter().map(NodeEntry::node).collect()
     }
 
-    /// Where a member keeps its things.
+    /// Returns the subdirectory with a member's files.
     pub fn member_dir(&self, member: MemberName) -> PathBuf {
         self.directory.join(member.to_string())
     }
@@ -139,43 +139,45 @@ impl Cluster {
         self.directory.join("tls")
     }
 
-    /// What a member proves itself with.
+    /// Loads the TLS identity with which a member authenticates.
     pub fn identity(&self, member: MemberName) -> Result<Identity> {
         Identity::load(&self.tls_dir(), member).map_err(Error::from)
     }
 
-    /// The same for a member that accepts connections. On several machines it then follows the registry.
+    /// Loads the identity of a member that accepts connections. In a multi-machine cluster, the peers that it accepts
+    /// then track the registry.
     pub fn serving_identity(&self, member: MemberName) -> Result<Identity> {
         self.machine.as_ref().map_or_else(|| self.identity(member), admission::watch)
     }
 
-    /// The same for one that only dials. It follows the registry for as long as `store` is in use.
+    /// Loads the identity of a member that only makes outgoing connections. The peers that it accepts track the
+    /// registry while `store` is in use.
     pub fn dialling_identity(&self, member: MemberName, store: &Arc<dyn MetadataStore>) -> Result<Identity> {
         let identity = self.identity(member)?;
         Ok(if self.machine.is_some() { identity.admitting(admission::follow(store)?) } else { identity })
     }
 
-    /// Where the nodes listen.
+    /// Returns the directory of storage node addresses.
     pub fn endpoints(&self) -> Result<Arc<Endpoints>> {
         Endpoints::of(self).map(Arc::new)
     }
 
-    /// The metadata store.
+    /// Opens the metadata store.
     pub fn metadata(&self) -> Result<Arc<dyn MetadataStore>> {
         Ok(Arc::new(metadata::open(&self.directory)?))
     }
 }
 
-/// Keeps a member's directory its own; the process id is beside it while it runs.
+/// The lock on a member's directory. The directory also has a PID file while the member runs.
 pub struct MemberLock {
     _lock: Option<DirectoryLock>,
     pid_file: PathBuf,
-    /// A shared lock on that file, which shows a supervisor that the member runs.
+    /// A shared lock on the PID file, which shows a supervisor that the member is running.
     _running: fs::File,
 }
 
 impl MemberLock {
-    /// Takes a member's directory, which is made when it is missing.
+    /// Locks a member's directory, creating it if it is missing.
     fn acquire(directory: &Path) -> Result<Self> {
         fs::create_dir_all(directory).context(format!("\"{}\"", directory.display()))?;
         Self::note(directory, Some(DirectoryLock::acquire(directory)?))
@@ -184,7 +186,7 @@ impl MemberLock {
     fn note(directory: &Path, lock: Option<DirectoryLock>) -> Result<Self> {
         let pid_file = directory.join("pid");
         match fs::write(&pid_file, format!("{}\n", std::process::id())) {
-            // A member must start on a full disk, and an empty file can be locked too.
+            // A member must be able to start on a full disk, and an empty file can still be locked.
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull && pid_file.exists() => {
                 tracing::warn!(%error, "\"{}\" stays empty", pid_file.display());
             }
@@ -195,7 +197,7 @@ impl MemberLock {
         Ok(Self { _lock: lock, pid_file, _running })
     }
 
-    /// Takes a member's directory. Refuses while the member is alive.
+    /// Locks a member's directory. Fails if that member is already running.
     pub fn exclusive(directory: &Path, member: impl std::fmt::Display) -> Result<Self> {
         Self::acquire(directory).map_err(|held| match held {
             Error::Lock(LockError::Held { holder, .. }) => {
@@ -205,7 +207,7 @@ impl MemberLock {
         })
     }
 
-    /// Takes a writer's directory, also when another writer is alive: it is about to be fenced.
+    /// Takes the writer's directory, even if another writer is running, since that one is about to be fenced.
     pub fn shared(directory: &Path) -> Result<Self> {
         match Self::acquire(directory) {
             Err(Error::Lock(LockError::Held { holder, .. })) => {
@@ -219,7 +221,7 @@ impl MemberLock {
 
 impl Drop for MemberLock {
     fn drop(&mut self) {
-        // Another member may have taken its place; what it wrote stays.
+        // Another member may have replaced this one. Its PID file must stay.
         let own = format!("{}\n", std::process::id());
         if fs::read_to_string(&self.pid_file).is_ok_and(|text| text == own) {
             let _ = fs::remove_file(&self.pid_file);

@@ -1,4 +1,5 @@
-//! A directory's way to the cluster's metadata: etcd, Kubernetes or `DIR/meta/`, and this member's copy in `DIR/meta-copy/`.
+//! Opens a directory's metadata store (etcd, Kubernetes or `DIR/meta/`), and this member's local copy of it in
+//! `DIR/meta-copy/`.
 
 use crate::datadir::joining::Machine;
 use crate::datadir::registry::{REGISTRY_KEY, Registry};
@@ -16,15 +17,15 @@ use std::time::{Duration, Instant};
 
 pub(crate) const STORE_FOLDER: &str = "meta";
 pub(crate) const COPY_FOLDER: &str = "meta-copy";
-/// How long a look at the registry vouches for the other keys.
+/// How long a successful check of the registry is trusted when other keys are accessed.
 const CHECK_LASTS: Duration = Duration::from_millis(500);
 
-/// The store of the cluster that a directory belongs to, in any topology.
+/// Opens the metadata store of the cluster that a directory belongs to, in any topology.
 pub(crate) fn open(dir: &Path) -> Result<MirroredMetadata> {
     of(dir, Machine::read(dir)?.as_ref())
 }
 
-/// The same for a caller that knows whether the directory has joined a cluster on several machines.
+/// Like [`open`], for a caller that already knows whether the directory has joined a multi-machine cluster.
 pub(super) fn of(dir: &Path, machine: Option<&Machine>) -> Result<MirroredMetadata> {
     match machine {
         Some(machine) => machine.store(),
@@ -32,7 +33,8 @@ pub(super) fn of(dir: &Path, machine: Option<&Machine>) -> Result<MirroredMetada
     }
 }
 
-/// For who is about to give up a writer, whose successor needs a write. A store that is full still answers reads.
+/// Checks that the store accepts writes; a full store still serves reads. Call this before giving up a writer, because
+/// appointing its successor needs a write.
 pub(crate) fn check_writable(store: &dyn MetadataStore) -> Result<()> {
     const KEY: &str = "probe";
     match store.compare_and_set(KEY, store.read(KEY)?.map(|stored| stored.revision), b"written") {
@@ -45,7 +47,7 @@ pub(super) fn with_copy(dir: &Path, store: impl MetadataStore + 'static) -> Resu
     let folder = dir.join(COPY_FOLDER);
     let copy = files(&folder)?;
     for key in MIRRORED_KEYS.iter().filter(|key| matches!(copy.read(key), Err(MetadataError::Damaged(_)))) {
-        // The next read copies it again.
+        // The next read of this key copies it again.
         let _removed_by_another = fs::remove_file(folder.join("metadata").join(key));
     }
     Ok(MirroredMetadata::new(Box::new(store), Box::new(copy)))
@@ -58,8 +60,8 @@ fn files(folder: &Path) -> Result<SharedFileMetadata> {
         .context(format!("metadata in \"{}\"", folder.display()))
 }
 
-/// Writes a member's copy back to a store that has lost it. With `url`, the member uses that store from now on.
-/// Other members then add what they have that is newer, and the writer adds the layout.
+/// Writes a member's local copy back to a store that has lost its data. With `url`, the member uses that store from now
+/// on. Other members then add any newer records that they have, and the writer adds the volume layout.
 pub(crate) fn rebuild(dir: &Path, url: Option<&str>) -> Result<()> {
     match Topology::of(dir)? {
         Topology::Machine(machine) => {
@@ -81,7 +83,7 @@ fn restore_registry(ClusterStore { remote, url, cluster, .. }: &ClusterStore, di
             Some(registry) if registry.has_had_members() => {
                 return Err(format!("{url} holds another cluster").into());
             }
-            // Empty, damaged, or somebody has tried `cluster init` first.
+            // The store is empty or damaged, or someone has run `cluster init` on it first.
             _ => {}
         }
         let copied = files(&dir.join(COPY_FOLDER))?.read(REGISTRY_KEY)?;
@@ -94,8 +96,8 @@ fn restore_registry(ClusterStore { remote, url, cluster, .. }: &ClusterStore, di
     }
 }
 
-/// A store that counts as down while it lacks the cluster's registry. Members do not fill an empty one by themselves:
-/// it may be a second one beside the real one.
+/// A remote metadata store that is treated as down while it lacks this cluster's registry. Members never fill an empty
+/// store on their own, because the real store may still exist elsewhere.
 #[derive(Clone)]
 pub(crate) struct ClusterStore {
     remote: Arc<RemoteStore>,
@@ -109,7 +111,7 @@ impl ClusterStore {
         Self { remote: Arc::new(remote), url: url.into(), cluster, checked_at: Arc::default() }
     }
 
-    /// As [`check_writable`], and adds nothing to the store's history.
+    /// Like [`check_writable`], but adds nothing to the store's history.
     pub(crate) fn probe(&self) -> Result<(), MetadataError> {
         self.check(true).and_then(|()| self.remote.probe())
     }
@@ -118,7 +120,8 @@ impl ClusterStore {
         self.remote.servers()
     }
 
-    /// Differs when any key has changed between two reads. Nothing if the store cannot tell.
+    /// Returns a value that differs between two reads if any key has changed. Returns `None` if the store does not
+    /// support that.
     pub(super) fn last_write_seen(&self) -> Option<u64> {
         match &*self.remote {
             RemoteStore::Kubernetes(kubernetes) => kubernetes.last_write_seen(),
@@ -153,12 +156,12 @@ impl MetadataStore for ClusterStore {
             return self.read_registry().map(Some);
         }
         if let RemoteStore::Kubernetes(kubernetes) = &*self.remote {
-            // One request gives both.
+            // One request returns both the registry and the key.
             let mut found = kubernetes.read_range(&[REGISTRY_KEY.into(), key.into()])?.into_iter();
             return self.own_registry(found.next().flatten()).map(|_| found.next().flatten());
         }
         let found = self.remote.read(key)?;
-        // The absence of a mirrored key is checked against the copy.
+        // A missing mirrored key is checked against the local copy instead.
         self.check(found.is_none() && !MIRRORED_KEYS.contains(&key)).map(|()| found)
     }
 

@@ -10,7 +10,7 @@ use redoubt_protocol::Copies;
 use redoubt_quic::tls;
 use redoubt_version::PostgresVersion;
 
-/// What a cluster on several machines is made with.
+/// The parameters of a new multi-machine cluster.
 pub(crate) struct NewCluster {
     pub(crate) segment_pages: Option<u64>,
     pub(crate) copies: Option<Copies>,
@@ -20,7 +20,8 @@ pub(crate) struct NewCluster {
 }
 
 impl NewCluster {
-    /// Makes it in the store at `url`. Returns what `--join` takes, or nothing if the store holds a cluster already.
+    /// Creates the cluster in the store at `url`. Returns the join token, or `None` if the store already contains a
+    /// cluster.
     pub(crate) fn make(&self, url: &str) -> Result<Option<String>> {
         let connect = || RemoteStore::new(url, &Access::default().with_environment());
         let store = connect()?;
@@ -44,7 +45,7 @@ impl NewCluster {
         } else {
             Token::grant(&mut registry, url, &tls::new_authority_key()?, self.token_lifetime_s)?
         };
-        // Before the registry, or a member that waits would join with the default access rules.
+        // Write this before the registry, or a waiting member would join with the default access rules.
         if let Some(configuration) = &self.configuration {
             configuration.initialise(&MirroredMetadata::new(
                 Box::new(connect()?),

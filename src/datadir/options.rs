@@ -1,4 +1,4 @@
-//! What a server is started with.
+//! The options that a server is started with.
 
 use crate::datadir::directory::Mode;
 use crate::error::{Error, Result};
@@ -9,33 +9,33 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// The options of a server. They override the settings of its directory.
+/// A server's command-line options. They override the settings in its data directory.
 #[derive(Clone, Default)]
 pub(crate) struct Start {
     pub(crate) directory: PathBuf,
     pub(crate) port: Option<u16>,
     pub(crate) listen: Vec<IpAddr>,
-    /// Each is `NAME=VALUE`.
+    /// The settings given with `-c`, each as `NAME=VALUE`.
     pub(crate) settings: Vec<String>,
-    /// Only for a volume that is still to be made.
+    /// The segment size in pages. Only for a new volume.
     pub(crate) segment_pages: Option<u64>,
-    /// Of a new volume. Any other must have as many.
+    /// The number of copies of a new volume. For an existing volume, it must match.
     pub(crate) copies: Option<Copies>,
-    /// Of a new volume. Any other must have it.
+    /// The PostgreSQL version of a new volume. For an existing volume, it must match.
     pub(crate) postgres_version: Option<PostgresVersion>,
-    /// The mode that was asked for.
+    /// The requested mode.
     pub(crate) mode: Mode,
     pub(crate) readers: u16,
-    /// Tells `--readers 0` from an option that was forgotten.
+    /// Whether `--readers` was given, which distinguishes `--readers 0` from an omitted option.
     pub(crate) has_readers_option: bool,
     pub(crate) endpoint: Vec<CustomEndpoint>,
-    /// A directory that is still to be made gets `archive_mode = on`.
+    /// Whether a newly created directory gets `archive_mode = on`.
     pub(crate) init_archive: bool,
-    /// On one of several machines: how long a stop waits for sessions to end between transactions.
+    /// In a multi-machine cluster: how long a shutdown waits for sessions to end between transactions.
     pub(crate) drain: Option<Duration>,
 }
 
-/// `NAME:PORT=INSTANCE,...`: a port that leads to chosen instances, whatever their roles.
+/// `NAME:PORT=INSTANCE,...`: a port that routes to the listed instances, whatever their roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CustomEndpoint {
     pub(crate) name: String,
@@ -57,7 +57,7 @@ impl FromStr for CustomEndpoint {
     }
 }
 
-/// The number in `instance-N`, or in `N`.
+/// Parses an instance ID written as `instance-N` or `N`.
 pub(crate) fn parse_instance(name: &str) -> Result<u16> {
     let number = name.strip_prefix("instance-").unwrap_or(name).parse().ok();
     let number = number.filter(|number| *number > 0);

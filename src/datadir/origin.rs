@@ -1,11 +1,11 @@
-//! The folder from which a clone or a standby reads the pages that it has not changed.
+//! The origin: the subdirectory from which a clone or a standby reads the pages that it has not modified.
 
 use redoubt_archive::Origin;
 use std::path::Path;
 
 pub(crate) const ORIGIN: &str = "origin";
 
-/// For an unfinished directory that is about to be removed, and may hold its parent's archive.
+/// Releases any retention hold on the parent's archive for an unfinished directory that is about to be removed.
 pub(super) fn abandon(dir: &Path) {
     if let Err(error) = Origin::abandon(&dir.join(ORIGIN)) {
         tracing::warn!(%error, "the hold of an unfinished clone is not released; redoubt ctl backup list shows it");

@@ -1,4 +1,4 @@
-//! The socket at which `redoubt start` takes requests of other commands.
+//! The socket on which the supervisor, `redoubt start`, accepts requests from other commands.
 
 use crate::datadir::requests::{self, Call};
 use crate::error::{Error, Result};
@@ -7,45 +7,47 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 pub(crate) const SOCKET: &str = "owner";
-/// Locked by a command that has the volume for itself. A server starts only when it is free.
+/// The file that a command locks while it has exclusive use of the volume. A server starts only when it is unlocked.
 pub(crate) const MAINTENANCE_FILE: &str = "maintenance";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Answered with a [`Description`].
+    /// Requests a [`SupervisorInfo`].
     Describe,
-    /// Stop the cluster, answer, and start it again.
+    /// Stops the cluster, responds, and then restarts the cluster.
     Suspend,
-    /// Refused if the cluster could not start again.
+    /// Does a startup dry run, and fails if the cluster could not restart.
     Rehearse,
-    /// Answered with the version of the binary that members would start from now, if that fits the cluster.
+    /// Requests the version of the binary that members would now start from. Fails if that binary is incompatible with
+    /// the cluster.
     CheckBinary,
-    /// For a supervisor: if this is its run, start again from that binary while the members go on.
+    /// If `run` is the supervisor's run ID, makes it restart from the installed binary while its members keep running.
     Upgrade { run: u64 },
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Description {
     pub(crate) pid: u32,
-    /// See [`crate::program::run`].
+    /// The supervisor's run ID. See [`crate::program::run_id`].
     #[serde(default)]
     pub(crate) run: u64,
-    /// What members are started from.
+    /// The path of the binary that members are started from.
     pub(crate) binary: PathBuf,
     /// The first line of `redoubt formats --all`.
     pub(crate) formats: String,
-    /// Those of the command line.
+    /// The settings given on the command line.
     pub(crate) settings: Vec<String>,
-    /// With a router on one machine: the instances that should run now. Empty during a pause.
+    /// For a single-machine cluster with a router: the instances that should be running now. Empty while the cluster is
+    /// paused.
     pub(crate) instances: Option<BTreeSet<u16>>,
 }
 
-/// Whether a `redoubt start` runs in a directory, and is not stopping.
+/// Returns whether a `redoubt start` is running in a directory and is not stopping.
 pub(crate) fn is_there(directory: &Path) -> bool {
     requests::has_listener(requests::connect(directory, SOCKET))
 }
 
-/// Asks the `redoubt start` that runs in a directory.
+/// Sends a request to the `redoubt start` that is running in a directory.
 pub(crate) fn ask<A: serde::de::DeserializeOwned>(directory: &Path, request: &Request) -> Result<A> {
     let call =
         Call::to(directory, SOCKET).map_err(|error| Error::not_connected("server", directory, error))?;

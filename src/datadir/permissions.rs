@@ -1,4 +1,4 @@
-//! Only its owner can enter a data directory. As in PostgreSQL, the mode 0750 lets its group read.
+//! Restricts a data directory to its owner. As in PostgreSQL, mode 0750 also lets its group read.
 
 use rustix::fs::Mode;
 use rustix::process::umask;
@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::{fs, io};
 
-/// Makes a data directory unless it is there, and protects it.
+/// Creates a data directory if it is missing, and restricts its permissions.
 pub(crate) fn create(dir: &Path) -> io::Result<()> {
     umask(Mode::from_raw_mode(0o077));
     fs::create_dir_all(dir)?;
@@ -14,8 +14,8 @@ pub(crate) fn create(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Closes a data directory to other users, and all that this process and its children make from now on. Earlier releases left
-/// it open, so that is mended and not refused.
+/// Denies other users access to a data directory, and sets the umask for all files that this process and its children
+/// create. Earlier releases left the directory open, so loose permissions are corrected rather than rejected.
 pub(crate) fn protect(dir: &Path) {
     let mode = fs::metadata(dir).map_or(0o700, |found| found.permissions().mode() & 0o777);
     umask(Mode::from_raw_mode(if mode == 0o750 { 0o027 } else { 0o077 }));

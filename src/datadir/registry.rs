@@ -1,4 +1,4 @@
-//! The registry of a cluster on several machines: its members, their certificates, and the join tokens in force.
+//! The registry of a multi-machine cluster: its members, their certificates, and the valid join tokens.
 
 use crate::datadir::join_token::{Grant, SealedKey};
 use crate::datadir::members::NodeEntry;
@@ -11,31 +11,33 @@ use std::collections::BTreeSet;
 pub(super) const REGISTRY_KEY: &str = "registry";
 pub(super) const ZONES: [char; 3] = ['a', 'b', 'c'];
 
-/// Who has joined. Numbers are not used twice.
+/// The members that have joined the cluster. Their IDs are never reused.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Registry {
-    /// Random: tells this cluster from an earlier one of the same name.
+    /// A random ID that distinguishes this cluster from an earlier one of the same name.
     pub(super) cluster: u64,
     pub(crate) segment_pages: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) copies: Option<usize>,
-    /// What the volume is made with. From then on the volume knows.
+    /// The PostgreSQL version to create the volume with. After that, the volume records its own version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) postgres_version: Option<u32>,
     pub(crate) nodes: Vec<NodeEntry>,
-    /// With one copy: the nodes that `ctl node add` has never named. Unless the volume began on them, they hold nothing.
+    /// For a single-copy cluster: the nodes that were never passed to `ctl node add`. They store nothing, unless the
+    /// volume was created on them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) never_added: BTreeSet<u16>,
     pub(super) last_node: u16,
     pub(super) last_instance: u16,
     pub(super) removed_instances: BTreeSet<u16>,
-    /// A member that joined under an earlier release adds its own at its first start.
+    /// The members' certificates. A member that joined under an earlier release adds its own at its first start.
     pub(super) certificates: Vec<Certificate>,
     pub(super) grants: Vec<Grant>,
-    /// Whether the tokens of earlier releases are refused, which hold the authority's key and never expire.
+    /// Whether to reject the tokens of earlier releases, which contain the CA key and never expire.
     pub(super) refuses_key_tokens: bool,
-    /// In a Secret of Kubernetes, where the right to change it stands in for a token.
+    /// The unencrypted CA key. Only stored in a Kubernetes Secret, where permission to modify the Secret takes the
+    /// place of a token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) authority_key: Option<String>,
 }
@@ -45,11 +47,11 @@ pub(crate) struct Registry {
 pub(super) struct Certificate {
     pub(super) is_node: bool,
     pub(super) id: u16,
-    /// `REDOUBT_MEMBER_NAME` when it joined. A member that takes the place of a lost one has the same.
+    /// The value of `REDOUBT_MEMBER_NAME` when the member joined. A member that replaces a lost one has the same name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) name: Option<String>,
     pub(super) fingerprint: String,
-    /// Encrypted for this member, so that it can issue tokens.
+    /// The CA key, encrypted for this member so that it can issue tokens.
     pub(super) authority_key: Option<SealedKey>,
 }
 
@@ -58,8 +60,8 @@ impl Registry {
         Self::decode(&store.read(REGISTRY_KEY)?.ok_or("the cluster's registry is missing")?.value)
     }
 
-    /// Applies a change, again if another was faster, and drops removed members' certificates.
-    /// Returns the registry as it is afterwards.
+    /// Applies a change, retrying on conflict, and drops the certificates of removed members. Returns the updated
+    /// registry.
     pub(crate) fn change(
         store: &dyn MetadataStore,
         mut change: impl FnMut(&mut Self) -> Result<()>,
@@ -84,7 +86,7 @@ impl Registry {
         Ok(serde_json::from_slice(without_version(stored))?)
     }
 
-    /// The instances that have joined and were not removed.
+    /// Returns the IDs of the instances that have joined and have not been removed.
     pub(crate) fn instances(&self) -> impl Iterator<Item = u16> {
         (1..=self.last_instance).filter(|id| !self.removed_instances.contains(id))
     }
@@ -93,7 +95,7 @@ impl Registry {
         self.certificates.iter().find(|listed| (listed.is_node, listed.id) == (is_node, id))?.name.clone()
     }
 
-    /// Those of all members' certificates.
+    /// Returns the fingerprints of all members' certificates.
     pub(crate) fn fingerprints(self) -> BTreeSet<String> {
         self.certificates.into_iter().map(|listed| listed.fingerprint).collect()
     }
@@ -102,7 +104,7 @@ impl Registry {
         self.copies.and_then(Copies::new).unwrap_or_default()
     }
 
-    /// The nodes that a new volume needs, unless they have joined.
+    /// Describes the storage nodes that a new volume needs, or returns `None` if they have all joined.
     pub(crate) fn awaited_nodes(&self) -> Option<&'static str> {
         let copies = self.copies();
         let is_short =
@@ -126,7 +128,7 @@ impl Registry {
         self.last_node > 0 || self.last_instance > 0
     }
 
-    /// Nobody has joined, and nobody can any more.
+    /// Returns whether no member has ever joined and none can join any more.
     pub(super) fn is_abandoned(&self) -> bool {
         !self.has_had_members()
             && self.authority_key.is_none()

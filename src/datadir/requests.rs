@@ -1,7 +1,8 @@
-//! Sockets in a cluster's directory on which `redoubt` commands have a running process do something: a line of JSON, and one in
-//! return. Only the directory's user may ask.
+//! Request sockets in a cluster's directory, through which `redoubt` commands talk to a running process. A request and
+//! its response are each one line of JSON. Only the directory's owner may connect.
 //!
-//! Every request has a deadline. One whose work may take any time is given up when its process stops answering pings.
+//! No request waits forever. One that may take arbitrarily long is abandoned when its process stops responding to
+//! pings.
 
 use crate::error::{Error, Failure, Result};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
@@ -16,15 +17,15 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// For connecting, for reading a request, and for a ping.
+/// The timeout for connecting, for reading a request, and for a ping.
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a process that works on a long request is pinged.
+/// How often a process is pinged while it works on a long request.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a process may leave pings, or a request that needs no work, unanswered.
+/// How long a process may go without responding to pings, or to a request that needs no work.
 pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(30);
 const MAX_REQUEST_BYTES: u64 = 1 << 20;
 
-/// One end of a connection.
+/// One end of a connection, which carries one request and its response.
 pub(crate) struct Call {
     stream: UnixStream,
     /// Opens another connection to the same process, for a ping.
@@ -33,7 +34,7 @@ pub(crate) struct Call {
 
 type Reconnect = Box<dyn Fn() -> io::Result<UnixStream> + Send + Sync>;
 
-/// Gives each request to `handle`, on a thread of its own, for as long as the process lives.
+/// Serves a request socket for the life of the process. Each request is passed to `handle` on its own thread.
 pub(crate) fn serve<R: DeserializeOwned>(
     directory: &Path,
     name: &str,
@@ -67,7 +68,8 @@ pub(crate) fn connect_to(path: &Path) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// Connecting blocks once a process that hangs has a full backlog. The limit stays on the socket as its send timeout.
+/// Connects with a timeout, because connecting blocks once a hung process's backlog is full. `limit` remains the
+/// socket's send timeout.
 pub(crate) fn connect_within(path: &Path, kind: SocketType, limit: Option<Duration>) -> io::Result<OwnedFd> {
     let socket = rustix::net::socket_with(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
     set_socket_timeout(&socket, Timeout::Send, limit)?;
@@ -76,7 +78,7 @@ pub(crate) fn connect_within(path: &Path, kind: SocketType, limit: Option<Durati
     Ok(socket)
 }
 
-/// Whether the outcome of connecting shows a process, even if it hangs.
+/// Returns whether the result of a connection attempt shows that a process is listening, even a hung one.
 pub(crate) fn has_listener<T>(connected: io::Result<T>) -> bool {
     connected.err().is_none_or(|error| is_timeout(&error))
 }
@@ -85,7 +87,8 @@ pub(crate) fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }
 
-/// Repeats `receive`, which times out after [`PING_INTERVAL`], until it has an answer or pings have failed for [`SILENCE_LIMIT`].
+/// Retries `receive`, which times out after [`PING_INTERVAL`], until it gets a response or pings have failed for
+/// [`RESPONSE_TIMEOUT`].
 pub(crate) fn wait_while_alive<T>(
     mut receive: impl FnMut() -> io::Result<T>,
     answers_ping: impl Fn() -> bool,
@@ -113,7 +116,8 @@ impl From<UnixStream> for Call {
 
 impl Call {
     pub(crate) fn to(directory: &Path, name: &str) -> io::Result<Self> {
-        // Through the open file, pings reach the same process after it has removed its socket, or another has replaced it.
+        // Pings go through the open socket file, so they reach the same process even after the file has been removed or
+        // replaced.
         let flags = rustix::fs::OFlags::PATH | rustix::fs::OFlags::CLOEXEC;
         let file = rustix::fs::open(directory.join(name), flags, rustix::fs::Mode::empty())?;
         let reconnect = move || connect_to(Path::new(&format!("/proc/self/fd/{}", file.as_raw_fd())));
@@ -127,7 +131,7 @@ impl Call {
         Self { stream, reconnect: Some(Box::new(reconnect)) }
     }
 
-    /// Without a `limit`, it waits for as long as the process answers pings.
+    /// Sends a request and returns the response. Without a `limit`, waits for as long as the process responds to pings.
     pub(crate) fn ask<A: DeserializeOwned>(
         self,
         request: &impl Serialize,
@@ -145,7 +149,7 @@ impl Call {
         let _caller_has_gone = self.try_answer(answer);
     }
 
-    /// Fails if the caller has gone.
+    /// Sends the response. Fails if the caller has disconnected.
     pub(crate) fn try_answer(self, answer: Result<impl Serialize>) -> io::Result<()> {
         self.write(&answer.map_err(Failure::from))
     }
@@ -170,7 +174,8 @@ impl Call {
         Ok(serde_json::from_slice(&line)?)
     }
 
-    /// The ping is an empty request, which servers of every release answer by closing the connection.
+    /// Returns whether the process responds to a ping. A ping is an empty request, to which servers of every release
+    /// respond by closing the connection.
     fn answers_ping(&self) -> bool {
         let Some(reconnect) = &self.reconnect else { return false };
         let ping = |mut stream: UnixStream| {
@@ -182,7 +187,8 @@ impl Call {
     }
 }
 
-/// A socket's path has at most 107 bytes; by way of its open directory it is short.
+/// Calls `act` with a short path to the socket, through the open directory in `/proc/self/fd`. A socket path is limited
+/// to 107 bytes.
 fn at_short_path<T>(directory: &Path, name: &str, act: fn(String) -> io::Result<T>) -> io::Result<T> {
     let directory = File::open(directory)?;
     act(format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()))

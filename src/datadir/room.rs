@@ -1,5 +1,5 @@
-//! Whether a disk has room for some work, asked before the work begins. The amounts are estimates, and others may take the
-//! room meanwhile, so the work must still cope with a full disk.
+//! Checks for enough free disk space before an operation begins. The amounts are estimates, and other processes may use
+//! the space in the meantime, so the operation must still handle a full disk.
 
 use crate::datadir::copies;
 use crate::datadir::directory::Mode;
@@ -9,17 +9,19 @@ use redoubt_node::ShardOptions;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// The files that a log goes round in when its disk is nearly full.
+/// The number of files that a storage node's log cycles through when its disk is nearly full.
 const LOG_FILES: u64 = 3;
-/// With the value `off`, a lack of room is only logged. A file system may compress, or grow on demand.
+/// If this environment variable is `off`, a lack of space is only logged. A file system may compress data, or grow on
+/// demand.
 const CHECK_VARIABLE: &str = "REDOUBT_ROOM_CHECK";
 
-/// Refuses unless each directory's disk has so many bytes free beyond its reserve. Amounts on one disk add up.
+/// Fails unless each directory's disk has the given number of bytes free beyond its reserve. Amounts on the same disk
+/// are added up.
 pub(crate) fn check(needs: &[(&Path, u64)]) -> Result<()> {
     for (dir, _) in needs.iter().filter(|(_, bytes)| *bytes > 0) {
         let on_its_disk = needs.iter().filter(|(other, _)| is_same_disk(dir, other));
         let needed_bytes: u64 = on_its_disk.map(|(_, bytes)| bytes).sum();
-        // A file system that does not tell is given the work.
+        // If the file system does not report its free space, proceed.
         let Ok(missing_bytes @ 1..) = redoubt_archive::missing_bytes(dir, needed_bytes) else { continue };
         let (dir, missing_mb) = (dir.display(), missing_bytes.div_ceil(1 << 20));
         let lack = format!("not enough room on the disk of \"{dir}\": free at least {missing_mb} MB more");
@@ -35,22 +37,25 @@ pub(crate) fn is_same_disk(one: &Path, other: &Path) -> bool {
     one.metadata().is_ok_and(|one| other.metadata().is_ok_and(|other| one.dev() == other.dev()))
 }
 
-/// What the nodes in a directory take for a new volume, whose pages compress to `packed_bytes`.
+/// Estimates the space that the storage nodes in a directory need for a new volume whose pages compress to
+/// `packed_bytes`.
 pub(crate) fn of_new_volume(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
     of_nodes(dir, packed_bytes, u64::MAX)
 }
 
-/// What they take when such pages are written to the volume that they have.
+/// Estimates the space that the storage nodes need to write pages that compress to `packed_bytes` to their existing
+/// volume.
 pub(crate) fn of_pages(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
     of_nodes(dir, packed_bytes, packed_bytes)
 }
 
-/// [`check`] for a new volume alone.
+/// Runs [`check`] for just a new volume.
 pub(crate) fn check_new_volume(dir: &DataDirectory, packed_bytes: u64) -> Result<()> {
     check(&[(dir.path(), of_new_volume(dir, packed_bytes)?)])
 }
 
-/// On several machines the nodes are elsewhere.
+/// Estimates the space that the local storage nodes need. It is zero in a multi-machine cluster, whose nodes are
+/// elsewhere.
 fn of_nodes(dir: &DataDirectory, packed_bytes: u64, logged_bytes: u64) -> Result<u64> {
     if dir.machine().is_some() {
         return Ok(0);

@@ -1,5 +1,6 @@
-//! The processes that run a directory's members, as the kernel shows them: those with a member's command that hold one of its
-//! locks. No pid file is believed, since it may be stale, or copied from a directory whose server runs.
+//! Finds the processes of a directory's members through `/proc`: those that run a member's command and hold one of the
+//! directory's locks. PID files are not trusted, because they may be stale, or copied from a directory whose server is
+//! running.
 
 use crate::datadir::requests;
 use crate::error::{Context, Result};
@@ -9,19 +10,20 @@ use std::fs::{self, File, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The file of a [`redoubt_io::DirectoryLock`].
+/// The lock file of a [`redoubt_io::DirectoryLock`].
 const LOCK_FILE: &str = ".lock";
 
-/// In the order in which they are stopped: engines need their nodes to the end.
+/// The kinds of member process, in the order in which they are stopped. Engines need their storage nodes until they
+/// exit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProcessKind {
     /// A writer or reader that was started by hand.
     Engine,
-    /// `redoubt start`.
+    /// The `redoubt start` process.
     Server,
-    /// A member that stops with its server.
+    /// A member that `redoubt start` supervises, and that stops with it.
     Owned,
-    /// A storage node that was started by itself.
+    /// A storage node that was started on its own.
     Node,
 }
 
@@ -29,18 +31,19 @@ pub(crate) struct Process {
     pub(crate) pid: Pid,
     pub(crate) kind: ProcessKind,
     arguments: Vec<String>,
-    /// Tells it from a later process with its id.
+    /// The process's start time, which distinguishes it from a later process with the same PID.
     start_ticks: u64,
 }
 
-/// While the result lives, this member is found even before it has a lock: while it waits for etcd or a backtrack, say.
+/// Opens the lock file, so that this member can be found before it holds a lock, such as while it waits for etcd or a
+/// backtrack. The effect lasts while the result lives.
 pub(crate) fn announce(dir: &Path) -> Option<File> {
     File::options().write(true).open(dir.join(LOCK_FILE)).ok()
 }
 
-/// Those that this user can see, sorted by kind.
+/// Returns the directory's member processes that this user can see, sorted by kind.
 pub(crate) fn processes(dir: &Path) -> Vec<Process> {
-    // A writer that has fenced another has locked only its pid file.
+    // A writer that has fenced another has locked only its PID file.
     let files = folders(dir).flat_map(|folder| [folder.join(LOCK_FILE), folder.join("pid"), folder]);
     let locks =
         Vec::from_iter(files.filter_map(|path| Some((path.canonicalize().ok()?, path.metadata().ok()?))));
@@ -51,7 +54,7 @@ pub(crate) fn processes(dir: &Path) -> Vec<Process> {
     found
 }
 
-/// Whether any member runs. One in another container shows only by its sockets.
+/// Returns whether any member is running. A member in another container can be detected only by its sockets.
 pub(crate) fn is_running(dir: &Path) -> bool {
     let listens = |folder: PathBuf| {
         ["owner", "control", "standby"]
@@ -62,7 +65,7 @@ pub(crate) fn is_running(dir: &Path) -> bool {
 }
 
 impl Process {
-    /// Does nothing if it has ended.
+    /// Sends a signal to the process. Does nothing if it has exited.
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         match self.is_alive().then(|| kill_process(self.pid, signal)) {
             None | Some(Ok(()) | Err(Errno::SRCH)) => Ok(()),
@@ -72,12 +75,12 @@ impl Process {
         }
     }
 
-    /// Whether it still has its locks and ports.
+    /// Returns whether the process is still running, and so still has its locks and ports.
     pub(crate) fn is_alive(&self) -> bool {
         start_ticks(self.pid) == Some(self.start_ticks)
     }
 
-    /// Whether it has a handler for a signal. Where the system does not tell, that is assumed.
+    /// Returns whether the process has a handler for a signal. Assumes that it does if the system does not report this.
     pub(crate) fn catches(&self, signal: Signal) -> bool {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid)).unwrap_or_default();
         let mask = status
@@ -86,13 +89,13 @@ impl Process {
         mask.is_none_or(|mask| mask & (1 << (signal.as_raw() - 1)) != 0)
     }
 
-    /// Whether it was started with `redoubt reader`. It may be the writer by now.
+    /// Returns whether the process was started by hand with `redoubt reader`. It may be the writer by now.
     pub(crate) fn is_added_instance(&self) -> bool {
         let command = self.arguments.iter().find(|word| !word.starts_with('-'));
         self.kind == ProcessKind::Engine && command.is_some_and(|command| command == "reader")
     }
 
-    /// What its command line gives with `-c`.
+    /// Returns the settings given with `-c` on the process's command line.
     pub(crate) fn settings(&self) -> Vec<String> {
         let (mut words, mut settings) = (self.arguments.iter(), Vec::new());
         while let Some(word) = words.next() {
@@ -122,7 +125,8 @@ impl Process {
         Some(Self { pid, kind, arguments, start_ticks })
     }
 
-    /// Paths differ between containers, so they count only to tell hard links apart.
+    /// Returns whether the process has one of `files` open for writing, or locked. Paths differ between containers, so
+    /// they are compared only to tell hard links apart.
     fn holds(&self, files: &[(PathBuf, Metadata)]) -> bool {
         entries(Path::new(&format!("/proc/{}/fd", self.pid))).any(|descriptor| {
             let Ok(open) = descriptor.metadata() else { return false };
@@ -137,14 +141,16 @@ impl Process {
     }
 }
 
-/// Other programs have a command `start` too, and may read the file, as a backup tool does.
+/// Returns whether a descriptor is writable or locked. Merely being open is not enough: other programs, such as backup
+/// tools, also have a `start` command and may read the file.
 fn is_writable_or_locked(descriptor: &Path) -> bool {
     let details = descriptor.with_file_name("../fdinfo").join(descriptor.file_name().unwrap_or_default());
     descriptor.symlink_metadata().is_ok_and(|link| !link.permissions().readonly())
         || fs::read_to_string(details).is_ok_and(|details| details.contains("\nlock:"))
 }
 
-/// Nothing once it has ended. Its first thread may be a zombie before the others have.
+/// Returns a process's start time, or `None` once it has exited. Its main thread may be a zombie before its other
+/// threads have exited.
 fn start_ticks(pid: Pid) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields = Vec::from_iter(stat.rsplit_once(')')?.1.split_whitespace());
@@ -152,7 +158,7 @@ fn start_ticks(pid: Pid) -> Option<u64> {
     started.parse().ok().filter(|_| state != "Z" || threads != "1")
 }
 
-/// The directory and its members' folders. Any other folder may be another cluster's directory.
+/// Returns the directory and its members' subdirectories. Any other subdirectory may belong to another cluster.
 pub(crate) fn folders(dir: &Path) -> impl Iterator<Item = PathBuf> {
     let is_own = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();

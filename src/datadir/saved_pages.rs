@@ -1,5 +1,5 @@
-//! `DIR/saved_pages/`: images of pages whose copies differ, or that `ctl repair` has replaced.
-//! Each file is a sealed page, encrypted if the directory is.
+//! `DIR/saved_pages/`: images of pages whose copies differ, or that `ctl repair` has replaced. Each file is one sealed
+//! (checksummed) page, encrypted if the directory is.
 
 use crate::datadir::encryption;
 use crate::error::{Context, Result};
@@ -21,9 +21,9 @@ impl SavedPages {
         Ok(Self { directory: directory.into(), cipher: encryption::cipher_of(directory)? })
     }
 
-    /// Stores a node's image durably, unless it is there already. Returns the file's name.
+    /// Durably stores a node's image of a page, unless it is already stored. Returns the file name.
     pub(crate) fn save(&self, node: u16, image: &Page) -> Result<String> {
-        // Names are not encrypted, so they have no digest of the contents.
+        // File names are not encrypted, so they must not include a digest of the contents.
         let (id, lsn) = (image.page_id(), image.lsn().get());
         let stem = format!("page-{}-node-{node}-{lsn:X}", id.get());
         let (mut name, mut number) = (stem.clone(), 1);
@@ -46,7 +46,7 @@ impl SavedPages {
         Ok(name)
     }
 
-    /// Of a path, only the file's name counts.
+    /// Loads a saved image of page `id`. Only the file name in `path` is used.
     pub(crate) fn load(&self, path: &str, id: PageId) -> Result<Page> {
         let path = self.directory.join(FOLDER).join(Path::new(path).file_name().unwrap_or_default());
         let read = || -> Result<Page> {
@@ -89,7 +89,7 @@ mod tests {
     fn an_image_comes_back_only_whole_and_for_its_page() -> Result<()> {
         let (id, dir) = (PageId::new(7), tempfile::tempdir()?);
         let image = Page::blank(id, Lsn::new(5));
-        // The second round finds the damaged file of the first, and leaves it.
+        // The second round finds the first round's damaged file, and leaves it in place.
         let rounds = [(None, "page-7-node-3-5"), (Some(Cipher::random()), "page-7-node-3-5-2")];
         for (cipher, expected_name) in rounds {
             let folder = SavedPages { directory: dir.path().into(), cipher };

@@ -1,4 +1,4 @@
-//! The settings of a server, and what of them is for its storage.
+//! Loads a server's settings, and derives the storage options from them.
 
 use crate::datadir::config::{self, Assignment};
 use crate::datadir::directory::{self, Found, Mode};
@@ -19,10 +19,11 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 
-/// Half of a unit of capacity; the rest is for sessions.
+/// The buffer pool size per capacity unit. That is half of the unit's memory; the rest is for sessions.
 const POOL_BYTES_PER_UNIT: f64 = (1 << 30) as f64;
 
-/// Settings in order of weight (defaults, the configuration file, the command line), and who may connect.
+/// Loads the settings (defaults, then the configuration files, then the command line) and the client authentication
+/// rules.
 pub(crate) fn load(start: &Start, found: &Found) -> Result<(Settings, Rules)> {
     if *found == Found::Cluster && start.segment_pages.is_some() {
         let directory = start.directory.display();
@@ -39,12 +40,12 @@ pub(crate) fn load(start: &Start, found: &Found) -> Result<(Settings, Rules)> {
     load_all(start, *found == Found::Cluster)
 }
 
-/// The same for a server that runs.
+/// Like [`load`], for a server that is already running.
 pub(crate) fn load_again(start: &Start) -> Result<(Settings, Rules)> {
     load_all(start, true)
 }
 
-/// What a setting would be: in its own unit, and without the unit's name. It needs no master key.
+/// Returns the value that a setting would have, in its base unit and without the unit's name. No master key is needed.
 pub(crate) fn value_of(start: &Start, name: &str) -> Result<String> {
     let mode = Topology::to_start(&start.directory, start.mode)?.mode();
     let (settings, _) = load_all(start, directory::examine(&start.directory, mode)? == Found::Cluster)?;
@@ -54,7 +55,7 @@ pub(crate) fn value_of(start: &Start, name: &str) -> Result<String> {
     }
 }
 
-/// The files are there unless the directory is still to be made.
+/// Loads the settings and rules. `made` is whether the directory has been created, and so has configuration files.
 fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules)> {
     let settings = load_settings(start, made)?;
     let rules = load_rules(&start.directory, &settings, load_tls(&start.directory, &settings)?, made)?;
@@ -65,7 +66,8 @@ pub(crate) fn load_settings(start: &Start, made: bool) -> Result<Settings> {
     let mut settings = Settings::default();
     let share_kib = memory_ceiling_bytes(start) as u64 / 1024;
     set(&mut settings, "shared_buffers", &default_shared_buffers(share_kib), Source::Default, "")?;
-    // The rest is for what is allocated between two measurements, and for nodes that are processes of their own.
+    // The remainder is for memory allocated between two measurements, and for storage nodes that run as separate
+    // processes.
     let limit_kib =
         (share_kib * if start.mode == Mode::Processes { 65 } else { 80 } / 100).min(i32::MAX as u64);
     set(&mut settings, "redoubt.memory_limit", &limit_kib.to_string(), Source::Default, "")?;
@@ -94,28 +96,29 @@ pub(crate) fn load_settings(start: &Start, made: bool) -> Result<Settings> {
     Ok(settings)
 }
 
-/// A quarter of the memory that this process may have, and no less than PostgreSQL's default. PostgreSQL can do with less:
-/// what is not in its buffers is in the kernel's cache, one system call away. Here it is on storage nodes.
-/// The instances of one machine divide it among them.
+/// Returns the default `shared_buffers`: a quarter of this instance's share of the machine's memory, and no less than
+/// PostgreSQL's default. PostgreSQL can do with less, because a page that is not in its buffers is one system call away
+/// in the kernel's cache. Here such a page is on the storage nodes.
 fn default_shared_buffers(share_kib: u64) -> String {
     const LEAST_MIB: u64 = 128;
     format!("{}MB", (share_kib / 4 / 1024).max(LEAST_MIB))
 }
 
-/// The most that an instance can have: its share of the machine, or less under `ulimit -d` or `-v`.
+/// Returns the most memory that an instance can use: its share of the machine, or less under `ulimit -d` or `-v`.
 pub(crate) fn memory_ceiling_bytes(start: &Start) -> usize {
     let share = available_memory_bytes() / u64::from(start.readers + 1);
     crate::program::mapping_limits().into_iter().flatten().fold(share, u64::min) as usize
 }
 
-/// About how much the kernel could cache now, beside a buffer pool of that size.
+/// Estimates how much the kernel could cache now, alongside a buffer pool of `buffer_bytes`.
 pub(crate) fn page_cache_bytes(buffer_bytes: u64) -> u64 {
     let Ok(mut system) = System::new() else { return u64::MAX };
     system.refresh_memory();
     system.available_memory().min(available_memory_bytes().saturating_sub(buffer_bytes))
 }
 
-/// The machine's memory, or less if a container's or this process's own cgroup says so; 0 where the system does not tell.
+/// Returns the machine's memory, or the limit of the container's or this process's cgroup if that is lower. Returns 0
+/// if the system does not report it.
 fn available_memory_bytes() -> u64 {
     let (Ok(mut system), Ok(pid)) = (System::new(), sysinfo::get_current_pid()) else { return 0 };
     system.refresh_memory();
@@ -133,7 +136,7 @@ fn available_memory_bytes() -> u64 {
         .fold(system.total_memory(), u64::min)
 }
 
-/// The certificate that clients see.
+/// Loads the TLS configuration for client connections, if `ssl` is on.
 pub(crate) fn load_tls(directory: &Path, settings: &Settings) -> Result<Option<Tls>> {
     let place = |parameter| directory.join(settings.text(parameter));
     let optional = |parameter| (!settings.text(parameter).is_empty()).then(|| place(parameter));
@@ -151,7 +154,7 @@ pub(crate) fn load_tls(directory: &Path, settings: &Settings) -> Result<Option<T
     Ok(tls)
 }
 
-/// Who may connect.
+/// Loads the client authentication rules.
 pub(crate) fn load_rules(
     directory: &Path,
     settings: &Settings,
@@ -173,8 +176,8 @@ pub(crate) fn load_rules(
     Ok(Rules { hba, tls, ident, token_secret: Some(Box::new(move || credentials.token_secret())) })
 }
 
-/// The settings of a storage node: the cluster's configuration file, which is there once a cluster is being made, and
-/// its own command line.
+/// Loads a storage node's settings from its own command line and the cluster's configuration file, which exists from
+/// the time a cluster starts being created.
 pub(crate) fn load_for_node(directory: &Path, arguments: &[String]) -> Result<Settings> {
     let mut settings = Settings::default();
     load_file(&mut settings, directory)?;
@@ -182,14 +185,14 @@ pub(crate) fn load_for_node(directory: &Path, arguments: &[String]) -> Result<Se
     Ok(settings)
 }
 
-/// The files with settings, the weakest first.
+/// Returns the paths of the configuration files, lowest precedence first.
 fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
     let optional = [config::AUTO_FILE, config::LOCAL_FILE].map(|name| directory.join(name));
     std::iter::once(directory.join("postgresql.conf"))
         .chain(optional.into_iter().filter(|path| path.exists()))
 }
 
-/// What the directory's own files assign, the weakest first. A file that cannot be read is left out.
+/// Returns the assignments in the directory's own files, lowest precedence first. An unreadable file is skipped.
 pub(super) fn assignments_in_files(directory: &Path) -> Vec<config::Assignment> {
     files(directory).filter_map(|path| config::parse(&read(&path).ok()?).ok()).flatten().collect()
 }
@@ -220,7 +223,7 @@ pub(crate) fn warn_of_unknown(settings: &Settings) {
     }
 }
 
-/// The files as they are now, line by line. One that cannot be read has nothing in it.
+/// Describes the current configuration files line by line. An unreadable file is treated as empty.
 pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> ConfigurationFiles {
     let text = |path: &Path| fs::read_to_string(path).unwrap_or_default();
     let (mut scratch, mut settings) = (Settings::default(), Vec::new());
@@ -258,14 +261,14 @@ fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).context(format!("could not read \"{}\"", path.display()))
 }
 
-/// The device that storage nodes in this process use. Asks the kernel and touches nothing.
+/// Chooses the I/O method for the storage nodes in this process. It only queries the kernel, and changes nothing.
 pub(crate) fn device(settings: &Settings) -> Result<Choice> {
     let name = settings.text(Parameter::IoMethod);
     let method = IoMethod::from_name(name).expect("the setting takes no other names");
     method.choose().map_err(|reason| format!("redoubt.io_method is {name}, but {reason}").into())
 }
 
-/// How many shards a storage node runs when so many nodes share this machine.
+/// Returns how many shards a storage node runs when `nodes_here` nodes share this machine.
 pub(crate) fn shards(settings: &Settings, nodes_here: usize) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     match settings.int(Parameter::Shards) {
@@ -274,36 +277,38 @@ pub(crate) fn shards(settings: &Settings, nodes_here: usize) -> usize {
     }
 }
 
-/// How storage nodes use their log.
+/// Returns the options for the storage nodes' log and scrubbing.
 pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
     let bytes = |parameter| settings.int(parameter) as u64 * 1024;
     let defaults = ShardOptions::default();
     let (log_bytes, lazy_bytes) = (bytes(Parameter::LogSize), bytes(Parameter::LogLazySize));
-    // Beyond half of the ring, images would be made only when there is hardly any space left to wait in.
+    // Above half of the log ring, page images would be built only when almost no log space is left.
     if lazy_bytes > log_bytes / 2 {
         return Err("redoubt.log_lazy_size is more than half of redoubt.log_size".into());
     }
     let lazy_chunks = (lazy_bytes / defaults.chunk_bytes as u64) as usize;
-    // Shards are nudged once a second.
+    // Shards tick once a second.
     let scrub_nudges = settings.int(Parameter::ScrubDays) as u64 * 86_400;
     Ok(ShardOptions { log_bytes, lazy_chunks, scrub_nudges, ..defaults })
 }
 
-/// Lets the shards of a node that has a machine's address keep a 32nd of the memory: half in pages, half in blocks of the log.
+/// Gives the shard caches of a node on a dedicated machine 1/32 of the memory: half for pages, and half for log blocks.
 pub(crate) fn size_node_caches(options: &mut ShardOptions, shards: usize) {
-    /// A block of records with its share of the index.
+    /// The size of a block of records, including its share of the index.
     const BLOCK_BYTES: usize = 32 << 10;
     let half_bytes = available_memory_bytes() as usize / 64 / shards.max(1);
     options.cached_pages = options.cached_pages.max(half_bytes / redoubt_page::PAGE_BYTES);
     options.cached_blocks = options.cached_blocks.max(half_bytes / BLOCK_BYTES);
 }
 
-/// The memory with which each shard of a node process reads scattered records. It is taken only while they are coalesced.
+/// Returns the memory that each shard of a node process may use to prefetch scattered records. It is allocated only
+/// during coalescing.
 pub(crate) fn node_prefetch_bytes(shards: usize) -> usize {
     (available_memory_bytes() as usize / 128 / shards.max(1)).min(128 << 20)
 }
 
-/// One copy in memory of the records that wait for coalescing is smaller than their six in the kernel's cache.
+/// Returns the memory in which an embedded cluster keeps records that await coalescing. One copy in memory is smaller
+/// than six in the kernel's cache.
 fn embedded_fresh_bytes(settings: &Settings) -> usize {
     let bytes = |parameter| usize::try_from(settings.int(parameter) * 1024).ok().filter(|bytes| *bytes > 0);
     let buffer_bytes = settings.int(Parameter::SharedBuffers) as usize * redoubt_page::PAGE_BYTES;
@@ -312,7 +317,7 @@ fn embedded_fresh_bytes(settings: &Settings) -> usize {
         .min(bytes(Parameter::MemoryLimit).unwrap_or(usize::MAX) / 16)
 }
 
-/// How an embedded cluster is made and run.
+/// Returns the options for creating and running an embedded cluster.
 pub(crate) fn embedded_options(
     segment_pages: Option<u64>,
     settings: &Settings,
@@ -321,7 +326,8 @@ pub(crate) fn embedded_options(
     let (mut shard, shards) =
         (shard_options(settings)?, shards(settings, redoubt_protocol::Copies::Six.count()));
     shard.fresh_bytes = shard.fresh_bytes.max(embedded_fresh_bytes(settings) / shards);
-    // With room for all blocks of a chunk, each is unpacked once for the pages of a table and of its indexes.
+    // If all blocks of a chunk fit in the cache, each is decompressed only once for the pages of a table and of its
+    // indexes.
     shard.cached_blocks = shard.cached_blocks.max(shard.fresh_bytes / (256 << 10));
     Ok(EmbeddedOptions {
         segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
@@ -332,7 +338,7 @@ pub(crate) fn embedded_options(
     })
 }
 
-/// The least and the most units, unless the size is fixed.
+/// Returns the minimum and maximum capacity units, or `None` if the capacity is fixed.
 pub(crate) fn capacity_bounds(settings: &Settings) -> Result<Option<(f64, f64)>> {
     match (settings.real(Parameter::MinCapacity), settings.real(Parameter::MaxCapacity)) {
         (_, 0.0) => Ok(None),
@@ -345,19 +351,19 @@ pub(crate) fn pool_pages(units: f64) -> usize {
     (units * POOL_BYTES_PER_UNIT) as usize / redoubt_page::PAGE_BYTES
 }
 
-/// Where these settings have the archive kept, if anywhere.
+/// Returns the configured archive location, or `None` if archiving is off.
 pub(crate) fn archive_location(settings: &Settings, directory: &Path) -> Result<Option<Location>> {
     let parse = || Location::parse(settings.text(Parameter::ArchiveLocation), directory);
     let location = (settings.text(Parameter::ArchiveMode) != "off").then(parse).transpose();
     location.context("redoubt.archive_location")
 }
 
-/// Whether the number of instances may change.
+/// Returns whether autoscaling may change the number of instances.
 pub(crate) fn is_scaling(settings: &Settings) -> bool {
     settings.int(Parameter::PauseAfter) > 0 || settings.int(Parameter::MaxReaders) > 0
 }
 
-/// For servers that have no router to decide.
+/// Fails if autoscaling is configured. For servers that have no router to control it.
 pub(crate) fn refuse_scaling(settings: &Settings) -> Result<()> {
     match is_scaling(settings) {
         true => Err("redoubt.pause_after_s and redoubt.max_readers need redoubt start --processes".into()),

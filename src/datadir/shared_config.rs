@@ -1,8 +1,8 @@
-//! The configuration that belongs to the cluster (`docs/configuration.md`).
+//! The cluster-wide configuration (`docs/configuration.md`).
 //!
-//! Servers always load the files of their directory. On several machines these are working copies of one record in the metadata
-//! store: a start or a reload publishes their edits, and other members' changes are written into them. On one machine all
-//! instances have the same files, and the record only tells them of reloads.
+//! Servers always load the files in their own directory. In a multi-machine cluster these are working copies of one
+//! record in the metadata store: a start or a reload publishes local edits, and other members' changes are written into
+//! the files. On a single machine all instances use the same files, and the record only notifies them of reloads.
 
 mod declared;
 mod files;
@@ -31,7 +31,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-/// A failover must not change these, so they are shared even from a command line.
+/// The archive settings. A failover must not change them, so they are shared even when given on a command line.
 pub(crate) const ARCHIVE_SETTINGS: [Parameter; 11] = [
     Parameter::ArchiveMode,
     Parameter::ArchiveLocation,
@@ -48,39 +48,39 @@ pub(crate) const ARCHIVE_SETTINGS: [Parameter; 11] = [
 
 const STORE_KEY: &str = "configuration";
 const REPLICA_FILE: &str = "configuration.json";
-/// Well below what etcd takes in one request.
+/// The maximum size of the record, well below etcd's limit for one request.
 const MAX_RECORD_BYTES: usize = 512 << 10;
-/// Keys of the record beside those of the files. This one is followed by the number of the member that has reloaded, so that
-/// a later reload does not hide one that was made without the store.
+/// The first of the record's keys that do not come from files. This prefix is followed by the ID of the member that
+/// reloaded, so that a later reload does not hide one that was made while the store was unreachable.
 const RELOAD: &str = "reload/";
-/// The id of the master key, or [`OFF`].
+/// The record key whose value is the master key's ID, or [`OFF`].
 const ENCRYPTION: &str = "encryption";
-/// Followed by the name of one of [`ARCHIVE_SETTINGS`].
+/// The record key prefix for command-line settings. The name of one of [`ARCHIVE_SETTINGS`] follows it.
 const COMMAND_LINE: &str = "command line/";
 const OFF: &str = "off";
-/// What a directory joins with.
+/// The initial `pg_hba.conf` of a joining directory, which rejects all clients.
 const NO_ACCESS: &str = "\
 # The cluster's access rules replace these. If it has none, write them here and reload.
 local all all reject
 host all all all reject
 ";
 
-/// How far a synchronisation goes. Each includes those before it.
+/// How much a synchronisation does. Each level includes the previous ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Scope {
-    /// The cluster's changes are written to the files.
+    /// Writes the cluster's changes to the local files.
     Receive,
-    /// The files' edits are published. If there are any, all instances reload.
+    /// Also publishes edits of the local files. If there are any, all instances reload.
     Edits,
-    /// All instances reload.
+    /// Also makes all instances reload, whether or not there are edits.
     Reload,
 }
 
-/// Rises with each reload in the cluster.
+/// A value that increases with each reload in the cluster.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReloadMark(u128);
 
-/// Something that a directory has otherwise than its cluster.
+/// A configuration item whose value in a directory differs from the cluster's.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Difference {
     what: String,
@@ -96,14 +96,15 @@ impl std::fmt::Display for Difference {
     }
 }
 
-/// One directory's part in the cluster's configuration.
+/// Synchronises one directory's files with the cluster-wide configuration.
 pub(crate) struct SharedConfig {
     start: Start,
-    /// On several machines.
+    /// The member and its metadata store, in a multi-machine cluster.
     member: Option<(Machine, Arc<dyn MetadataStore>)>,
 }
 
-/// Refuses a new member that would not encrypt as the cluster does. The first one decides, and gives it the default rules.
+/// Rejects a new member whose encryption differs from the cluster's. The first member determines the encryption, and
+/// gives the cluster the default access rules.
 pub(crate) fn admit(store: &dyn MetadataStore) -> Result<()> {
     let own = encryption_of_process()?;
     let is_new = !Placement::exists(store)?;
@@ -124,12 +125,13 @@ pub(crate) fn admit(store: &dyn MetadataStore) -> Result<()> {
     }
 }
 
-/// For a directory that joins: it lets nobody in until it has the cluster's rules.
+/// Makes a joining directory reject all clients until it has received the cluster's access rules.
 pub(crate) fn deny_access(dir: &Path) -> Result<()> {
     Ok(directory::write_durably(&dir.join(HBA_FILE), NO_ACCESS)?)
 }
 
-/// Makes all that an instance's files say the cluster's configuration, edited or not, and has all instances reload.
+/// Publishes everything in an instance's files, edited or not, as the cluster's configuration, and makes all instances
+/// reload.
 pub(crate) fn publish(dir: &Path) -> Result<()> {
     let shared = SharedConfig::of(dir)?;
     if shared.member.as_ref().is_none_or(|(machine, _)| machine.is_node) {
@@ -139,7 +141,8 @@ pub(crate) fn publish(dir: &Path) -> Result<()> {
     publish_unchecked(dir)
 }
 
-/// The same for restored files, which may name certificates that are still to be copied.
+/// Like [`publish`], but without validation. For restored files, which may name certificates that have not been copied
+/// in yet.
 pub(crate) fn publish_unchecked(dir: &Path) -> Result<()> {
     let files = SharedFile::read_all(dir)?;
     SharedConfig::of(dir)?.change(|record, author| {
@@ -153,7 +156,7 @@ pub(crate) fn publish_unchecked(dir: &Path) -> Result<()> {
     })
 }
 
-/// The archive's settings that some instance of the cluster has on its command line.
+/// Returns the archive settings that some instance of the cluster has on its command line.
 pub(crate) fn archive_arguments(dir: &Path) -> Result<Vec<(String, String)>> {
     let entries = read_replica(dir)?.unwrap_or_default().record.0.into_iter();
     Ok(entries
@@ -162,13 +165,13 @@ pub(crate) fn archive_arguments(dir: &Path) -> Result<Vec<(String, String)>> {
 }
 
 impl SharedConfig {
-    /// For an instance. Nothing is asked yet.
+    /// Opens the shared configuration for an instance. The store is not contacted yet.
     pub(crate) fn open(start: &Start) -> Result<Self> {
         let connect = |machine: Machine| machine.store().map(|store| (machine, Arc::new(store) as _));
         Ok(Self { start: start.clone(), member: Machine::read(&start.directory)?.map(connect).transpose()? })
     }
 
-    /// For a node or a command.
+    /// Opens the shared configuration for a storage node or a command.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
         Self::open(&Start { directory: dir.into(), ..Start::default() })
     }
@@ -177,7 +180,8 @@ impl SharedConfig {
         self.member.is_some()
     }
 
-    /// Brings the files and the record together. Without the store, edits count here and wait in the replica.
+    /// Synchronises the files with the record. If the store is unreachable, edits take effect locally and wait in the
+    /// replica.
     pub(crate) fn synchronise(&self, scope: Scope) -> Result<ReloadMark> {
         if !self.spans_machines() && scope < Scope::Reload {
             return self.poll();
@@ -192,7 +196,7 @@ impl SharedConfig {
         Ok(mark_of(&record))
     }
 
-    /// Receives what has changed, and gives the store what it lacks. One read if neither is the case.
+    /// Receives remote changes, and sends the store any that it lacks. If there are neither, this costs one read.
     pub(crate) fn poll(&self) -> Result<ReloadMark> {
         let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
         match &self.member {
@@ -203,7 +207,7 @@ impl SharedConfig {
         }
     }
 
-    /// A shared setting is in the store before this returns.
+    /// Applies an ALTER SYSTEM change. A shared setting is in the store before this returns.
     pub(crate) fn alter_system(&self, change: &SystemChange<'_>) -> Result<()> {
         let shared_key = |name: &str| files::key_of(AUTO_FILE, name).filter(|_| self.spans_machines());
         match *change {
@@ -228,13 +232,13 @@ impl SharedConfig {
         }
     }
 
-    /// Compares with the store. Changes nothing.
+    /// Returns the differences from the configuration in the store. Changes nothing.
     pub(crate) fn check(&self) -> Result<Vec<Difference>> {
         let Some((_, store)) = &self.member else { return Ok(Vec::new()) };
         self.differences_from(Some(read(&**store)?.1))
     }
 
-    /// Compares with the record as it was last received.
+    /// Returns the differences from the record as it was last received.
     pub(crate) fn differences(&self) -> Result<Vec<Difference>> {
         self.differences_from(None)
     }
@@ -281,7 +285,7 @@ impl SharedConfig {
         Ok(found)
     }
 
-    /// Changes the store, and then the files.
+    /// Applies a change to the store, and then to the files.
     fn change(&self, change: impl Fn(&mut Record, Author)) -> Result<()> {
         let stored = self
             .exchange(|record| change(record, self.author()))
@@ -289,7 +293,7 @@ impl SharedConfig {
         self.reconcile(Some(&stored), Scope::Receive).map(drop)
     }
 
-    /// Merges the replica into the store, with a change. No lock is held, for the store may hang.
+    /// Merges the replica into the store and applies `change`. No lock is held, because the store may hang.
     fn exchange(&self, change: impl Fn(&mut Record)) -> Result<Record> {
         let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
         let Some((_, store)) = &self.member else { return Ok(known) };
@@ -299,7 +303,8 @@ impl SharedConfig {
         })
     }
 
-    /// The replica is saved after the files. After a crash between the two, the files agree with the news that comes again.
+    /// Reconciles the files with the record. The replica is saved after the files, so after a crash between the two,
+    /// the files already match the changes that are received again.
     fn reconcile(&self, stored: Option<&Record>, scope: Scope) -> Result<Record> {
         let (dir, _lock) = (&self.start.directory, self.lock()?);
         let before = read_replica(dir)?;
@@ -321,7 +326,8 @@ impl SharedConfig {
                 });
             }
             self.note_encryption(&mut replica)?;
-            // An instance that joins takes all, and does not start without the certificates that its cluster asks for.
+            // A joining instance takes all settings, and does not start without the certificates that its cluster's
+            // settings name.
             let has_served =
                 !machine.is_node && replica.seen.get(HBA_FILE).is_none_or(|rules| rules != NO_ACCESS);
             let keeps_tls = has_served && settings_load.is_ok() && !tls::could_load(&self.start, &replica);
@@ -333,7 +339,7 @@ impl SharedConfig {
                 self.note_arguments(&mut replica);
             }
         }
-        // What an older directory brings is news to the others, as an edit is.
+        // The values that an older directory contributes are new to the other members, just like an edit.
         let publishes = scope == Scope::Edits || before.is_none();
         if scope == Scope::Reload || (publishes && replica.record != received) {
             note_reload(&mut replica.record, self.author());
@@ -381,7 +387,8 @@ impl SharedConfig {
         if is_changed { file.save() } else { Ok(()) }
     }
 
-    /// A cluster with one encrypted member is encrypted, and its key is the one that a member last rotated to.
+    /// Records this member's encryption. A cluster with any encrypted member is encrypted, and its master key is the
+    /// one that a member last rotated to.
     fn note_encryption(&self, replica: &mut Replica) -> Result<()> {
         let own = self.own_encryption()?;
         replica.record.seed(ENCRYPTION, &own, if own == OFF { DEFAULT } else { INHERITED });
@@ -395,7 +402,8 @@ impl SharedConfig {
         Ok(())
     }
 
-    /// The first instance that has a setting on its command line shares it, and alone changes or withdraws it.
+    /// Records the archive settings on this instance's command line. The first instance to give a setting shares it,
+    /// and only that instance can change or withdraw it.
     fn note_arguments(&self, replica: &mut Replica) {
         let (names, author) = (ARCHIVE_SETTINGS.map(|parameter| parameter.definition().name), self.author());
         let given = self.start.settings.iter().flat_map(|argument| config::parse_argument(argument));
@@ -425,14 +433,14 @@ impl SharedConfig {
         author(self.member.as_ref().map_or(0, |(machine, _)| machine.id))
     }
 
-    /// Keeps other threads and processes from the files.
+    /// Locks the configuration files against other threads and processes.
     fn lock(&self) -> Result<DirectoryLock> {
         Ok(DirectoryLock::wait_for_named(&self.start.directory, "configuration.lock")?)
     }
 }
 
-/// Begins a replica. A directory from before the record keeps what its files say, and offers that where the cluster has
-/// nothing better.
+/// Initialises a replica. A directory that predates the shared record keeps the values in its files, and contributes
+/// them where the cluster has no better value.
 fn inherit(replica: &mut Replica, files: &[SharedFile], offers: impl Fn(&SharedFile) -> bool) {
     replica.seen = files.iter().flat_map(SharedFile::values).collect();
     replica.keeps_own = replica.seen.get(HBA_FILE).is_none_or(|rules| rules != NO_ACCESS);
@@ -449,7 +457,7 @@ fn author(id: u16) -> Author {
     Author { id, now_us: UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64 }
 }
 
-/// The value of [`ENCRYPTION`] for a directory that this process would make.
+/// Returns the value of [`ENCRYPTION_KEY`] for a directory that this process would create.
 fn encryption_of_process() -> Result<String> {
     Ok(if redoubt_crypto::is_on() { MasterKeys::get()?.current().to_string() } else { OFF.into() })
 }

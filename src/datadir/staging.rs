@@ -1,13 +1,14 @@
-//! A restore, a clone or a salvage makes its data directory in a folder of the target, and moves it up when it is whole. So no
-//! server takes half of one for a cluster.
+//! A restore, a clone or a salvage builds its data directory in a staging subdirectory of the target, and moves the
+//! contents up once they are complete. A server therefore never mistakes a partial directory for a cluster.
 //!
 //! ```text
 //! DIR/unfinished-restore/         the new directory
-//! DIR/unfinished-restore/MOVING   the names in it, written before the first is moved
-//! DIR/restore-downloads/          what was fetched from a bucket, for the next attempt
+//! DIR/unfinished-restore/MOVING   the list of its entries, written before the first is moved
+//! DIR/restore-downloads/          objects fetched from a bucket, kept for the next attempt
 //! ```
 //!
-//! The version file is moved last. Until then the next attempt removes all that this one has made, and nothing else.
+//! The version file is moved last. Until then, the next attempt removes everything that this one has created, and
+//! nothing else.
 
 use crate::datadir::directory::{self, Mode, VERSION_FILE};
 use crate::datadir::permissions;
@@ -22,12 +23,12 @@ const FOLDER: &str = "unfinished-restore";
 const MOVING_FILE: &str = "MOVING";
 pub(crate) const DOWNLOADS: &str = "restore-downloads";
 
-/// Whether an attempt is under way in a directory, or was interrupted.
+/// Returns whether a directory has an attempt that is in progress or was interrupted.
 pub(crate) fn is_there(dir: &Path) -> bool {
     dir.join(FOLDER).exists() && !dir.join(VERSION_FILE).exists()
 }
 
-/// For a server, before it touches anything.
+/// Fails if the directory has an unfinished attempt. A server calls this before it touches anything.
 pub(crate) fn refuse_start(dir: &Path) -> Result<()> {
     if is_there(dir) {
         let dir = dir.display();
@@ -39,7 +40,7 @@ pub(crate) fn refuse_start(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What an interrupted attempt has left does not count.
+/// Fails unless the directory is missing or empty, ignoring the remains of an interrupted attempt.
 pub(crate) fn check_empty(dir: &Path) -> Result<()> {
     let moved = moved_names(dir);
     let is_left_over = |name: &OsString| name == FOLDER || name == DOWNLOADS || moved.contains(name);
@@ -52,10 +53,10 @@ pub(crate) fn check_empty(dir: &Path) -> Result<()> {
     }
 }
 
-/// What an interrupted attempt has moved up.
+/// Returns the entries that an interrupted attempt has already moved into `dir`.
 fn moved_names(dir: &Path) -> Vec<OsString> {
     let folder = dir.join(FOLDER);
-    // Once the version has left, a server may have run here.
+    // Once the version file has been moved, a server may have run here.
     let listed =
         fs::read_to_string(folder.join(MOVING_FILE)).ok().filter(|_| folder.join(VERSION_FILE).exists());
     let listed = listed.unwrap_or_default();
@@ -70,17 +71,17 @@ fn names_in(dir: &Path) -> io::Result<Vec<OsString>> {
     fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name())).collect()
 }
 
-/// A target that this process has locked.
+/// A target directory that this process has locked, with its staging subdirectory.
 pub(crate) struct Staging {
     dir: PathBuf,
     folder: PathBuf,
     handle: File,
-    /// The file system may have no locks.
+    /// Whether the lock was acquired. The file system may not support locks.
     is_locked: bool,
 }
 
 impl Staging {
-    /// Makes the directory if it is missing.
+    /// Locks the target directory, creating it if it is missing.
     pub(crate) fn lock(dir: &Path) -> Result<Self> {
         let handle = permissions::create(dir).and_then(|()| File::open(dir))?;
         let is_locked = match handle.try_lock() {
@@ -90,10 +91,10 @@ impl Staging {
         Ok(Self { dir: dir.into(), folder: dir.join(FOLDER), handle, is_locked })
     }
 
-    /// Returns the folder to work in, which is empty.
+    /// Creates the empty staging subdirectory and returns its path.
     pub(crate) fn begin(&self) -> Result<PathBuf> {
         let failed = format!("could not make directory \"{}\"", self.folder.display());
-        // Without locks, a folder that is there may be in use.
+        // Without a lock, an existing staging directory may still be in use.
         if self.is_locked {
             check_empty(&self.dir)?;
             self.discard().context(&failed)?;
@@ -102,13 +103,13 @@ impl Staging {
         Ok(self.folder.clone())
     }
 
-    /// Removes what this or an earlier attempt has made, but for the downloads.
+    /// Removes everything that this or an earlier attempt has created, except the downloads.
     pub(crate) fn discard(&self) -> io::Result<()> {
         for name in moved_names(&self.dir) {
             fs::rename(self.dir.join(&name), self.folder.join(&name))?;
         }
         self.handle.sync_all()?;
-        // First, so that half of a folder is never moved up.
+        // Remove the list first, so that a partly deleted staging directory is never moved up.
         if fs::remove_file(self.folder.join(MOVING_FILE)).is_ok() {
             File::open(&self.folder)?.sync_all()?;
         }
@@ -116,14 +117,15 @@ impl Staging {
         if self.folder.exists() { fs::remove_dir_all(&self.folder) } else { Ok(()) }
     }
 
-    /// For an interrupted attempt that cannot be made again: its result is moved up if it is known to be whole.
+    /// Resolves an interrupted attempt that cannot be repeated: moves its result up if that is known to be complete,
+    /// and discards it otherwise.
     pub(crate) fn finish_or_discard(&self) -> io::Result<()> {
-        // Releases up to 0.4.0 wrote no list.
+        // Releases up to 0.4.0 did not write the list.
         let was_moving = self.folder.join(MOVING_FILE).exists() || check_empty(&self.dir).is_err();
         if was_moving && Mode::of(&self.folder).is_some() { self.move_up() } else { self.discard() }
     }
 
-    /// Makes the finished cluster in the folder the directory's.
+    /// Moves the finished cluster from the staging subdirectory into the target directory.
     pub(crate) fn move_up(&self) -> io::Result<()> {
         let (list, mut names) = (self.folder.join(MOVING_FILE), names_in(&self.folder)?);
         names.retain(|name| Path::new(name).file_stem().is_none_or(|stem| stem != MOVING_FILE));

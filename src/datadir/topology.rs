@@ -1,4 +1,5 @@
-//! What a directory is a part of. Commands ask here, and do not look for the files that say so.
+//! The topology of the cluster that a directory belongs to. Commands use this module instead of looking for the marker
+//! files themselves.
 
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::joining::Machine;
@@ -11,38 +12,40 @@ use redoubt_quic::MemberName;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-/// Makes a directory a standby's, and says which archive it follows. It is not PostgreSQL's `standby.signal`, which
-/// people make by hand: a promotion replaces whatever volume it finds.
+/// The file that marks a directory as a standby and names the archive that it follows. It is deliberately not
+/// PostgreSQL's `standby.signal`, which people create by hand, because a promotion replaces any volume that it finds.
 pub(crate) const PRIMARY_FILE: &str = "primary_archive";
 
 /// Where the members of a directory's cluster run.
 #[derive(Clone, Debug)]
 pub(crate) enum Topology {
-    /// The engine and six storage nodes in one process.
+    /// The engine and six storage nodes run in one process.
     Embedded,
-    /// A process for each member, all in this directory.
+    /// Each member runs as a separate process, all in this directory.
     Processes,
-    /// The directory is one member of a cluster on several machines.
+    /// The directory is one member of a multi-machine cluster.
     Machine(Machine),
-    /// It follows an archive, and gets a volume of this mode when it is promoted. It may have joined a cluster for that.
+    /// The directory follows an archive, and gets a volume of this mode when it is promoted. It may have joined a
+    /// multi-machine cluster for that purpose.
     Standby(Mode, Option<Machine>),
 }
 
-/// A cluster's directory. A command reads it once and passes it on, so that all its steps see the same members.
+/// A cluster's data directory. A command reads it once and passes it on, so that all its steps see the same members.
 pub(crate) struct DataDirectory {
     path: PathBuf,
     topology: Topology,
-    /// Read at the first use: on several machines it takes the metadata store, and some commands must work without that.
+    /// The cluster description, read on first use. In a multi-machine cluster that needs the metadata store, and some
+    /// commands must work without it.
     cluster: OnceLock<Cluster>,
 }
 
 impl DataDirectory {
-    /// Fails as [`Topology::of`] does.
+    /// Reads a data directory. Fails in the same cases as [`Topology::detect`].
     pub(crate) fn read(path: &Path) -> Result<Self> {
         Ok(Self { path: path.into(), topology: Topology::of(path)?, cluster: OnceLock::new() })
     }
 
-    /// As [`Topology::to_start`]: the directory may be unfinished.
+    /// Reads a data directory that may still be unfinished, like [`Topology::for_start`].
     pub(crate) fn to_start(path: &Path, mode: Mode) -> Result<Self> {
         Ok(Self { path: path.into(), topology: Topology::to_start(path, mode)?, cluster: OnceLock::new() })
     }
@@ -55,17 +58,17 @@ impl DataDirectory {
         &self.topology
     }
 
-    /// How its files are laid out.
+    /// Returns the mode that determines the directory's file layout.
     pub(crate) fn mode(&self) -> Mode {
         if self.machine().is_some() { Mode::Processes } else { self.topology.mode() }
     }
 
-    /// As [`Topology::machine`], so also for a standby.
+    /// Same as [`Topology::machine`], so it also covers a standby.
     pub(crate) fn machine(&self) -> Option<&Machine> {
         self.topology.machine()
     }
 
-    /// The cluster's metadata store.
+    /// Opens the cluster's metadata store.
     pub(crate) fn metadata(&self) -> Result<MirroredMetadata> {
         metadata::of(&self.path, self.machine())
     }
@@ -74,12 +77,14 @@ impl DataDirectory {
         matches!(self.topology, Topology::Standby(..))
     }
 
-    /// Which member of a cluster on several machines it is. A standby is none until it is promoted.
+    /// Returns the directory's description as a member of a multi-machine cluster. A standby is not a member until it
+    /// is promoted.
     pub(crate) fn member(&self) -> Option<&Machine> {
         if let Topology::Machine(machine) = &self.topology { Some(machine) } else { None }
     }
 
-    /// Where a member that runs here has its sockets. The writer's place is the same whichever instance has that role.
+    /// Returns the directory with the sockets of a local member. The writer's is the same whichever instance has that
+    /// role.
     pub(crate) fn home(&self, member: MemberName) -> PathBuf {
         match self.topology {
             Topology::Embedded => self.path.clone(),
@@ -87,7 +92,8 @@ impl DataDirectory {
         }
     }
 
-    /// The storage nodes, and how to reach them. Fails for an embedded cluster, whose nodes are no members.
+    /// Returns the description of the storage nodes and how to reach them. Fails for an embedded cluster, whose nodes
+    /// are not separate members.
     pub(crate) fn cluster(&self) -> Result<&Cluster> {
         if let Some(cluster) = self.cluster.get() {
             return Ok(cluster);
@@ -96,12 +102,13 @@ impl DataDirectory {
         Ok(self.cluster.get_or_init(|| cluster))
     }
 
-    /// The same, with the nodes that have joined since.
+    /// Like [`Self::cluster`], but re-reads the description, so that it includes the nodes that have joined since.
     pub(crate) fn current_cluster(&self) -> Result<Cluster> {
         Cluster::of(&self.path, self.machine().cloned())
     }
 
-    /// On several machines, the instances that have joined, whether they run or not. Elsewhere instances do not register.
+    /// Returns the instances that have joined a multi-machine cluster, whether or not they are running. In other
+    /// topologies instances do not register.
     pub(crate) fn registered_instances(&self) -> Result<Vec<u16>> {
         let Some(machine) = self.member() else { return Ok(Vec::new()) };
         let registry = Registry::read(&machine.store()?)?;
@@ -110,7 +117,7 @@ impl DataDirectory {
 }
 
 impl Topology {
-    /// Fails unless the directory holds a cluster of a format that this program reads.
+    /// Determines a directory's topology. Fails unless it contains a cluster in a format that this binary can read.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
         let mode = Mode::of(dir).unwrap_or_default();
         match directory::examine(dir, mode)? {
@@ -119,7 +126,7 @@ impl Topology {
         }
     }
 
-    /// What a start in `mode` runs. The directory may still have to be made.
+    /// Returns the topology that a start in `mode` would run. The directory need not exist yet.
     pub(crate) fn to_start(dir: &Path, mode: Mode) -> Result<Self> {
         Ok(match (Machine::read(dir)?, mode) {
             (machine, _) if dir.join(PRIMARY_FILE).exists() => Self::Standby(mode, machine),
@@ -129,7 +136,7 @@ impl Topology {
         })
     }
 
-    /// Which member the directory is, if it has joined a cluster on several machines.
+    /// Returns the directory's member description, if it has joined a multi-machine cluster.
     pub(crate) fn machine(&self) -> Option<&Machine> {
         match self {
             Self::Embedded | Self::Processes => None,
@@ -138,7 +145,7 @@ impl Topology {
         }
     }
 
-    /// How the directory's files are laid out.
+    /// Returns the mode that determines the directory's file layout.
     pub(crate) fn mode(&self) -> Mode {
         match self {
             Self::Embedded => Mode::Embedded,

@@ -1,4 +1,5 @@
-//! Commands that root runs on another user's directory run as that user. What they made as root, the server could not use.
+//! When root runs a command on another user's directory, the command switches to that user. The server could not use
+//! files that were created as root.
 
 use crate::error::{Context, Result};
 use rustix::process::{Gid, Uid, geteuid};
@@ -7,16 +8,17 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
-/// To be called while the process has one thread. Later threads inherit its user.
+/// If run by root, switches to the user that owns `dir`. Must be called while the process has only one thread; later
+/// threads inherit the user.
 pub(crate) fn become_owner_of(dir: &Path) -> Result<()> {
     let Some(found) = dir.metadata().ok().filter(|found| geteuid().is_root() && found.uid() != 0) else {
         return Ok(());
     };
-    // A server that root itself runs in a user's directory has root's files.
+    // If root itself runs the server in a user's directory, the files belong to root.
     if dir.join(super::directory::VERSION_FILE).metadata().is_ok_and(|version| version.uid() == 0) {
         return Ok(());
     }
-    // The keys may be for root's eyes only.
+    // Load the master keys first, because only root may be able to read them.
     let _reported_when_needed = redoubt_crypto::is_on().then(redoubt_crypto::MasterKeys::get);
     let (user, groups) = (Uid::from_raw(found.uid()), groups_of(found.uid()));
     let group = groups.first().copied().unwrap_or(Gid::from_raw(found.gid()));
@@ -27,7 +29,7 @@ pub(crate) fn become_owner_of(dir: &Path) -> Result<()> {
         .context(format!("could not become the owner of \"{}\"", dir.display()))
 }
 
-/// The primary group first; none for a user that the system does not list.
+/// Returns a user's groups, with the primary group first. Empty for a user that the system does not list.
 fn groups_of(user: u32) -> Vec<Gid> {
     let listed = Command::new("id").args(["-G", &user.to_string()]).output().map(|output| output.stdout);
     let listed = String::from_utf8(listed.unwrap_or_default()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What would keep an import from working, found without changing either server.
+//! Finds the problems that would make an import fail, without changing either server.
 
 use super::connection::Connection;
 use super::database::{self, Locale};
@@ -11,7 +11,7 @@ use redoubt_version::PostgresVersion;
 
 const OLDEST_SOURCE: u32 = 13;
 
-/// Tables and sequences that the role cannot read whole: their names as objects, and in SQL.
+/// Lists the tables and sequences that the role cannot read in full, each by its object name and its SQL name.
 pub(super) const UNREADABLE: &str = "
     SELECT concat_ws(' ', CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, nspname, relname), c.oid::regclass
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
@@ -20,7 +20,7 @@ pub(super) const UNREADABLE: &str = "
       AND NOT (has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
                AND (relkind = 'p' OR NOT row_security_active(c.oid)))";
 
-/// Each row is a problem for a new import.
+/// Queries that return one row for each problem on the source that blocks a new import.
 const SOURCE_PROBLEMS: &str = "
     SELECT 'the source needs wal_level = logical (on RDS, rds.logical_replication = 1)' WHERE current_setting('wal_level') <> 'logical';
     SELECT 'the source is a standby' WHERE pg_is_in_recovery();
@@ -44,11 +44,11 @@ const SOURCE_NOTES: &str = "
     FROM pg_partitioned_table, pg_opclass o WHERE partstrat = 'h' AND o.oid = ANY (partclass) AND opcname = 'enum_ops';
     SELECT 'money keeps its smallest units, so the target needs the lc_monetary of the source to show the same amounts' FROM pg_attribute WHERE atttypid = 'money'::regtype LIMIT 1";
 
-/// A line of the report.
+/// One line of the check's report.
 pub(crate) enum Finding {
     /// The import would fail.
     Problem(String),
-    /// It would succeed, but queries might answer differently.
+    /// The import would succeed, but queries might return different results.
     Warning(String),
     Note(String),
 }
@@ -69,7 +69,7 @@ impl std::fmt::Display for Finding {
     }
 }
 
-/// All findings, also those of the rehearsal.
+/// Runs all checks, including the dry run, and returns their findings.
 pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
     let mut source = Connection::source(options)?;
     let (mut target, exists) = database::connect(options)?;
@@ -105,7 +105,8 @@ pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// Versions, settings and privileges. `exists` says whether `target` is a session in the target database.
+/// Checks versions, settings and privileges. `exists` is whether the target database exists, so that `target` is
+/// connected to it.
 pub(super) fn prerequisites(
     options: &Options,
     source: &mut Connection,
@@ -166,7 +167,8 @@ pub(super) fn prerequisites(
     Ok(problems.into_iter().map(Finding::Problem).chain(notes.into_iter().map(Finding::Note)).collect())
 }
 
-/// Names the oldest version that has all of the source's SQL, unless the target is of that version.
+/// Recommends the oldest PostgreSQL version that supports all of the source's SQL, unless the target already has that
+/// version.
 fn version_advice(source: u32, target: u32) -> Option<String> {
     let fitting =
         PostgresVersion::ALL.map(PostgresVersion::major).into_iter().find(|major| *major >= source)?;
@@ -180,7 +182,7 @@ fn version_advice(source: u32, target: u32) -> Option<String> {
     ))
 }
 
-/// What is not copied, or not followed.
+/// Reports the contents of the database that will not be copied or replicated.
 pub(super) fn contents(
     source: &mut Connection,
     target: &mut Connection,

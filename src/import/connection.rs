@@ -1,4 +1,4 @@
-//! Sessions on the source and the target, and where their addresses and passwords come from.
+//! Connections to the source and the target, and the lookup of their addresses and passwords.
 
 use super::Options;
 use crate::error::{Error, Result};
@@ -11,7 +11,8 @@ use std::path::PathBuf;
 pub(crate) const SOURCE_PASSWORD: &str = "REDOUBT_SOURCE_PASSWORD";
 pub(crate) const TARGET_PASSWORD: &str = "REDOUBT_TARGET_PASSWORD";
 
-/// Variables that fill in the source's key words. Those that the client does not support are listed so that they are refused.
+/// The environment variables that supply the source's connection parameters. Those that the client does not support are
+/// listed so that they are rejected.
 pub(super) const SOURCE_VARIABLES: &[(&str, &str)] = &[
     (SOURCE_PASSWORD, "password"),
     ("PGPASSWORD", "password"),
@@ -32,10 +33,11 @@ pub(super) const SOURCE_VARIABLES: &[(&str, &str)] = &[
     ("PGSSLCRL", "sslcrl"),
 ];
 
-/// Both servers, pg_dump and the subscription write values and names alike, whatever a role or a database has set.
+/// Settings that make both servers, pg_dump and the subscription format values and names identically, whatever a role
+/// or a database has set.
 const TEXT_FORMS: &str = "-c bytea_output=hex -c lc_monetary=C -c standard_conforming_strings=on -c timezone=UTC \
                           -c quote_all_identifiers=off -c xmloption=content -c array_nulls=on";
-/// With `row_security` off, a policy that would hide rows is an error.
+/// The setup of every import session. With `row_security` off, a policy that would hide rows raises an error.
 const SESSION: &str =
     "SET default_transaction_read_only = off; SET default_transaction_isolation = 'read committed';
     SET row_security = off; SET client_min_messages = error; SET synchronous_commit = local;
@@ -43,20 +45,21 @@ const SESSION: &str =
         'transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')";
 const TARGET_SESSION: &str =
     "SET search_path = ''; SET check_function_bodies = off; SET session_replication_role = replica";
-/// Statements with passwords stay out of the log and the statistics.
+/// Keeps statements that contain passwords out of the server's log and statistics.
 const UNLOGGED: &str =
     "SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;
     SET pg_stat_statements.track_utility = off";
 
-/// A session whose errors say which server they come from.
+/// A connection to the source or the target. Its errors name the server that they come from.
 pub(super) struct Connection {
     remote: Remote,
     side: &'static str,
 }
 
-/// The parser's errors quote the text, so they are withheld if it may have a password.
+/// Parses a URI or a connection string. The parser's errors quote the text, so they are withheld if it may contain a
+/// password.
 pub(crate) fn parse(text: &str) -> Result<ConnectionInfo> {
-    // The rest of a password with a slash would pass for the port and the database, which messages show.
+    // The part of a password after a slash would be parsed as the port and the database name, which appear in messages.
     let uri = text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"));
     if let Some((login, _)) = uri.and_then(|uri| uri.split('?').next()?.rsplit_once('@'))
         && login.contains('/')
@@ -69,7 +72,7 @@ pub(crate) fn parse(text: &str) -> Result<ConnectionInfo> {
     })
 }
 
-/// Fills in what the command line has left out.
+/// Fills in the connection parameters that the command line has omitted.
 pub(crate) fn complete(
     mut source: ConnectionInfo,
     mut target: ConnectionInfo,
@@ -92,7 +95,7 @@ pub(crate) fn complete(
         let password = passwords.lines().find_map(|line| password_in(line, wanted));
         info.set_default("password", &password.unwrap_or_default());
         info.set("options", &format!("{} {TEXT_FORMS}", info.get("options").unwrap_or_default()));
-        // The cluster opens them too, from another working directory.
+        // Make the paths absolute, because the cluster also opens these files, from another working directory.
         for key in ["sslrootcert", "sslcert", "sslkey"] {
             if let Some(path) = info.get(key).map(std::path::absolute).transpose()? {
                 info.set(key, &path.to_string_lossy());
@@ -102,7 +105,7 @@ pub(crate) fn complete(
     Ok((source, target))
 }
 
-/// The SQLSTATE, if a server has reported the error.
+/// Returns the SQLSTATE, if the error was reported by a server.
 pub(super) fn state_of(error: &Error) -> Option<SqlState> {
     if let Error::Engine(error) = error.cause() { Some(error.code()) } else { None }
 }
@@ -112,7 +115,7 @@ impl Connection {
         Self::open(options.sides()[0], &options.source, &[])
     }
 
-    /// It also takes the commands of the replication protocol.
+    /// Opens a connection to the source that also accepts replication protocol commands.
     pub(super) fn replication(options: &Options) -> Result<Self> {
         Self::open(options.sides()[0], &options.source, &[("replication", "database")])
     }
@@ -126,7 +129,8 @@ impl Connection {
         postgres.run(TARGET_SESSION).map(|()| postgres)
     }
 
-    /// A session whose `reset_val` of each setting is the server's.
+    /// Opens a connection without the import's formatting options, so that each setting's `reset_val` is the server's
+    /// own.
     pub(super) fn with_own_settings(side: &'static str, info: &ConnectionInfo) -> Result<Self> {
         let mut plain = info.clone();
         plain.set("options", info.get("options").unwrap_or_default().trim_end_matches(TEXT_FORMS));
@@ -135,7 +139,7 @@ impl Connection {
 
     pub(super) fn target_at(info: &ConnectionInfo) -> Result<Self> {
         let mut target = Self::open("target", info, &[])?;
-        // The database's settings, which are imported too, may name a role.
+        // The database's settings, which are imported too, may set a role.
         if target.holds("current_user <> session_user AND NOT current_setting('is_superuser')::bool")? {
             target = Self::open("target", info, &[("role", "none")])?;
         }
@@ -159,12 +163,13 @@ impl Connection {
         self.remote.major_version
     }
 
-    /// Whether the target's cluster has a behavior.
+    /// Returns whether the server's major version has a behavior.
     pub(super) fn has(&self, behavior: Behavior) -> bool {
         self.major_version() >= behavior.since()
     }
 
-    /// Whether its subscriptions keep their errors and take settings. Those of PostgreSQL and of older clusters do not.
+    /// Returns whether the server's subscriptions record their errors and accept settings. Those of PostgreSQL and of
+    /// older clusters do not.
     pub(super) fn has_subscription_extras(&mut self) -> Result<bool> {
         self.holds("to_regproc('pg_catalog.redoubt_subscription_errors') IS NOT NULL")
     }
@@ -177,7 +182,7 @@ impl Connection {
         self.with(|remote| remote.query(sql).map(drop))
     }
 
-    /// NULL is the empty string.
+    /// Runs a query and returns its rows as text, with NULL as the empty string.
     pub(super) fn rows<const N: usize>(&mut self, sql: &str) -> Result<Vec<[String; N]>> {
         self.with(|remote| remote.query(sql)?.texts())
     }
@@ -194,12 +199,12 @@ impl Connection {
         Ok(self.row(&format!("SELECT {condition}"))? == ["t"])
     }
 
-    /// Runs statements under a savepoint, and gives their error.
+    /// Runs statements under a savepoint, and returns their error, if any.
     pub(super) fn attempt(&mut self, sql: &str) -> Result<Option<Error>> {
         self.savepoint(|server| server.run(sql)).map(Result::err)
     }
 
-    /// The transaction goes on after the inner error.
+    /// Runs `work` under a savepoint. The transaction can continue after an error in the inner result.
     pub(super) fn savepoint<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<Result<T>> {
         self.run("SAVEPOINT attempt")?;
         let result = work(self);
@@ -207,7 +212,7 @@ impl Connection {
         Ok(result)
     }
 
-    /// Keeps ordinary event triggers from firing in this session, if the role may.
+    /// Prevents ordinary event triggers from firing in this session, if the role has permission.
     pub(super) fn silence_triggers(&mut self) -> Result<()> {
         self.run_if_permitted("SET session_replication_role = replica")
     }
@@ -227,7 +232,7 @@ impl Connection {
     }
 }
 
-/// A number that a server has sent.
+/// Parses a number returned by a server.
 pub(super) fn number<T: std::str::FromStr>(text: &str) -> Result<T> {
     text.parse().map_err(|_| violation().into())
 }
@@ -238,7 +243,7 @@ fn described(side: &str, error: &PgError) -> Error {
     PgError::new(error.code(), message).into()
 }
 
-/// As libpq does, this passes over a file that others may read.
+/// Reads the password file. Like libpq, ignores a file that other users can access.
 fn password_file() -> Option<String> {
     let named = std::env::var_os("PGPASSFILE").map(PathBuf::from);
     let path = named.or_else(|| Some(std::env::home_dir()?.join(".pgpass")))?;
@@ -249,7 +254,7 @@ fn password_file() -> Option<String> {
     std::fs::read_to_string(path).ok()
 }
 
-/// The password of a line of the password file, if its host, port, database and user match.
+/// Returns the password in a line of the password file, if the line's host, port, database and user match.
 fn password_in(line: &str, wanted: [&str; 4]) -> Option<String> {
     let (mut fields, mut chars) = (vec![String::new()], line.chars());
     while let Some(c) = chars.next() {

@@ -1,4 +1,5 @@
-//! The end of an import: bringing over what replication leaves out, and proving that both sides hold the same.
+//! The cutover at the end of an import: copies what logical replication leaves out, and verifies that both databases
+//! have the same contents.
 
 use super::connection::{Connection, state_of};
 use super::journal::{self, Phase};
@@ -13,17 +14,17 @@ use redoubt_error::code;
 use redoubt_functions::quote_literal;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The source database's open and prepared transactions that have changed something. Any role may see these columns.
-/// Autovacuum's workers have no user.
+/// Lists the source database's open and prepared transactions that have written something. Any role can read these
+/// columns. Autovacuum workers are excluded because they have no user.
 const WRITERS: &str = "
     SELECT backend_xid::text, 'process ' || pid FROM pg_stat_activity
     WHERE datname = current_database() AND backend_xid IS NOT NULL AND usesysid IS NOT NULL
     UNION ALL SELECT transaction::text, 'prepared transaction ' || gid FROM pg_prepared_xacts WHERE database = current_database()";
 const SNAPSHOT: &str = "SELECT pg_current_snapshot()";
-/// How often the source is read again, because something has committed during the reading before.
+/// How many times the source is re-read because a transaction committed during the previous read.
 const MAX_REREADS: usize = 2;
 const SEQUENCES_PER_QUERY: usize = 256;
-/// Statements that drop and create the foreign keys between partitioned tables.
+/// Generates the statements that drop and re-create the foreign keys between partitioned tables.
 const PARTITIONED_KEYS: &str = "
     SELECT format('ALTER TABLE %s DROP CONSTRAINT %I;', conrelid::regclass, conname),
         format('ALTER TABLE %s ADD CONSTRAINT %I %s; COMMENT ON CONSTRAINT %2$I ON %1$s IS %4$L;',
@@ -31,7 +32,7 @@ const PARTITIONED_KEYS: &str = "
     FROM pg_constraint WHERE contype = 'f' AND conparentid = 0
       AND ARRAY[conrelid, confrelid] <@ ARRAY(SELECT partrelid FROM pg_partitioned_table)";
 
-/// What was read from both servers and found to be the same.
+/// A summary of the data that was read from both servers and found to be identical.
 pub(crate) struct Verified {
     tables: usize,
     rows: u64,
@@ -40,13 +41,13 @@ pub(crate) struct Verified {
     report: Report,
 }
 
-/// What the target holds, and the source must still hold.
+/// The verified contents of the target, which the source must still match.
 pub(super) struct Compared {
-    /// The source's, from before it was compared. While it stays the same, nothing has committed.
+    /// The source's snapshot from before the comparison. As long as it stays the same, no transaction has committed.
     snapshot: Option<[String; 1]>,
     checksums: Vec<Checksum>,
     large_objects: LargeObjects,
-    /// Name, last value, and whether that has been handed out.
+    /// Each sequence's name, `last_value` and `is_called`.
     sequences: Vec<[String; 3]>,
 }
 
@@ -78,7 +79,7 @@ impl std::fmt::Display for Verified {
 }
 
 impl Import<'_> {
-    /// If it fails, the target goes on following.
+    /// Performs the cutover. If it fails, the target continues to replicate from the source.
     pub(super) fn cut_over(&mut self, schema: &Schema, tables: &[Table]) -> Result<Compared> {
         self.wait_for_writers()?;
         self.catch_up(schema, tables)?;
@@ -90,7 +91,8 @@ impl Import<'_> {
         })
     }
 
-    /// Only for those that are open now, so that it ends on a busy source too.
+    /// Waits for the source's currently open write transactions. Later ones are ignored, so that the wait ends on a
+    /// busy source too.
     pub(super) fn wait_for_writers(&mut self) -> Result<()> {
         let open: Vec<[String; 2]> = self.source.rows(WRITERS)?;
         open.iter()
@@ -141,8 +143,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// A partition whose rows refer to those of another new one waits for that. If they refer to each other, the foreign
-    /// keys are made anew, which reads the whole tables.
+    /// Attaches new partitions. One whose rows reference another new partition is attached after that one. If they
+    /// reference each other, the foreign keys are dropped and re-created, which scans the whole tables.
     fn attach(&mut self, mut entries: Vec<&Entry>) -> Result<()> {
         loop {
             let mut postponed = Vec::new();
@@ -168,7 +170,7 @@ impl Import<'_> {
         self.try_to_load(&creating)?
     }
 
-    /// After a cutover was interrupted while cleaning up.
+    /// Resumes a cutover that was interrupted during cleanup.
     pub(super) fn resume_cutover(&mut self, schema: &Schema) -> Result<Compared> {
         schema.check_unchanged(&self.journal)?;
         let compared = match schema.pending(&self.journal, ..Stage::EventTrigger).first() {
@@ -180,7 +182,7 @@ impl Import<'_> {
         })
     }
 
-    /// Either side may have been put to use since the cutover, so nothing is copied.
+    /// Compares both databases again. Nothing is copied, because either may have been written to since the cutover.
     pub(super) fn verify_again(&mut self, schema: &Schema) -> Result<Compared> {
         let tables = tables::list(&mut self.source, schema)?;
         let tables = Vec::from_iter(&tables);
@@ -203,7 +205,8 @@ impl Import<'_> {
         }
     }
 
-    /// The checksums, which both sides have.
+    /// Compares the tables, re-copying those that differ where that is allowed. Returns the checksums, which then match
+    /// on both servers.
     fn equalize_tables(&mut self, tables: &[&Table]) -> Result<Vec<Checksum>> {
         let (recopies, [from, to]) = (self.options.recopies, self.options.sides());
         let mut pairs = self.compare(tables)?;
@@ -239,7 +242,7 @@ impl Import<'_> {
         Err(refusal(&reason, lines))
     }
 
-    /// The source's and the target's checksum of each table.
+    /// Returns the source's and the target's checksum of each table.
     pub(super) fn compare(&self, tables: &[&Table]) -> Result<Vec<[Checksum; 2]>> {
         jobs::run(
             self.options,
@@ -291,7 +294,8 @@ impl Import<'_> {
         Ok(values)
     }
 
-    /// Those that are populated on the source, in the dump's order and under their owners' settings. Gives those that fail.
+    /// Refreshes the materialized views that are populated on the source, in dump order and with their owners'
+    /// settings. Returns those that fail.
     pub(super) fn refresh_views(&mut self, schema: &Schema) -> Result<Vec<(String, Error)>> {
         let views = self.source.rows(&format!(
             "SELECT oid::regclass, relowner FROM unnest({}) WITH ORDINALITY v (oid, at) JOIN pg_class USING (oid) WHERE relispopulated ORDER BY at",
@@ -304,7 +308,7 @@ impl Import<'_> {
         }
         self.target.run("SET LOCAL row_security = on")?;
         if self.options.is_reversed {
-            // No view may be filled from the old rows of another.
+            // Empty all views first, so that none is filled from the stale rows of another.
             for [view, _] in &views {
                 self.environment
                     .evaluate(&mut self.target, &format!("REFRESH MATERIALIZED VIEW {view} WITH NO DATA"))?;
@@ -315,7 +319,7 @@ impl Import<'_> {
             let sql = format!("REFRESH MATERIALIZED VIEW {view}; ANALYZE {view}");
             match self.target.savepoint(|target| environments[&owner].evaluate(target, &sql))?.err() {
                 None => postponed = 0,
-                // It reads one that is not populated yet, for example through a function.
+                // The view reads another that is not populated yet, for example through a function.
                 Some(error)
                     if state_of(&error) == Some(code::OBJECT_NOT_IN_PREREQUISITE_STATE)
                         && postponed < queue.len() =>
@@ -329,7 +333,7 @@ impl Import<'_> {
         self.target.run("SET LOCAL row_security = off").map(|()| failed)
     }
 
-    /// What has happened on the source since it was compared, if anything.
+    /// Describes a change on the source since it was compared, or returns `None` if there is none.
     fn change_since(
         &mut self,
         compared: &Compared,
@@ -339,7 +343,7 @@ impl Import<'_> {
         let mut seen = compared.snapshot.clone();
         for rereads in 0..=MAX_REREADS {
             let current = Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)?;
-            // The dump lacks what the role cannot read.
+            // The dump omits the relations that the role cannot read.
             let unreadable = self.source.rows(check::UNREADABLE)?;
             if current.definitions() != schema.definitions()
                 || unreadable.iter().any(|[name, _]| !schema.excluded.contains(name))
@@ -353,7 +357,7 @@ impl Import<'_> {
             if snapshot == seen {
                 break;
             }
-            // The commits may have been autovacuum's, or in another database.
+            // The commits may have come from autovacuum, or from another database.
             if rereads == MAX_REREADS {
                 tracing::warn!(
                     "the source's server keeps committing, perhaps in other databases; a write during the last reading would be missed"
@@ -375,7 +379,7 @@ impl Import<'_> {
     }
 }
 
-/// A new partition needs its own indexes first, or attaching it would create them.
+/// Sorts indexes first. A new partition needs its own indexes before it is attached, or attaching it would create them.
 pub(super) fn order_late_entries(entries: &mut [&Entry]) {
     entries.sort_by_key(|entry| entry.stage != Stage::Index);
 }

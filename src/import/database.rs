@@ -7,7 +7,7 @@ use redoubt_commands::remote::quoted;
 use redoubt_functions::quote_literal;
 use redoubt_version::Behavior;
 
-/// A database's locale, as the target spells it.
+/// A database's locale, with the locale names that the target uses.
 #[derive(PartialEq)]
 pub(super) enum Locale {
     Libc { collate: String, ctype: String },
@@ -15,7 +15,7 @@ pub(super) enum Locale {
     Builtin(String),
 }
 
-/// A session in the target database and true, or in `template1` and false if there is no such database.
+/// Connects to the target database, or to `template1` if it does not exist. Also returns whether it exists.
 pub(super) fn connect(options: &Options) -> Result<(Connection, bool)> {
     Connection::target(options).map(|target| (target, true)).or_else(|error| {
         let mut info = options.target.clone();
@@ -42,7 +42,8 @@ pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Co
 }
 
 impl Locale {
-    /// The columns of `pg_database` differ between versions.
+    /// Reads the current database's locale. The query uses JSON because the columns of `pg_database` differ between
+    /// versions.
     pub(super) fn of(server: &mut Connection) -> Result<Locale> {
         let [provider, locale, collate, ctype, rules] = server.row(
             "SELECT j ->> 'datlocprovider', coalesce(j ->> 'datlocale', j ->> 'daticulocale'), datcollate, datctype,
@@ -60,7 +61,7 @@ impl Locale {
         })
     }
 
-    /// The nearest that the target's version has.
+    /// Returns the closest locale that the target's version supports.
     pub(super) fn fitted_to(self, target: &Connection) -> Locale {
         match self {
             _ if target.has(Behavior::ExtendedCollations) => self,
@@ -73,7 +74,7 @@ impl Locale {
         }
     }
 
-    /// Whether it sorts otherwise than by code point.
+    /// Returns whether the locale sorts text in an order other than by code point.
     pub(super) fn has_language(&self) -> bool {
         match self {
             Locale::Libc { collate, .. } => collate.contains('_'),
@@ -82,7 +83,7 @@ impl Locale {
         }
     }
 
-    /// For CREATE DATABASE.
+    /// Returns the locale options for CREATE DATABASE.
     pub(super) fn clause(&self) -> String {
         match self {
             Locale::Icu { locale, .. } => format!(
@@ -99,7 +100,7 @@ impl Locale {
         }
     }
 
-    /// A statement that needs this locale and, unlike CREATE DATABASE, can be rolled back.
+    /// Returns SQL that tests this locale by creating a collation, which, unlike CREATE DATABASE, can be rolled back.
     pub(super) fn rehearsal(&self) -> String {
         let (provider, locale) = match self {
             Locale::Icu { locale, .. } => ("icu", locale),

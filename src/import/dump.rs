@@ -1,7 +1,7 @@
-//! Running pg_dump, and reading the table of contents of its custom format.
+//! Runs pg_dump, and parses the table of contents of its custom format.
 //!
-//! That format gives each object's statements and dependencies separately. In a plain dump, a function's body could pass
-//! for the beginning of another object.
+//! That format lists each object's statements and dependencies separately. In a plain dump, a function's body could be
+//! mistaken for the start of another object.
 
 use super::Options;
 use super::connection::{SOURCE_VARIABLES, TARGET_PASSWORD};
@@ -9,18 +9,18 @@ use crate::error::{Context, Error, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Earlier versions write dumps for servers in which everyone may create in `public`.
+/// The oldest usable pg_dump. Earlier versions write dumps that assume everyone may create objects in `public`.
 const OLDEST_PG_DUMP: u32 = 15;
 pub(super) const NEWEST_VERSION: u32 = 18;
 const POST_DATA: i64 = 4;
 
-/// An entry of the table of contents.
+/// An entry in a dump's table of contents.
 pub(super) struct TocEntry {
     pub id: i64,
-    /// On the source; 0 for comments and privileges.
+    /// The object's OID on the source; 0 for comments and privileges.
     pub oid: u32,
     pub tag: String,
-    /// Such as `TABLE` or `FK CONSTRAINT`.
+    /// The object type, such as `TABLE` or `FK CONSTRAINT`.
     pub kind: String,
     pub is_post_data: bool,
     pub create: String,
@@ -30,7 +30,8 @@ pub(super) struct TocEntry {
     pub dependencies: Vec<i64>,
 }
 
-/// The source's schema without the tables in `omitted`, in an order in which it can be created.
+/// Dumps the source's schema, without the tables in `omitted`. The entries are in an order in which they can be
+/// created.
 pub(super) fn read(options: &Options, source_version: u32, omitted: &[String]) -> Result<Vec<TocEntry>> {
     let (mut command, mut info) =
         (Command::new(find_program(options, source_version)?), options.source.clone());
@@ -74,7 +75,7 @@ fn version_of(program: &Path) -> Option<u32> {
     text.split(|c: char| !c.is_ascii_digit()).find_map(|digits| digits.parse().ok())
 }
 
-/// Reads archives of the versions 1.14 to 1.16. Its methods give nothing if the bytes are not what they should be.
+/// Parses pg_dump archives of versions 1.14 to 1.16. Its methods return `None` on malformed input.
 struct Reader<'a>(&'a [u8]);
 
 impl Reader<'_> {
@@ -116,7 +117,7 @@ impl Reader<'_> {
         Some(if *sign == 0 { magnitude } else { -magnitude })
     }
 
-    /// An absent string has a negative length, and is read as empty.
+    /// Reads a string. A null string has a negative length, and is read as empty.
     fn text(&mut self) -> Option<String> {
         let length = usize::try_from(self.integer()?).unwrap_or(0);
         String::from_utf8(self.bytes(length)?.to_vec()).ok()

@@ -1,4 +1,4 @@
-//! Work on several tables at once, and the locks that keep two runs apart.
+//! Parallel work on several tables, and the locks that keep two runs of the command from overlapping.
 
 use super::Options;
 use super::connection::Connection;
@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-/// Keys of advisory locks on the target: a run holds the first, and its jobs share the second.
+/// The keys of two advisory locks on the target: a run holds the first exclusively, and its jobs share the second.
 const RUN_LOCK: &str = "1919183988, 1";
 const JOB_LOCK: &str = "1919183988, 2";
 const REDRAW: Duration = Duration::from_millis(100);
 
-/// A thread with a session on each server.
+/// A worker thread with a connection to each server.
 pub(super) struct Job<'a> {
     pub source: Connection,
     pub target: Connection,
@@ -23,12 +23,12 @@ pub(super) struct Job<'a> {
 /// A job's share of the progress bar.
 pub(super) struct Progress<'a> {
     done: &'a AtomicU64,
-    /// Of the current item's weight.
+    /// The part of the current item's weight that has not been reported yet.
     left: u64,
 }
 
 impl Progress<'_> {
-    /// Moves the progress bar, at most to the end of the current item.
+    /// Advances the progress bar, at most to the end of the current item.
     pub(super) fn advance(&mut self, weight: u64) {
         let step = weight.min(self.left);
         self.left -= step;
@@ -36,7 +36,7 @@ impl Progress<'_> {
     }
 }
 
-/// Also waits for the sessions of a killed run, one of which may still be committing.
+/// Takes the run lock. Also waits for the job sessions of a killed run, one of which may still be committing.
 pub(super) fn lock_out_other_runs(target: &mut Connection) -> Result<()> {
     if !target.holds(&format!("pg_try_advisory_lock({RUN_LOCK})"))? {
         tracing::info!("waiting for another run of this command");
@@ -45,7 +45,8 @@ pub(super) fn lock_out_other_runs(target: &mut Connection) -> Result<()> {
     target.run(&format!("SELECT pg_advisory_xact_lock({JOB_LOCK})"))
 }
 
-/// Does `work` for each item and gives the results in the items' order. After a failure no further item is begun.
+/// Runs `work` on each item in parallel, and returns the results in item order. After a failure, no further item is
+/// started.
 pub(super) fn run<I: Sync, T: Send>(
     options: &Options,
     label: &str,

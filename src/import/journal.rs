@@ -1,43 +1,44 @@
-//! What an import has done: a table in the target database, written in the same transactions as the work.
+//! The record of an import's progress: a table in the target database, written in the same transactions as the work
+//! itself.
 
 use super::connection::Connection;
 use crate::error::Result;
 use redoubt_functions::quote_literal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of the slot, the publications and the subscription.
+/// The name prefix of the slot, the publications and the subscription.
 pub(super) const NAME_PREFIX: &str = "redoubt_import_";
 pub(super) const DROP: &str = "DROP TABLE redoubt_import.journal; DROP SCHEMA redoubt_import";
 
-/// The kinds of rows. Their names, and those of the phases, are stored.
+/// The kind of a journal row. The variant names, and those of [`Phase`], are stored in the table.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Record {
     Source,
     Slot,
     Phase,
     Excluded,
-    /// So that a later run accepts the name of a dropped object.
+    /// An object named with `--assume`, recorded so that a later run accepts the name even if the object was dropped.
     Assumed,
-    /// An object, with the digest of its definition.
+    /// An object that was created, with the digest of its definition.
     Created,
     Copied,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Phase {
-    /// There is no journal.
+    /// The import has not started, so there is no journal.
     New,
     Copying,
     Following,
-    /// Only the cleaning up is left.
+    /// The cutover has verified the data, and only the cleanup is left.
     Verified,
 }
 
-/// Digests by kind and name. Overloaded operators share a name.
+/// The journal's digests, by row kind and name. A name can have several, because overloaded operators share a name.
 #[derive(Clone, Default)]
 pub(super) struct Journal(BTreeMap<String, BTreeMap<String, Vec<String>>>);
 
-/// The statement that adds a row.
+/// Returns the statement that adds a row.
 pub(super) fn insert(kind: Record, name: &str, digest: &str) -> String {
     format!("INSERT INTO redoubt_import.journal VALUES ('{kind:?}', {}, '{digest}');", quote_literal(name))
 }
@@ -50,7 +51,7 @@ pub(super) fn reach(phase: Phase) -> String {
     insert(Record::Phase, &format!("{phase:?}"), "")
 }
 
-/// Whether this or another import has given the name to a schema or a publication on the source.
+/// Returns whether this is a name that this or another import has given to a schema or a publication on the source.
 pub(super) fn is_generated_name(name: &str) -> bool {
     let digits = name.strip_suffix("_inserts").unwrap_or(name).strip_prefix(NAME_PREFIX);
     digits.is_some_and(|digits| digits.len() == 16 && digits.bytes().all(|byte| byte.is_ascii_hexdigit()))
@@ -67,7 +68,8 @@ impl Journal {
         Ok(journal)
     }
 
-    /// For the opposite direction, which stores none. `slot` is the digits of the name.
+    /// Creates an in-memory journal for reverse replication, which does not store one. `slot` is the hexadecimal part
+    /// of the slot's name.
     pub(super) fn in_memory(slot: &str, excluded: &BTreeSet<String>) -> Journal {
         let mut journal = Journal::default();
         for (kind, name) in
@@ -78,7 +80,7 @@ impl Journal {
         journal
     }
 
-    /// The slot's name is durable before the slot exists, so no slot is ever forgotten.
+    /// Creates the journal. The slot's name is made durable before the slot exists, so no slot is ever leaked.
     pub(super) fn create(target: &mut Connection, source: &str) -> Result<Journal> {
         let slot = format!("{:016x}", getrandom::u64()?);
         let rows =
@@ -90,7 +92,7 @@ impl Journal {
         Journal::read(target)
     }
 
-    /// Here only, for a rehearsal.
+    /// Removes a row from this in-memory copy only, for a dry run.
     pub(super) fn forget(&mut self, kind: Record, name: &str) {
         self.0.entry(format!("{kind:?}")).or_default().remove(name);
     }
@@ -112,7 +114,7 @@ impl Journal {
         [Phase::Verified, Phase::Following, Phase::Copying].into_iter().find(is_reached).unwrap_or(Phase::New)
     }
 
-    /// Also the subscription's name. It needs no quoting.
+    /// Returns the name of the slot, which is also the subscription's name. It needs no quoting.
     pub(super) fn slot(&self) -> String {
         let digits = self.names(Record::Slot).flat_map(|name| name.chars()).filter(char::is_ascii_hexdigit);
         NAME_PREFIX.chars().chain(digits).collect()

@@ -1,4 +1,4 @@
-//! Large objects. Logical replication leaves them out, so those that differ are copied again.
+//! Copies large objects. Logical replication does not cover them, so those that differ are copied again.
 
 use super::connection::{Connection, number, state_of};
 use super::{Options, jobs};
@@ -10,17 +10,17 @@ use std::collections::BTreeMap;
 const CHUNK_BYTES: usize = 1 << 20;
 const OBJECTS_PER_COMMIT: usize = 64;
 
-/// The same on both servers if the object is.
+/// A fingerprint of a large object. It is equal on both servers if the objects are equal.
 #[derive(PartialEq)]
 pub(super) struct LargeObject {
     properties: String,
-    /// One for each chunk.
+    /// The digest of each chunk.
     digests: Vec<String>,
 }
 
 pub(super) type LargeObjects = BTreeMap<u32, LargeObject>;
 
-/// Reads all objects in one snapshot.
+/// Returns the fingerprints of all large objects, read in one snapshot.
 pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
     let chunk = |oid: &str, index: usize| {
         let (start, end) = (index * CHUNK_BYTES, (index + 1) * CHUNK_BYTES);
@@ -44,12 +44,12 @@ pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
     })
 }
 
-/// Copies while the source is in use, so that less is left for the cutover.
+/// Copies the large objects while the source is still in use, so that less is left for the cutover.
 pub(super) fn copy_ahead(options: &Options, source: &mut Connection) -> Result<()> {
     synchronize(options, &list(source)?).map(drop)
 }
 
-/// Replaces the target's objects that differ from the source's `wanted`. Says whether there were any.
+/// Replaces the target's large objects that differ from the source's, given in `wanted`. Returns whether any differed.
 pub(super) fn synchronize(options: &Options, wanted: &LargeObjects) -> Result<bool> {
     let present = list(&mut Connection::target(options)?)?;
     let all = wanted.keys().chain(present.keys().filter(|oid| !wanted.contains_key(oid)));
@@ -80,7 +80,7 @@ fn copy(job: &mut jobs::Job<'_>, oid: u32, object: &LargeObject) -> Result<()> {
     job.target.run(&format!("SELECT lo_create({oid}); {}", object.properties))?;
     for start in (0..object.digests.len()).map(|index| index * CHUNK_BYTES) {
         let [bytes] = match job.source.row(&format!("SELECT lo_get({oid}, {start}, {CHUNK_BYTES})")) {
-            // It was unlinked meanwhile, which the next comparison finds.
+            // The object was unlinked in the meantime, which the next comparison detects.
             Err(error) if state_of(&error) == Some(code::UNDEFINED_OBJECT) => break,
             other => other?,
         };
@@ -89,9 +89,9 @@ fn copy(job: &mut jobs::Job<'_>, oid: u32, object: &LargeObject) -> Result<()> {
     Ok(())
 }
 
-/// An expression for the statements that give the new object `m` its owner, comment and privileges.
+/// Returns a SQL expression that builds the statements to set the owner, comment and privileges of large object `m`.
 fn properties() -> String {
-    // All names are quoted, because the servers' key words differ.
+    // All names are quoted, because the two servers have different keywords.
     let role = |oid| format!(r#"'"' || replace(pg_get_userbyid({oid}), '"', '""') || '"'"#);
     let [owner, grantor, grantee] = ["lomowner", "grantor", "grantee"].map(role);
     format!(

@@ -1,4 +1,5 @@
-//! The order of text: which of glibc's the source has, and whether the target sorts its values alike.
+//! Collation order: detects which glibc collation version the source uses, and checks that the target sorts the
+//! source's values the same way.
 
 use super::check::Finding;
 use super::connection::Connection;
@@ -8,18 +9,19 @@ use redoubt_functions::collation::Version;
 use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 
-/// The collations of users' columns that do not sort by code point, apart from the database's own.
+/// Lists the collations of user columns that do not sort by code point, other than the database's default.
 const NAMED_COLLATIONS: &str = "
     SELECT o.oid, o.oid::regcollation, CASE collprovider WHEN 'i' THEN 'icu' ELSE 'libc' END,
         coalesce(j ->> 'colllocale', j ->> 'colliculocale', collcollate)
     FROM pg_collation o, to_jsonb(o) j
     WHERE collisdeterministic AND (collprovider = 'i' OR collprovider = 'c' AND strpos(collcollate, '_') > 0)
       AND o.oid IN (SELECT attcollation FROM pg_attribute WHERE attrelid >= 16384)";
-/// For each collation: the columns of the largest tables, and the values of each.
+/// The sample size for each collation: the number of columns, largest tables first, and the number of values per
+/// column.
 const SAMPLED_COLUMNS: usize = 100;
 const SAMPLED_VALUES: usize = 200;
 
-/// The order of a database's `libc` collations, if it can be told.
+/// Returns the glibc version whose order a database's `libc` collations use, if it can be determined.
 pub(super) fn of(server: &mut Connection) -> Result<Option<Version>> {
     let [version, of_others] = server.row(
         "SELECT to_jsonb(d) ->> 'datcollversion',
@@ -36,7 +38,7 @@ pub(super) fn of(server: &mut Connection) -> Result<Option<Version>> {
     Ok(Version::of_server(&of_others))
 }
 
-/// Gives the source's order to the databases and collations that this session of the target creates.
+/// Makes the databases and collations that this target session creates use the source's collation version.
 pub(super) fn adopt(source: &mut Connection, target: &mut Connection) -> Result<()> {
     let Some(version) = of(source)? else { return Ok(()) };
     target.run(&format!(
@@ -45,8 +47,8 @@ pub(super) fn adopt(source: &mut Connection, target: &mut Connection) -> Result<
     ))
 }
 
-/// A warning for each collation under which the servers sort a sample of the source's values differently. `exists` says
-/// whether `target` is a session in the target database.
+/// Returns a warning for each collation under which the two servers sort a sample of the source's values differently.
+/// `exists` is whether `target` is connected to the target database.
 pub(super) fn compare(
     source: &mut Connection,
     target: &mut Connection,
@@ -55,7 +57,7 @@ pub(super) fn compare(
     if !exists {
         adopt(source, target)?;
     }
-    // Each with its OID and name on the source, and with what makes and names it on the target.
+    // For each collation: its OID and name on the source, and the SQL that creates it and its name on the target.
     let mut collations = Vec::new();
     let (own, default) = (Locale::of(source)?, "\"default\"".to_owned());
     if !exists && own.has_language() {
@@ -79,7 +81,7 @@ pub(super) fn compare(
         target.run("BEGIN")?;
         let found = target.run(&made).and_then(|()| sorted(target, &values, on_target));
         target.run("ROLLBACK")?;
-        // The rehearsal reports a collation that the target cannot make.
+        // The dry run reports any collation that the target cannot create.
         let Ok(found) = found else { continue };
         if let Some((first, second)) = expected.iter().zip(&found).find(|(a, b)| a != b) {
             findings.push(Finding::Warning(format!(
@@ -92,7 +94,7 @@ pub(super) fn compare(
     Ok(findings)
 }
 
-/// Values of the columns with a collation, from about ten pages of each table.
+/// Samples the values of the columns that use a collation, from about ten pages of each table.
 fn sample(source: &mut Connection, collation: &str) -> Result<BTreeSet<String>> {
     let columns = source.rows(&format!(
         "SELECT c.oid::regclass, quote_ident(attname), 1000.0 / greatest(relpages, 10)
@@ -107,7 +109,7 @@ fn sample(source: &mut Connection, collation: &str) -> Result<BTreeSet<String>> 
             "SELECT left({column}::text, 200) FROM ONLY {table} TABLESAMPLE SYSTEM ({percent})
              WHERE {column} IS NOT NULL LIMIT {SAMPLED_VALUES}"
         ));
-        // Other checks report a table that cannot be read.
+        // Other checks report any table that cannot be read.
         values.extend(read.unwrap_or_default());
     }
     Ok(values)

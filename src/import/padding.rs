@@ -1,16 +1,16 @@
-//! Comparing `char(n)` with a server that counts its length in bytes, and so pads it differently.
+//! Compares `char(n)` values with a server that counts their length in bytes, and so pads them differently.
 
 use super::connection::Connection;
 use crate::error::Result;
 
-/// The types whose text has that of a `char(n)` in it.
+/// Lists the types whose text form contains a `char(n)` value.
 const PADDED_TYPES: &str = "
     WITH RECURSIVE padded (oid) AS (SELECT 'bpchar'::regtype::oid UNION SELECT whole FROM padded JOIN (
         SELECT oid, unnest(ARRAY[typbasetype, typelem]) FROM pg_type
         UNION ALL SELECT reltype, atttypid FROM pg_attribute JOIN pg_class ON oid = attrelid WHERE reltype <> 0
     ) parts (whole, part) ON part = padded.oid) TABLE padded";
 
-/// Their OIDs on one server.
+/// The OIDs of the types that contain a `char(n)`, on one server.
 pub(super) struct PaddedTypes(Vec<String>);
 
 impl PaddedTypes {
@@ -18,7 +18,8 @@ impl PaddedTypes {
         server.column(PADDED_TYPES).map(Self)
     }
 
-    /// A relation's columns, each after `prefix`, as expressions that lack the padding and nothing else.
+    /// Returns a relation's columns, each prefixed with `prefix`, as expressions that strip the padding and change
+    /// nothing else.
     pub(super) fn columns(&self, server: &mut Connection, relation: &str, prefix: &str) -> Result<String> {
         let columns = server.rows(&format!(
             "SELECT quote_ident(attname), atttypid FROM pg_class c, pg_attribute

@@ -1,14 +1,16 @@
-//! A source on Amazon RDS or Aurora. The accounts of the service stay behind, and the roles that it offers keep their meaning.
+//! Support for a source on Amazon RDS or Aurora. The service's own accounts are not imported, and the roles that it
+//! offers to users keep their meaning.
 
 use super::connection::Connection;
 use super::dump::TocEntry;
 use crate::error::Result;
 
-/// A server that has only restored the roles of RDS lacks the database.
+/// A SQL condition that is true on RDS. It checks for the `rdsadmin` database, which a server that has only restored
+/// RDS's roles lacks.
 pub(super) const IS_RDS: &str = "(EXISTS (SELECT FROM pg_database JOIN pg_roles r ON r.oid = datdba
     WHERE datname = 'rdsadmin' AND rolname = 'rdsadmin' AND rolsuper))";
 
-/// The roles by which AWS runs the server. Other servers have none.
+/// Returns the roles with which AWS operates the server. Empty for other servers.
 pub(super) fn service_roles(server: &mut Connection) -> Result<Vec<String>> {
     server.column(&format!(
         "SELECT rolname FROM pg_roles WHERE {IS_RDS}
@@ -16,7 +18,7 @@ pub(super) fn service_roles(server: &mut Connection) -> Result<Vec<String>> {
     ))
 }
 
-/// For the check.
+/// Returns the RDS-specific notes for the check's report.
 pub(super) fn notes(source: &mut Connection) -> Result<Vec<String>> {
     let roles = service_roles(source)?;
     if roles.is_empty() {
@@ -33,7 +35,8 @@ pub(super) fn notes(source: &mut Connection) -> Result<Vec<String>> {
     Ok(notes)
 }
 
-/// Gives the objects of the service's roles to the target's first superuser, and removes their privileges and settings.
+/// Reassigns the objects of the service's roles to the target's bootstrap superuser, and removes those roles'
+/// privileges and settings from the dump.
 pub(super) fn pass_over_service_roles(
     dump: &mut Vec<TocEntry>,
     source: &mut Connection,
@@ -61,7 +64,8 @@ pub(super) fn pass_over_service_roles(
     Ok(())
 }
 
-/// pg_dump names one role in a statement. What does not parse is left for the target to refuse.
+/// Removes the statements that concern one of `roles`; pg_dump names one role per statement. SQL that does not parse is
+/// left for the target to reject.
 fn without_roles(sql: &str, roles: &[String]) -> String {
     let Ok(statements) = redoubt_sql::parse(sql) else { return sql.into() };
     let is_about = |text: &str, role: &String| {

@@ -1,5 +1,5 @@
-//! Users' rows of PostGIS's `spatial_ref_sys`. Other configuration of extensions waits for the cutover, but columns, values
-//! and indexes need these from the start. So each is also an object of the schema.
+//! User-defined rows of PostGIS's `spatial_ref_sys`. Other extension configuration is copied at the cutover, but
+//! columns, values and indexes need these rows from the start. Each row is therefore also treated as a schema object.
 
 use super::connection::Connection;
 use super::schema::{Entry, Stage};
@@ -9,10 +9,10 @@ use redoubt_functions::quote_literal;
 const TABLE: &str = "
     SELECT relid::regclass, condition FROM pg_extension, unnest(extconfig, extcondition) c (relid, condition)
     WHERE extname = 'postgis' AND has_table_privilege(relid, 'SELECT')";
-/// Above the ids of all other entries.
+/// The first ID for these entries, above the IDs of all other entries.
 const BASE_ID: i64 = i64::MAX / 2;
 
-/// Puts them right behind the extension.
+/// Inserts an entry for each user-defined reference system directly after the PostGIS extension's entry.
 pub(super) fn add(source: &mut Connection, entries: &mut Vec<Entry>) -> Result<()> {
     let Some(at) = entries.iter().position(|entry| entry.name == "EXTENSION postgis") else { return Ok(()) };
     let extension = entries[at].id;

@@ -1,6 +1,7 @@
-//! `--check`: the steps of an import and of its cutover, in transactions that are rolled back.
+//! `--check`: runs the steps of an import and its cutover in transactions that are rolled back.
 //!
-//! Before an import, the target gets a sample of each table for this. During one, the copied rows are used.
+//! Before an import, the dry run loads a sample of each table into the target. During an import, it uses the rows
+//! already copied.
 
 use super::check::Finding;
 use super::connection::{Connection, state_of};
@@ -23,16 +24,17 @@ struct Rehearsal<'r, 'a> {
     import: &'r mut Import<'a>,
     schema: &'r Schema,
     findings: Vec<Finding>,
-    /// The ids of entries that could not be created.
+    /// The IDs of the entries that could not be created.
     failed: BTreeSet<i64>,
     untried: usize,
-    /// The target has other rows than the cutover will give it.
+    /// Whether the target's rows differ from those that it will have at the cutover.
     lacks_rows: bool,
-    /// The rehearsal is in another database, which lacks the language of the one that the import will create.
+    /// Whether the dry run is in another database, which lacks the linguistic collation of the database that the import
+    /// will create.
     lacks_order: bool,
 }
 
-/// `exists` says whether the session on the target is in the target database.
+/// Does the dry run and returns its findings. `exists` is whether the target connection is in the target database.
 pub(super) fn run(import: &mut Import<'_>, schema: &Schema, exists: bool) -> Result<Vec<Finding>> {
     let (findings, failed) = (Vec::new(), BTreeSet::new());
     let mut rehearsal =
@@ -45,7 +47,7 @@ impl Rehearsal<'_, '_> {
         let (schema, options) = (self.schema, self.import.options);
         let mut tables = tables::list(&mut self.import.source, schema)?;
         let mut report = self.import.new_report(schema);
-        // The notes on the contents have named what is left out.
+        // The content checks have already listed the excluded objects.
         report.lines.clear();
         let mut assuming = self.import.journal.clone();
         options.assume.iter().for_each(|name| assuming.forget(Record::Created, name));
@@ -68,7 +70,7 @@ impl Rehearsal<'_, '_> {
         self.import.compare_server_settings(&mut report)?;
         self.import.target.run("BEGIN")?;
         if self.import.is_subscribed()? {
-            // Its worker waits for the rollback, and so cannot deadlock with this session.
+            // The subscription's worker waits for the rollback, and so cannot deadlock with this session.
             self.import.set_enabled(false)?;
         }
         let locale = Locale::of(&mut self.import.source)?.fitted_to(&self.import.target);
@@ -87,7 +89,7 @@ impl Rehearsal<'_, '_> {
         self.findings.push(Finding::Problem(text.to_string()));
     }
 
-    /// An error about values may be due to the rows that are missing.
+    /// Records a failed step. A data error is only a note if the dry run lacks rows, since that may be the cause.
     fn failure(&mut self, what: &str, error: &Error) {
         if self.note_if_due_to_order(what, error) {
             return;
@@ -103,7 +105,8 @@ impl Rehearsal<'_, '_> {
         });
     }
 
-    /// Checks and partition bounds may hold only in the right order of text. Returns whether the error may be of that kind.
+    /// Records a note, and returns true, if the error may be due to the missing collation. Check constraints and
+    /// partition bounds may hold only under the right sort order.
     fn note_if_due_to_order(&mut self, what: &str, error: &Error) -> bool {
         let states = [code::CHECK_VIOLATION, code::INVALID_OBJECT_DEFINITION];
         let may_be = self.lacks_order && state_of(error).is_some_and(|state| states.contains(&state));
@@ -115,7 +118,8 @@ impl Rehearsal<'_, '_> {
         may_be
     }
 
-    /// A table that the source has not changed around the catching up must be the same on the target.
+    /// Compares the tables copied so far. A table that did not change on the source during the catch-up must be
+    /// identical on the target.
     fn compare_copies(&mut self, tables: &[Table]) -> Result<()> {
         let import = &mut *self.import;
         let copied: Vec<_> =
@@ -153,7 +157,7 @@ impl Rehearsal<'_, '_> {
         Ok(())
     }
 
-    /// Creates what the target lacks, fills it, and refreshes the views.
+    /// Creates the objects that the target lacks, loads sample rows, and refreshes the materialized views.
     fn load(&mut self, tables: &[Table]) -> Result<()> {
         let schema = self.schema;
         self.create(schema.pending(&self.import.journal, ..=Stage::Definition))?;
@@ -220,7 +224,7 @@ impl Rehearsal<'_, '_> {
                 }
             }
             Err(error) => {
-                // It may be in the middle of COPY.
+                // Reconnect, because the source may be in the middle of a COPY.
                 *source = Connection::source(options)?;
                 self.lacks_rows = true;
                 let what = format!("could not copy {}", table.name);
@@ -232,8 +236,8 @@ impl Rehearsal<'_, '_> {
         Ok(())
     }
 
-    /// Compiles them, which an import does not do. Compiling PL/pgSQL does not look names up, so the text is also searched
-    /// for functions and views that only the source has.
+    /// Compiles the functions and procedures, which a real import does not do. Compiling PL/pgSQL does not resolve
+    /// names, so their text is also searched for functions and views that only the source has.
     fn check_routines(&mut self) -> Result<()> {
         let mut missing = &BTreeSet::from_iter(self.import.source.column(BUILT_IN_NAMES)?)
             - &BTreeSet::from_iter(self.import.target.column(BUILT_IN_NAMES)?);

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
-/// A snapshot of the source whose position in the stream is known. A temporary slot exports it.
+/// A snapshot of the source at a known LSN in the replication stream, exported by a temporary slot.
 pub(super) struct Snapshot {
     holder: parking_lot::Mutex<Connection>,
     slot: String,
@@ -22,16 +22,16 @@ pub(super) struct Snapshot {
     pub lsn: String,
 }
 
-/// What tells the source database from all others, under whatever address.
+/// Returns a string that uniquely identifies the source database, whatever address it is reached at.
 pub(super) fn identify(options: &Options, source: &mut Connection) -> Result<String> {
     let [system, _timeline, _lsn, _name] = Connection::replication(options)?.row("IDENTIFY_SYSTEM")?;
     let [database] = source.row("SELECT oid FROM pg_database WHERE datname = current_database()")?;
     Ok(format!("{system} {database}"))
 }
 
-/// The statement connects to the source and changes nothing there.
+/// Returns the CREATE SUBSCRIPTION statement. It connects to the source but changes nothing there.
 pub(super) fn create_subscription(options: &Options, target: &Connection, slot: &str) -> String {
-    // The tables' owners get their privileges later, and may be under row-level security.
+    // The tables' owners get their privileges only later, and may be subject to row-level security.
     let role = if target.has(Behavior::UnprivilegedSubscriptions) { ", run_as_owner = true" } else { "" };
     let back = if options.is_reversed { ", copy_data = false, synchronous_commit = local" } else { "" };
     format!(
@@ -56,7 +56,7 @@ impl Snapshot {
             .run(&format!("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT {name}"))
     }
 
-    /// Closing the connection would drop the slot too, but a little later.
+    /// Drops the temporary slot. Closing the connection would drop it too, but slightly later.
     pub(super) fn release(self) -> Result<()> {
         self.holder.lock().run(&format!("DROP_REPLICATION_SLOT {}", self.slot))
     }
@@ -68,7 +68,8 @@ impl Import<'_> {
         self.target.holds(&format!("EXISTS (SELECT FROM pg_subscription WHERE subname = '{slot}')"))
     }
 
-    /// The publications list their tables: FOR ALL TABLES would take in new tables that have no replica identity.
+    /// Creates the publications, the slot and a disabled subscription. The publications list their tables, because FOR
+    /// ALL TABLES would include new tables that have no replica identity.
     pub(super) fn subscribe(&mut self, tables: &[Table]) -> Result<()> {
         self.unpublish()?;
         let slot = self.journal.slot();
@@ -84,13 +85,13 @@ impl Import<'_> {
                 "the role may not create event triggers, so drop no primary key or replica identity until the cutover"
             );
         }
-        // A table may have lost its identity since the list was made.
+        // A table may have lost its replica identity since the list was made.
         self.unpublish_without_identity()?;
         self.source.run(&format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"))?;
         self.target.run(&create_subscription(self.options, &self.target, &slot))
     }
 
-    /// Fails if the source's event triggers refuse the import's DDL, that of the cutover too.
+    /// Fails if the source's event triggers reject the import's DDL, including that of the cutover.
     pub(super) fn rehearse_publishing(&mut self) -> Result<()> {
         let name = format!("{NAME_PREFIX}{:016x}", getrandom::u64()?);
         self.alter_source("ROLLBACK", |source, path| {
@@ -99,7 +100,8 @@ impl Import<'_> {
         .context("could not create and drop a publication")
     }
 
-    /// Runs DDL under the database's settings, which its event triggers expect. `work` gets the search path.
+    /// Runs DDL on the source with the database's own settings, which its event triggers expect. `work` receives the
+    /// search path.
     fn alter_source<T>(
         &mut self,
         end: &str,
@@ -138,7 +140,7 @@ impl Import<'_> {
         }
     }
 
-    /// Drops the subscription, if it exists, and leaves its slot.
+    /// Drops the subscription, if it exists, but not its slot.
     pub(super) fn unsubscribe(&mut self) -> Result<()> {
         if !self.is_subscribed()? {
             return Ok(());
@@ -149,7 +151,8 @@ impl Import<'_> {
         ))
     }
 
-    /// Gives the subscription's next worker the source database's settings, or takes them away. Others' are kept.
+    /// Sets or clears the source database's settings for the subscription's next worker. Other subscriptions' settings
+    /// are kept.
     pub(super) fn configure_worker(&mut self, is_wanted: bool) -> Result<()> {
         const SETTING: &str = "redoubt.subscription_settings";
         if !self.target.has_subscription_extras()? {
@@ -169,7 +172,7 @@ impl Import<'_> {
         };
         all.remove(&self.journal.slot());
         let mut settings = self.environment.for_loading();
-        // The source sends money in this notation, whatever the target's database has.
+        // The source formats money in the C locale, whatever the target database's setting is.
         settings.insert("lc_monetary".into(), "C".into());
         all.extend(is_wanted.then(|| (self.journal.slot(), settings)));
         let value =
@@ -186,7 +189,7 @@ impl Import<'_> {
         }
     }
 
-    /// Finds out how the tables are followed in fact.
+    /// Reads from the publications how each table is actually replicated.
     pub(super) fn read_publications(&mut self, tables: &mut [Table]) -> Result<()> {
         let (slot, mut published) = (self.journal.slot(), BTreeMap::<u32, Following>::new());
         for [oid, publication] in self.source.rows(&format!(
@@ -205,7 +208,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Since the last run, a table may have lost its replica identity, and a password or an address may have changed.
+    /// Updates the publication and the subscription. Since the last run, a table may have lost its replica identity,
+    /// and a password or an address may have changed.
     pub(super) fn update_replication(&mut self) -> Result<()> {
         self.unpublish_without_identity()?;
         let slot = self.journal.slot();
@@ -219,15 +223,16 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Once it is disabled, the target is between two of the source's transactions and stays there.
+    /// Enables or disables the subscription. Once it is disabled, the target stays at a boundary between two source
+    /// transactions.
     pub(super) fn set_enabled(&mut self, is_enabled: bool) -> Result<()> {
         let action = if is_enabled { "ENABLE" } else { "DISABLE" };
         self.target.run(&format!("ALTER SUBSCRIPTION {} {action}", self.journal.slot()))
     }
 }
 
-/// Creates the publications. If the role may create event triggers, DDL that takes a table's replica identity away will also
-/// unpublish the table; the result says so.
+/// Creates the publications. If the role may create event triggers, also installs one that unpublishes a table when DDL
+/// removes its replica identity. Returns whether that trigger was installed.
 fn publish(
     source: &mut Connection,
     name: &str,
@@ -247,7 +252,7 @@ fn publish(
         list(Following::Inserts),
         quote_literal(comment)
     ))?;
-    // The statement fires the database's own event triggers, which need its search path.
+    // The statement fires the database's own event triggers, which need the database's search path.
     let body = format!(
         "DECLARE command text; BEGIN IF tg_tag ~ '^(ALTER|DROP)' THEN
             command := ({}); PERFORM set_config('search_path', {}, true); EXECUTE command;
@@ -273,7 +278,8 @@ fn dropping(name: &str) -> String {
     format!("DROP SCHEMA IF EXISTS {name} CASCADE; DROP PUBLICATION IF EXISTS {name}, {name}_inserts")
 }
 
-/// A query for the statement that unpublishes the tables without a replica identity. That is empty if there are none.
+/// Returns a query that builds the statement to unpublish the tables without a replica identity. Its result is empty if
+/// there are none.
 fn unpublishing(publication: &str) -> String {
     format!(
         "SELECT coalesce('ALTER PUBLICATION {publication} DROP TABLE ' || string_agg('ONLY ' || c.oid::regclass, ', '), '')

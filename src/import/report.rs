@@ -1,6 +1,7 @@
-//! All that the two servers do not have in common, apart from the rows that the cutover makes equal.
+//! Reports all differences between the two servers, apart from the rows that the cutover synchronises.
 //!
-//! Such a difference may be wanted: a substitute, a role that was locked to stop the writers. So it is named, not refused.
+//! A difference may be intended, such as a substitute object, or a role that was locked to stop writes. So it is
+//! reported, and is not an error.
 
 use super::connection::Connection;
 use super::journal::Journal;
@@ -11,7 +12,7 @@ use crate::error::Result;
 use redoubt_functions::quote_literal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What only a server has, or what pg_dump passes over in silence.
+/// Lists the objects that are never migrated: those that belong to the server, and those that pg_dump silently skips.
 const NEVER_MOVED: &str = "
     SELECT format('subscription %I', subname) FROM pg_subscription, pg_database d
     WHERE subdbid = d.oid AND datname = current_database() AND subname !~ '^redoubt_import_';
@@ -25,8 +26,8 @@ const NEVER_MOVED: &str = "
     SELECT format('the access method %I of %s (its rows are moved)', amname, c.oid::regclass)
     FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE relkind IN ('r', 'p', 'm') AND amname <> 'heap';
     SELECT 'the security label of ' || pg_describe_object(classoid, objoid, 0) FROM pg_shseclabel";
-/// Objects that a dump lacks because of their schema or their extension: description, name of the extension.
-/// Extensions' functions in C are left out, because the servers implement them differently.
+/// Lists the objects that a dump omits because of their schema or extension, each with its description and its
+/// extension's name. Extensions' C functions are not listed, because the two servers implement them differently.
 const UNDUMPED: &str = "
     SELECT pg_describe_object(o.class, o.oid, 0), extname FROM (
         SELECT tableoid, oid, relnamespace FROM pg_class WHERE relkind IN ('r', 'p', 'S', 'v', 'm', 'f') AND oid >= 16384
@@ -39,7 +40,7 @@ const OBJECTS: &str = "
     SELECT pg_describe_object(tableoid, oid, 0) FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 't')
     UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_proc WHERE oid >= 16384
     UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_type WHERE oid >= 16384 AND typtype IN ('d', 'e', 'r')";
-/// Rows of: the role that it is about, a name, and a value.
+/// Lists the properties of roles and of the database. Each row has the role concerned, a name and a value.
 const PROPERTIES: &str = "
     SELECT rolname, 'ROLE ' || rolname, concat_ws(' ', 'CONNECTION LIMIT ' || rolconnlimit, CASE WHEN rolcanlogin THEN 'LOGIN' END,
         CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN NOT rolinherit THEN 'NOINHERIT' END,
@@ -67,19 +68,20 @@ const PROPERTIES: &str = "
 const PASSWORDS: &str = "SELECT rolname, 'the password of ROLE ' || rolname, rolpassword FROM pg_authid WHERE rolpassword IS NOT NULL";
 const PARAMETER_PRIVILEGES: &str =
     "SELECT '', 'the privileges on parameter ' || parname, paracl::text FROM pg_parameter_acl";
-/// The import's own SET hides where a value comes from.
+/// Lists the settings that the server's configuration changes. It also checks those with source `session`, because the
+/// import's own SET hides where a value came from.
 const CONFIGURED: &str = "
     SELECT lower(name), reset_val FROM pg_settings
     WHERE (source IN ('configuration file', 'command line') OR source = 'session' AND reset_val <> boot_val)
       AND category !~ 'File Locations|Preset' AND name !~ '^(redoubt[.]|port$|transaction_)' ORDER BY 1";
 
-/// The outcome of the comparisons.
+/// The results of comparing the two servers.
 #[derive(Default)]
 pub(super) struct Report {
-    /// How many were found equal, by kind.
+    /// The number of objects found equal, by kind.
     pub equal: BTreeMap<&'static str, usize>,
     pub lines: Vec<String>,
-    /// What messages call the server that is copied from, and the other.
+    /// The names that messages use for the server being copied from and for the other one.
     sides: [&'static str; 2],
 }
 
@@ -106,7 +108,7 @@ impl Report {
 }
 
 impl Import<'_> {
-    /// For the end of a move.
+    /// Compares the two servers at the end of a migration.
     pub(super) fn report(&mut self, schema: &Schema) -> Result<Report> {
         tracing::info!("comparing schemas, roles and settings");
         let mut report = self.new_report(schema);
@@ -129,7 +131,8 @@ impl Import<'_> {
         Report { equal: BTreeMap::new(), lines, sides: self.options.sides() }
     }
 
-    /// Dumps both servers with one program. What has yet to be created is passed over.
+    /// Compares the schemas by dumping both servers with the same pg_dump. Objects that have yet to be created are
+    /// skipped.
     pub(super) fn compare_definitions(&mut self, schema: &Schema, report: &mut Report) {
         let version = self.source.major_version().max(self.target.major_version());
         let (journal, reversed) = (Journal::in_memory("", &schema.excluded), self.options.reversed());
@@ -154,7 +157,7 @@ impl Import<'_> {
         report.compare_all("definitions", &texts);
     }
 
-    /// Of roles and the database. Roles that only the target has are none of the import's business.
+    /// Compares the properties of roles and of the database. Roles that exist only on the target are ignored.
     pub(super) fn compare_properties(&mut self, schema: &Schema, report: &mut Report) -> Result<()> {
         let mut query = PROPERTIES.to_owned();
         if roles::reads_passwords(&mut self.source)? && roles::reads_passwords(&mut self.target)? {
@@ -188,10 +191,11 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Settings that can change a result get a line each, and the others share one.
+    /// Compares the servers' settings. Each that can change a query result gets its own line, and the others share one.
     pub(super) fn compare_server_settings(&mut self, report: &mut Report) -> Result<()> {
         let ([source, target], mut info) = (report.sides, self.options.target.clone());
-        // A check may run in another database. PostgreSQL's answer would be garbled if its encodings are mixed.
+        // A check may run in another database. PostgreSQL's results would be garbled if its databases have different
+        // encodings.
         if !self.options.is_reversed {
             info.set("dbname", &self.target.row::<1>("SELECT current_database()")?[0]);
         }
@@ -230,7 +234,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// In a transaction of the target.
+    /// Compares the objects that the dump omits. Must run in a transaction on the target.
     pub(super) fn compare_undumped(&mut self, schema: &Schema, report: &mut Report) -> Result<()> {
         report.lines.extend(self.source.column(NEVER_MOVED)?.iter().map(|what| format!("Not moved: {what}")));
         let undumped = self.source.rows(UNDUMPED)?;
@@ -258,7 +262,7 @@ impl Import<'_> {
         self.compare_rows(schema, ("tables of extensions", "the extension's"), &members, report)
     }
 
-    /// Of the source's relations that meet a condition, and that the target has.
+    /// Compares the rows of the source's relations that satisfy `condition` and also exist on the target.
     fn compare_rows(
         &mut self,
         schema: &Schema,
@@ -286,13 +290,14 @@ impl Import<'_> {
     }
 }
 
-/// Applications keep keys in settings of their own, which have a dot in their names.
+/// Returns whether the named item's value may be secret. Applications store keys in custom settings, which have a dot
+/// in their names.
 fn may_be_secret(name: &str) -> bool {
     ["the password ", "USER MAPPING ", "SERVER "].iter().any(|start| name.starts_with(start))
         || name.contains("SETTING ") && name.contains('.')
 }
 
-/// The first lines of `text` that `other` lacks.
+/// Returns the first few lines of `text` that are not in `other`.
 fn own_lines(side: &str, text: &str, other: &str) -> String {
     const MAX_LINES: usize = 4;
     fn lines(text: &str) -> impl Iterator<Item = &str> {

@@ -1,8 +1,10 @@
-//! The source's roles, their settings and memberships. A role that the target already has stays as it is, unless an
-//! import that was given up has left it there. Until the cutover, the roles that an import has made have the setting
-//! [`UNFINISHED`], with the name of its target database. Roles outlive that database and its journal.
+//! Imports the source's roles, with their settings and memberships. A role that already exists on the target is left
+//! unchanged, unless an abandoned import created it. Until the cutover, each role that an import has created carries
+//! the setting [`UNFINISHED`], whose value is the target database's name. This is needed because roles outlive that
+//! database and its journal.
 //!
-//! They are read from the catalogs, because pg_dumpall needs another database and names grantors that 15 does not track.
+//! Roles are read from the catalogs, because pg_dumpall needs access to another database, and names grantors that
+//! PostgreSQL 15 does not track.
 
 use super::connection::Connection;
 use super::journal::{Journal, NAME_PREFIX, Phase, Record};
@@ -17,12 +19,13 @@ use redoubt_session::settings::split_identifiers;
 use redoubt_version::Behavior;
 use std::collections::BTreeMap;
 
-/// Settings whose elements SET would quote again.
+/// The list-valued settings whose elements SET would quote a second time.
 const QUOTED_LISTS: &[&str] =
     &["search_path", "temp_tablespaces", "local_preload_libraries", "session_preload_libraries"];
 
 const SETTINGS: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
-/// From 16 on, a membership has options, and a row for each grantor. Superusers grant in the name of role 10.
+/// Lists role memberships. From PostgreSQL 16 on, a membership has options, and one row per grantor. A superuser's
+/// grants are recorded under the bootstrap superuser (OID 10).
 const MEMBERSHIPS: &str = "
     SELECT r.rolname, u.rolname, g.rolname, concat_ws(', ', CASE WHEN bool_or(admin_option) THEN 'ADMIN OPTION' END,
         'INHERIT ' || CASE WHEN $by_grantor OR bool_or(inherits) <> u.rolinherit THEN bool_or(inherits) END,
@@ -32,7 +35,7 @@ const MEMBERSHIPS: &str = "
         to_jsonb(m) j, CAST(j ->> 'inherit_option' AS bool) inherits
     GROUP BY r.rolname, u.rolname, g.rolname, u.rolinherit ORDER BY 1, 2, 3";
 
-/// Their ids are negative, and so differ from the dump's.
+/// Returns the entries that create the source's roles. Their IDs are negative, so they differ from the dump's.
 pub(super) fn read(
     database: &str,
     source: &mut Connection,
@@ -42,7 +45,7 @@ pub(super) fn read(
     let existing = target.column("SELECT rolname FROM pg_roles")?;
     let (definitions, by_grantor) = (definitions(source)?, target.has(Behavior::MembershipsByGrantor));
     let is_rds = source.holds(IS_RDS)?;
-    // Later the source's roles may be locked, to stop its writers.
+    // In later phases, the source's roles may have been locked to stop writes.
     let abandoned = match journal.phase() {
         Phase::New | Phase::Copying => abandoned(target, &definitions)?,
         Phase::Following | Phase::Verified => BTreeMap::new(),
@@ -92,7 +95,8 @@ pub(super) fn read(
     memberships.retain(|[role, member, _, _]| ids.contains_key(role) || ids.contains_key(member));
     let mut admins = BTreeMap::new();
     while !memberships.is_empty() {
-        // A grantor needs ADMIN first. If the import does not give it that, the target's superuser grants.
+        // A grantor must have ADMIN first. If the import does not grant it that, the target's superuser makes the
+        // grant.
         let admin =
             |[role, _, grantor, _]: &[String; 4]| admins.get(&(role.clone(), grantor.clone())).copied();
         let next = memberships.iter().position(|row| row[2].is_empty() || admin(row).is_some()).unwrap_or(0);
@@ -114,12 +118,12 @@ pub(super) fn read(
     Ok(entries)
 }
 
-/// RDS closes `pg_authid` even to `pg_read_all_data`.
+/// Returns whether the role can read passwords from `pg_authid`. RDS denies that even to `pg_read_all_data`.
 pub(super) fn reads_passwords(server: &mut Connection) -> Result<bool> {
     server.holds(&format!("has_table_privilege('pg_authid', 'SELECT') AND (current_setting('is_superuser')::bool OR NOT {IS_RDS})"))
 }
 
-/// What becomes of the source's roles that the target has already.
+/// Returns notes on what happens to each source role that already exists on the target.
 pub(super) fn notes(
     source: &mut Connection,
     target: &mut Connection,
@@ -141,8 +145,8 @@ pub(super) fn notes(
     Ok(notes)
 }
 
-/// In the cutover's transaction: from now on no import changes the roles that this one has made, or that its database may
-/// share with another import's.
+/// Clears the [`UNFINISHED`] marker, in the cutover's transaction. After that, no import changes the roles that this
+/// one has created, or that its database may share with another import's.
 pub(super) fn finish(source: &mut Connection, target: &mut Connection) -> Result<()> {
     let names = source.column("SELECT rolname FROM pg_roles")?;
     let names = Vec::from_iter(names.iter().map(|name| quote_literal(name))).join(", ");
@@ -154,8 +158,8 @@ pub(super) fn finish(source: &mut Connection, target: &mut Connection) -> Result
     statements.iter().try_for_each(|sql| target.run(sql))
 }
 
-/// The target's unfinished roles whose import no longer follows. With each come the statements that clear its settings, its
-/// expiry, and its memberships among the source's roles.
+/// Returns the target's unfinished roles whose import is no longer replicating. Each comes with the statements that
+/// clear its settings, its expiry, and its memberships among the source's roles.
 fn abandoned(target: &mut Connection, of_source: &[[String; 3]]) -> Result<BTreeMap<String, String>> {
     let names = Vec::from_iter(of_source.iter().map(|[name, ..]| quote_literal(name))).join(", ");
     let grantor = match target.has(Behavior::MembershipsByGrantor) {
@@ -176,7 +180,7 @@ fn abandoned(target: &mut Connection, of_source: &[[String; 3]]) -> Result<BTree
     Ok(rows.into_iter().map(<(_, _)>::from).collect())
 }
 
-/// Names, what follows them in CREATE ROLE, and the defaults that this leaves unsaid.
+/// Returns each role's name, its CREATE ROLE options, and the default options that those omit.
 fn definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     let (catalog, password) =
         if reads_passwords(source)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };
@@ -204,7 +208,7 @@ fn set_statement(role: &str, name: &str, value: &str) -> String {
     format!("ALTER ROLE {} SET {} TO {}", quoted(role), quoted(name), values.join(", "))
 }
 
-/// Role, member, grantor and options.
+/// Returns each membership as its role, member, grantor and options.
 fn memberships(source: &mut Connection, by_grantor: bool) -> Result<Vec<[String; 4]>> {
     let passed_over = service_roles(source)?;
     let mut rows = source.rows(&MEMBERSHIPS.replace("$by_grantor", &by_grantor.to_string()))?;

@@ -1,4 +1,4 @@
-//! The source's objects: the statements that create each, and at which stage of the import they run.
+//! The source's schema objects: the statements that create each one, and the stage of the import at which they run.
 
 use super::connection::{Connection, number, state_of};
 use super::dump::{self, TocEntry};
@@ -14,58 +14,61 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 
-/// The kinds that have an owner of their own, and a DROP that names them as ALTER does.
+/// The object kinds that have their own owner, and whose DROP statement names them in the same way as ALTER.
 const OWNED: &str = "AGGREGATE,COLLATION,CONVERSION,DOMAIN,EVENT TRIGGER,FOREIGN DATA WRAPPER,FOREIGN TABLE,FUNCTION,\
     MATERIALIZED VIEW,OPERATOR,OPERATOR CLASS,OPERATOR FAMILY,PROCEDURAL LANGUAGE,PROCEDURE,PUBLICATION,SEQUENCE,SERVER,\
     STATISTICS,TABLE,TEXT SEARCH CONFIGURATION,TEXT SEARCH DICTIONARY,TYPE,VIEW";
 
-/// When an object is created. It is never earlier than for the objects that it depends on.
+/// The stage at which an object is created. It is never earlier than the stages of the objects that it depends on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Definition,
-    /// Of partitions; the last stage before the copy.
+    /// Attaching partitions. This is the last stage before the data is copied.
     Attachment,
     Index,
     Constraint,
     Privilege,
-    /// Triggers, rules and publications, which would act on replicated changes; checks that old rows need not pass.
+    /// Triggers, rules and publications, which would act on replicated changes, and NOT VALID checks, which existing
+    /// rows need not pass.
     Cutover,
-    /// They would apply to objects that are created after them.
+    /// Default privileges, which come late because they would apply to objects created after them.
     DefaultPrivilege,
-    /// They would fire for the import's own statements.
+    /// Event triggers, which come last because they would fire for the import's own statements.
     EventTrigger,
 }
 
-/// An object, or its comment or privileges.
+/// A schema object, or its comment or privileges.
 pub(super) struct Entry {
     pub id: i64,
-    /// On the source.
+    /// The object's OID on the source.
     pub oid: u32,
     pub kind: String,
-    /// For messages and options: kind, schema and name, as `pg_restore --list` shows them.
+    /// The name used in messages and options: kind, schema and name, as `pg_restore --list` shows them.
     pub name: String,
     pub stage: Stage,
     pub sql: String,
-    /// What runs in the place of `sql`. It depends on the target, and so is in no digest.
+    /// Statements to run instead of `sql`. They depend on the target, and so are not part of the digest.
     pub variant: Option<String>,
     pub dependencies: Vec<i64>,
 }
 
-/// What the source has at the beginning of a run.
+/// The source's schema at the start of a run.
 pub(super) struct Schema {
-    /// Each comes after those that it depends on.
+    /// The objects, each listed after those that it depends on.
     pub entries: Vec<Entry>,
-    /// Names of what is left out.
+    /// The names of the excluded objects.
     pub excluded: BTreeSet<String>,
-    /// Those of them that nobody asked to leave out: extensions that the target lacks and nothing uses.
+    /// The names in `excluded` that were excluded automatically: extensions that the target lacks and that nothing
+    /// uses.
     pub unused: BTreeSet<String>,
-    /// One server counts the length of `char(n)` in bytes, and so pads it differently.
+    /// Whether comparisons ignore the padding of `char(n)`, because one server counts its length in bytes and so pads
+    /// it differently.
     pub ignores_padding: bool,
-    /// See [`Settings::for_reading`].
+    /// The statement that sets the search path for reading tables. See [`Settings::search_path_sql`].
     pub set_path: String,
 }
 
-/// What this run and earlier ones were told to leave out.
+/// Returns the objects excluded by this run and by earlier ones.
 pub(super) fn exclusions(options: &Options, journal: &Journal) -> BTreeSet<String> {
     options.exclude.iter().chain(journal.names(Record::Excluded)).cloned().collect()
 }
@@ -80,7 +83,7 @@ impl Schema {
         Schema::read_with(source.major_version(), options, source, target, journal)
     }
 
-    /// By a pg_dump of this version or a later one.
+    /// Reads the schema with a pg_dump of `version` or later.
     pub(super) fn read_with(
         version: u32,
         options: &Options,
@@ -137,8 +140,8 @@ impl Schema {
                     .iter()
                     .filter_map(|id| stages.get(id).copied())
                     .fold(entry.stage, Stage::max);
-                // Indexes are built side by side, so other objects that depend on one wait for all. A partition's key
-                // needs its parent's only when the two are attached.
+                // Indexes are built in parallel, so any other object that depends on an index waits for all of them. A
+                // partition's key needs its parent's only when the two are attached.
                 let waits = latest == Stage::Index && entry.stage != Stage::Index;
                 entry.stage = if waits { Stage::Constraint } else { latest };
                 stages.insert(entry.id, entry.stage);
@@ -148,7 +151,7 @@ impl Schema {
         Ok(schema)
     }
 
-    /// The statements that enter `--exclude` and `--assume` in the journal.
+    /// Returns the statements that record `--exclude` and `--assume` in the journal.
     pub(super) fn record_choices(&self, options: &Options) -> String {
         let excluded = options.exclude.iter().map(|name| journal::insert(Record::Excluded, name, ""));
         let outdated = options
@@ -159,7 +162,7 @@ impl Schema {
         excluded.chain(outdated).chain(assumed.map(Entry::record)).collect()
     }
 
-    /// Goes on from "left out" for one of `excluded`.
+    /// Returns the text that follows "left out" in the message about an excluded object.
     pub(super) fn reason_for(&self, excluded: &str) -> &'static str {
         if self.unused.contains(excluded) {
             ", since the target lacks it and nothing in the database uses it"
@@ -168,7 +171,7 @@ impl Schema {
         }
     }
 
-    /// The OIDs of one kind of object, as an array in SQL.
+    /// Returns the OIDs of all objects of one kind, as a SQL array.
     pub(super) fn oids(&self, kind: &str) -> String {
         let oids: Vec<_> = self
             .entries
@@ -179,7 +182,7 @@ impl Schema {
         format!("'{{{}}}'::oid[]", oids.join(","))
     }
 
-    /// What has not been created yet in these stages, in order.
+    /// Returns the entries of these stages that have not been created yet, in creation order.
     pub(super) fn pending(&self, journal: &Journal, stages: impl RangeBounds<Stage>) -> Vec<&Entry> {
         let is_due = |entry: &&Entry| {
             stages.contains(&entry.stage) && !entry.is_created(journal) && !entry.is_settled(journal)
@@ -189,7 +192,7 @@ impl Schema {
         entries
     }
 
-    /// By the OIDs of their tables.
+    /// Returns the indexes that have not been created yet, by the OID of their table.
     pub(super) fn pending_indexes(&self, journal: &Journal) -> BTreeMap<u32, Vec<&Entry>> {
         let tables = self.entries.iter().filter(|entry| entry.kind == "TABLE");
         let tables: BTreeMap<i64, u32> = tables.map(|table| (table.id, table.oid)).collect();
@@ -201,8 +204,8 @@ impl Schema {
         indexes
     }
 
-    /// What can be created once the target has caught up. A foreign key waits for the cutover if a table on either side
-    /// may be out of date.
+    /// Returns the constraints and privileges that can be created once the target has caught up. A foreign key is
+    /// deferred until the cutover if the table on either side may be out of date.
     pub(super) fn early_constraints(
         &self,
         source: &mut Connection,
@@ -229,7 +232,7 @@ impl Schema {
         Ok(entries)
     }
 
-    /// Fails if an object that the target has got was changed or dropped on the source since.
+    /// Fails if an object that was already created on the target has since been changed or dropped on the source.
     pub(super) fn check_unchanged(&self, journal: &Journal) -> Result<()> {
         let present: BTreeSet<_> = self.entries.iter().map(|entry| (&entry.name, entry.digest())).collect();
         let has_changed = |name: &&String| {
@@ -252,7 +255,7 @@ impl Schema {
         Err(refusal(reason, changed))
     }
 
-    /// The statements for each name, apart from roles and the database's own properties.
+    /// Returns the statements for each object name, excluding roles and the database's own properties.
     pub(super) fn texts(&self) -> BTreeMap<String, String> {
         let mut texts = BTreeMap::<String, BTreeSet<&str>>::new();
         for entry in self.entries.iter().filter(|entry| !is_global(&entry.name)) {
@@ -261,7 +264,8 @@ impl Schema {
         texts.into_iter().map(|(name, all)| (name, Vec::from_iter(all).join("\n"))).collect()
     }
 
-    /// Apart from roles and the database's own properties. The OID tells a table from its replacement.
+    /// Returns each object's OID and statements, excluding roles and the database's own properties. The OID
+    /// distinguishes a table from its replacement.
     pub(super) fn definitions(&self) -> BTreeSet<(u32, &String)> {
         self.entries
             .iter()
@@ -323,7 +327,7 @@ impl Entry {
         self.variant.as_ref().unwrap_or(&self.sql)
     }
 
-    /// Runs its statements and enters it in the journal, in the caller's transaction.
+    /// Runs the entry's statements and records it in the journal, in the caller's transaction.
     pub(super) fn create(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
         self.run(target, environment).and_then(|()| target.run(&self.record()))
     }
@@ -332,8 +336,8 @@ impl Entry {
         self.load(self.statements(), target, environment).map_err(|error| self.refusal(error))
     }
 
-    /// A dump is written for an empty search path; under another, a name may find a later overload. So only what reads
-    /// rows, or fails otherwise, gets the database's settings.
+    /// Runs an entry's SQL. A dump is written for an empty search path, and under another a name may resolve to a later
+    /// overload. So the database's settings are used only for statements that read rows, or that fail without them.
     pub(super) fn load(&self, sql: &str, target: &mut Connection, environment: &Environment) -> Result<()> {
         let reads_rows = matches!(
             &*self.kind,
@@ -367,8 +371,8 @@ impl Entry {
         journal.digests(Record::Created, &self.name).contains(&self.digest())
     }
 
-    /// Whether it is too late to copy it. People stop the source's writers by NOLOGIN, REVOKE CONNECT or a read-only
-    /// default, which must not reach the target.
+    /// Returns whether it is too late to copy this role or database property. Users stop writes to the source with
+    /// NOLOGIN, REVOKE CONNECT or a read-only default, and those must not reach the target.
     fn is_settled(&self, journal: &Journal) -> bool {
         let is_late = || {
             self.stage == Stage::Privilege && matches!(journal.phase(), Phase::Following | Phase::Verified)
@@ -377,17 +381,17 @@ impl Entry {
     }
 }
 
-/// How the statements of entries name the target database.
+/// Returns the text with which entries' statements refer to the target database.
 pub(super) fn database_phrase(name: &str) -> String {
     format!("DATABASE {} ", quoted(name))
 }
 
-/// Whether an entry is about a role or the database itself.
+/// Returns whether an entry concerns a role or the database itself.
 fn is_global(name: &str) -> bool {
     ["ROLE ", "DATABASE ", "ACL DATABASE ", "COMMENT DATABASE "].iter().any(|start| name.starts_with(start))
 }
 
-/// Such as `FUNCTION public.f(integer)`.
+/// Returns the object named in an entry's DROP statement, such as `FUNCTION public.f(integer)`.
 fn dropped_object(entry: &TocEntry) -> Option<String> {
     let object = entry.drop.strip_prefix("DROP ")?.trim_end().strip_suffix(';')?;
     Some(object.strip_suffix(" CASCADE").unwrap_or(object).to_owned())

@@ -1,7 +1,8 @@
-//! The settings under which users' code runs: checks, generated columns, indexes, materialized views and event triggers.
+//! The settings under which user code runs: check constraints, generated columns, indexes, materialized views and event
+//! triggers.
 //!
-//! The import's sessions have fixed settings, so that both servers write values alike. They take on the source
-//! database's for the statements that may call such code.
+//! The import's sessions use fixed settings, so that both servers format values identically. They switch to the source
+//! database's settings for statements that may call user code.
 
 use super::connection::Connection;
 use crate::error::Result;
@@ -10,13 +11,14 @@ use redoubt_functions::quote_literal;
 use redoubt_session::settings::split_identifiers;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// They can change a result, and leave the meaning of a dump and of copied rows alone.
+/// The settings that can change a result, but do not affect how a dump or copied rows are parsed.
 const EVALUATION: &str = "search_path,timezone,timezone_abbreviations,datestyle,intervalstyle,extra_float_digits,\
     bytea_output,xmlbinary,default_text_search_config,lc_numeric,lc_time";
-/// They also change how a dump or a row is read.
+/// The settings that can change a result, and also affect how a dump or a row is parsed.
 const PARSING: &str = "array_nulls,xmloption,standard_conforming_strings,transform_null_equals,quote_all_identifiers,lc_monetary";
 
-/// What the import's own role has set hides the server's value, unless the files can be read.
+/// Lists the server's settings. A setting on the import's own role hides the server's value, unless the configuration
+/// files can be read.
 const OF_SERVER: &str = "
     SELECT lower(name), CASE WHEN lower(name) IN (
         SELECT lower(split_part(s, '=', 1)) FROM pg_db_role_setting, unnest(setconfig) s, pg_roles r, pg_database d
@@ -26,24 +28,25 @@ const READS_FILES: &str = "has_table_privilege('pg_file_settings', 'SELECT')
     AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')";
 const PRIVILEGED: &str = "SELECT lower(name) FROM pg_settings WHERE context <> 'user'";
 const OF_FILES: &str = "SELECT lower(name), setting FROM pg_file_settings WHERE error IS NULL ORDER BY seqno";
-/// Those of the role 0 hold for all.
+/// Lists the settings of `$role` in this database. Those of role 0 apply to all roles.
 const OF_ROLE: &str = "
     SELECT lower(split_part(s, '=', 1)), substr(s, strpos(s, '=') + 1) FROM pg_db_role_setting, unnest(setconfig) s, pg_database d
     WHERE setrole = $role AND setdatabase IN (0, d.oid) AND datname = current_database() ORDER BY setdatabase";
 
-/// What a new session in a database has, of the settings above and of those with a dot in their names.
+/// The values that a new session in a database gets, for the settings listed above and for custom settings (those with
+/// a dot in their names).
 #[derive(Clone)]
 pub(super) struct Settings {
     pub values: BTreeMap<String, String>,
-    /// Those whose values are only the built-in defaults, because the server's could not be read.
+    /// The settings for which only the built-in default is known, because the server's value could not be read.
     pub unknown: BTreeSet<String>,
 }
 
-/// Those of them that a server accepts.
+/// The subset of [`Settings`] that a server accepts.
 #[derive(Default)]
 pub(super) struct Environment {
     wanted: BTreeMap<String, String>,
-    /// What the import's session has otherwise.
+    /// The values that the import's session normally has for these settings.
     own: BTreeMap<String, String>,
 }
 
@@ -54,7 +57,8 @@ impl Settings {
             (BTreeMap::new(), BTreeSet::new(), server.holds(READS_FILES)?);
         if reads_files {
             values.extend(server.rows::<2>(OF_FILES)?.into_iter().map(<(_, _)>::from));
-            // A module may keep a key there, and every role can read what the subscription's worker is given.
+            // Omit privileged settings: a module may store a key in one, and every role can read the settings given to
+            // the subscription's worker.
             let privileged = server.column(PRIVILEGED)?;
             values.retain(|name, _| !privileged.contains(name));
         }
@@ -71,7 +75,7 @@ impl Settings {
         Ok(Settings { values, unknown })
     }
 
-    /// What a role has once it has logged in.
+    /// Returns the settings that a role has after logging in.
     pub(super) fn of_role(&self, server: &mut Connection, role_oid: &str) -> Result<Settings> {
         let own = server.rows::<2>(&OF_ROLE.replace("$role", role_oid))?.into_iter().map(<(_, _)>::from);
         let mut settings = self.clone();
@@ -79,8 +83,9 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The statement that sets the search path for reading a table: planning that inlines the functions of its indexes.
-    /// Without `$user` the path means the same on both servers, so values such as `regclass` are written alike.
+    /// Returns the statement that sets the search path for reading a table, which is needed because planning inlines
+    /// the functions of its indexes. Without `$user` the path means the same on both servers, so values such as
+    /// `regclass` are formatted identically.
     pub(super) fn for_reading(&self) -> String {
         let schemas =
             self.values.get("search_path").and_then(|path| split_identifiers(path)).unwrap_or_default();
@@ -88,7 +93,8 @@ impl Settings {
         schemas.fold("SET LOCAL search_path = pg_catalog".into(), |sql, schema| format!("{sql}, {schema}"))
     }
 
-    /// Tries each in the caller's transaction. The cutover's report names those that the target lacks.
+    /// Tries each setting on `server`, in the caller's transaction, and returns those that it accepts. The cutover's
+    /// report lists those that the target lacks.
     pub(super) fn on(&self, server: &mut Connection) -> Result<Environment> {
         let privileged = server.column(PRIVILEGED)?;
         let mut environment = Environment::default();
@@ -104,7 +110,8 @@ impl Settings {
 }
 
 impl Environment {
-    /// For a session that reads a dump's statements or rows. These leave out `pg_catalog`, so it must come first.
+    /// Returns the settings for a session that loads a dump's statements or rows. Those omit the `pg_catalog`
+    /// qualifier, so it must come first in the search path.
     pub(super) fn for_loading(&self) -> BTreeMap<String, String> {
         let mut values = self.wanted.clone();
         values.retain(|name, _| !is_in(PARSING, name));
@@ -119,7 +126,7 @@ impl Environment {
         }
     }
 
-    /// Loads definitions or rows, in the caller's transaction.
+    /// Runs `work` with the settings for loading definitions or rows, in the caller's transaction.
     pub(super) fn load<T>(
         &self,
         server: &mut Connection,
@@ -128,7 +135,7 @@ impl Environment {
         self.under(&self.for_loading(), server, work)
     }
 
-    /// Runs statements without literals just as an application would, in the caller's transaction.
+    /// Runs statements that contain no literals with the same settings as an application, in the caller's transaction.
     pub(super) fn evaluate(&self, server: &mut Connection, sql: &str) -> Result<()> {
         self.under(&self.wanted, server, |server| server.run(sql))
     }

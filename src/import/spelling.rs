@@ -1,7 +1,8 @@
-//! Whether two dumps of an object say the same.
+//! Decides whether two dumps of an object are equivalent.
 //!
-//! A definition that is dumped and read again is not always printed as before, in PostgreSQL either. Only those known changes
-//! are undone here. Having the target read and print both texts would also hide what it has misread.
+//! A definition that is dumped and reloaded is not always printed the same way again, even in PostgreSQL. Only the
+//! known differences are normalised here. Having the target parse and print both texts would also hide anything that it
+//! parsed wrongly.
 
 use redoubt_sql::MAX_NESTING;
 use redoubt_sql::lexer::{byte_range, lex};
@@ -41,7 +42,7 @@ fn normal_form(sql: &str) -> Option<Vec<Part<'_>>> {
     (lexed.error.is_none() && outer.is_empty()).then_some(parts)
 }
 
-/// Turns `ARRAY[(a)::t, (b)::t]` back into `(ARRAY[a, b])::t[]`, which is how `varchar IN (a, b)` begins its life.
+/// Turns `ARRAY[(a)::t, (b)::t]` back into `(ARRAY[a, b])::t[]`, which is how `varchar IN (a, b)` is printed at first.
 fn cast_array<'a>(parts: &[Part<'a>]) -> Option<Vec<Part<'a>>> {
     let [Token("ARRAY"), Brackets(elements)] = parts else { return None };
     let (mut values, mut common) = (Vec::new(), None);
@@ -56,7 +57,8 @@ fn cast_array<'a>(parts: &[Part<'a>]) -> Option<Vec<Part<'a>>> {
     Some([&[array, Token("::")][..], common?, &[Brackets(Vec::new())]].concat())
 }
 
-/// Turns `(a AND b) AND c`, which comes of BETWEEN, into `a AND b AND c`. A dump has one kind of operator in each parenthesis.
+/// Turns `(a AND b) AND c`, which results from BETWEEN, into `a AND b AND c`. In a dump, each pair of parentheses
+/// contains only one kind of operator.
 fn flattened(mut parts: Vec<Part<'_>>) -> Vec<Part<'_>> {
     if let [Parentheses(first), operator @ Token("AND" | "OR"), ..] = &mut parts[..]
         && first.contains(operator)
@@ -68,7 +70,8 @@ fn flattened(mut parts: Vec<Part<'_>>) -> Vec<Part<'_>> {
     parts
 }
 
-/// What a view calls the only item of its FROM. From 16 on, its columns are printed without that name.
+/// Returns the name of the only FROM item of a view. From PostgreSQL 16 on, its columns are printed without that
+/// qualifier.
 fn only_relation<'a>(parts: &[Part<'a>]) -> Option<&'a str> {
     const CLAUSES: [&str; 11] =
         ["WHERE", "GROUP", "HAVING", "WINDOW", "ORDER", "LIMIT", "OFFSET", "FETCH", "FOR", "WITH", ";"];
@@ -78,7 +81,8 @@ fn only_relation<'a>(parts: &[Part<'a>]) -> Option<&'a str> {
     (head.contains(&Token("VIEW")) && !item.contains(&Token(","))).then_some(name)
 }
 
-/// Subqueries keep the name in all versions. So does a schema that is called like the relation.
+/// Removes the qualifier `relation` from column references. Subqueries keep it in all versions, and a schema with the
+/// same name as the relation is kept too.
 fn unqualified<'a>(mut parts: &[Part<'a>], relation: &str) -> Vec<Part<'a>> {
     let mut result = Vec::new();
     loop {

@@ -1,4 +1,4 @@
-//! Waiting for the subscription, and getting it going again when it is stuck.
+//! Waits for the subscription to catch up, and recovers it when it is stuck.
 
 use super::Import;
 use super::connection::number;
@@ -11,14 +11,15 @@ use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// The subscription counts as stuck after so many errors without progress, or after so long without a connection.
+/// The subscription counts as stuck after this many errors without progress, or after [`MAX_DISCONNECTED_TIME`] without
+/// a connection.
 const MAX_APPLY_ERRORS: u64 = 4;
 const MAX_ABSENCE: Duration = Duration::from_secs(120);
 
-/// Why the subscription does not get on.
+/// Why the subscription is making no progress.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Stuck {
-    /// The OID is the publisher's.
+    /// Changes to one table cannot be applied. `oid` is the table's OID on the publisher.
     #[error("the subscription is stuck at table {name}: {error}")]
     Table { oid: u32, name: String, error: String },
     #[error("the subscription is stuck: {0}")]
@@ -41,8 +42,9 @@ impl Stuck {
 }
 
 impl Import<'_> {
-    /// Enables the subscription, and waits until it has applied all that the source has committed so far. With `--recopy`,
-    /// a table at which it is stuck is copied again. If that does not help, all are, for a new slot.
+    /// Enables the subscription, and waits until it has applied everything that the source has committed so far. With
+    /// `--recopy`, a table on which it is stuck is copied again. If that does not help, all tables are copied again
+    /// with a new slot.
     pub(super) fn catch_up(&mut self, schema: &Schema, tables: &[Table]) -> Result<()> {
         let (mut copied, mut may_copy) = (BTreeSet::new(), self.options.recopies);
         loop {
@@ -66,7 +68,8 @@ impl Import<'_> {
         }
     }
 
-    /// Nothing if it has applied all that the source has committed so far.
+    /// Waits until the subscription has applied everything that the source has committed so far. Returns the reason if
+    /// it gets stuck instead.
     pub(super) fn wait_for_subscription(&mut self) -> Result<Option<Stuck>> {
         tracing::info!("catching up");
         // The commit of this message also flushes earlier asynchronous commits.
@@ -97,7 +100,7 @@ impl Import<'_> {
                 seen = Instant::now();
                 senders.insert(sender);
             }
-            // PostgreSQL counts errors from 15 on. Each also shows as a new connection.
+            // PostgreSQL counts apply errors only from version 15 on. Each error also shows up as a new connection.
             let errors = match self.target.major_version() {
                 ..15 => senders.len() as u64,
                 _ => number(&self.target.row::<1>(&failures)?[0])?,

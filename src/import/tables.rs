@@ -1,4 +1,4 @@
-//! The source's tables: how each can be followed, its copy and its checksum.
+//! The source's tables: how each can be replicated, and how it is copied and checksummed.
 
 use super::Import;
 use super::connection::{Connection, number};
@@ -13,12 +13,13 @@ use redoubt_commands::remote::Remote;
 use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 
-/// Rows are sent to the target in pieces of this size.
+/// Rows are sent to the target in chunks of this size.
 const PIECE_BYTES: usize = 64 << 10;
-/// Looking for an error of the target takes a tenth of a second, so it is done once in so many pieces.
+/// The target is checked for an error once per this many chunks, because each check takes a tenth of a second.
 const PIECES_PER_LOOK: u64 = 16 << 10;
 
-/// Whether updates of the table `c` can be published. From 18 on they fail if the identity has a generated column.
+/// A SQL condition for whether updates of the table `c` can be published. From PostgreSQL 18 on, they fail if the
+/// replica identity includes a generated column.
 pub(super) const HAS_IDENTITY: &str = "
     (c.relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '')
          AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)
@@ -26,10 +27,11 @@ pub(super) const HAS_IDENTITY: &str = "
          AND CASE c.relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END
          AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum = ANY (indkey) AND attgenerated <> '')))";
 
-/// Whether a row of `pg_attribute` is a column with data of the relation `c`.
+/// A SQL condition for whether a row of `pg_attribute` is a data column of the relation `c`.
 pub(super) const IS_COLUMN: &str =
     "attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND (relkind <> 'S' OR attname <> 'log_cnt')";
-/// For the table `$table`: statements that set aside what would act on copied rows or refuse them, and that put it back.
+/// For the table `$table`, generates the statements that disable or drop the triggers, rules and constraints that would
+/// act on copied rows or reject them, and the statements that restore them.
 const OBSTACLES: &str = "
     SELECT format('ALTER TABLE ONLY %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname),
         format('ALTER TABLE ONLY %s ENABLE %s TRIGGER %I;', tgrelid::regclass, CASE tgenabled WHEN 'A' THEN 'ALWAYS' ELSE 'REPLICA' END, tgname)
@@ -42,18 +44,18 @@ const OBSTACLES: &str = "
             conrelid::regclass, conname, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint'))
     FROM pg_constraint WHERE conrelid = $table::regclass AND contype IN ('c', 'n') AND NOT convalidated AND coninhcount = 0";
 
-/// What is replicated of a table. Unless that is all changes, the cutover copies the table again if it differs.
+/// Which changes of a table are replicated. Unless all are, the cutover copies the table again if it differs.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Following {
     Changes,
-    /// And truncations. Publishing more would make the source refuse updates and deletions.
+    /// Only inserts and truncations. Publishing more would make the source reject updates and deletes.
     Inserts,
-    /// With the reason.
+    /// No changes, for the given reason.
     Nothing(&'static str),
 }
 
 impl Following {
-    /// Goes on from a table's name, unless all its changes are followed.
+    /// Describes the limitation, as text that follows the table's name. Returns `None` if all changes are replicated.
     pub(super) fn limit(self) -> Option<String> {
         match self {
             Following::Changes => None,
@@ -65,29 +67,31 @@ impl Following {
     }
 }
 
-/// A table that holds rows itself, such as a partition.
+/// A table that stores rows itself, such as a partition.
 #[derive(Clone)]
 pub(super) struct Table {
-    /// On the source.
+    /// The table's OID on the source.
     pub oid: u32,
-    /// With its schema, quoted as needed.
+    /// The schema-qualified name, quoted as needed.
     pub name: String,
-    /// An estimate, at least 1.
+    /// The estimated size, at least 1.
     pub bytes: u64,
     pub following: Following,
-    /// It is an extension's. Such rows may start jobs, so they wait for the cutover.
+    /// Whether this is an extension's configuration table. Its rows may start jobs, so they are copied only at the
+    /// cutover.
     pub is_configuration: bool,
-    /// The WHERE clause by which an extension tells users' rows from its own.
+    /// The WHERE clause with which an extension distinguishes users' rows from its own.
     filter: String,
-    /// As they are compared.
+    /// The column expressions that are compared.
     columns: String,
-    /// Without the generated ones.
+    /// The columns that are copied, which excludes generated columns.
     copied_columns: String,
-    /// Comes before each query of its rows. Their functions have a schema, so that no user's overload is found.
+    /// The statement that sets the search path before each query of the table's rows. Those queries schema-qualify
+    /// their functions, so that no user-defined overload is picked.
     set_path: String,
 }
 
-/// The same on both servers if a table's rows have the same text, in whatever order.
+/// A table's checksum. It is equal on both servers if the rows have the same text form, in any order.
 #[derive(PartialEq)]
 pub(super) struct Checksum {
     pub rows: u64,
@@ -100,7 +104,8 @@ impl std::fmt::Display for Checksum {
     }
 }
 
-/// The relations `c` of a kind that are imported, among them extensions' configuration with its `condition`.
+/// Returns a FROM clause for the imported relations `c` of one kind, including extensions' configuration tables with
+/// their `condition`.
 pub(super) fn imported(schema: &Schema, kind: &str, relkind: char) -> String {
     format!(
         "(SELECT unnest({}), NULL UNION ALL SELECT unnest(extconfig), unnest(extcondition) FROM pg_extension WHERE oid = ANY ({}))
@@ -110,12 +115,12 @@ pub(super) fn imported(schema: &Schema, kind: &str, relkind: char) -> String {
     )
 }
 
-/// The largest come first, so that no job ends long after the others.
+/// Lists the tables to import, largest first, so that no job finishes long after the others.
 pub(super) fn list(source: &mut Connection, schema: &Schema) -> Result<Vec<Table>> {
     describe(source, schema, &imported(schema, "TABLE", 'r'))
 }
 
-/// `relations` follows FROM, and gives `c` and `condition`.
+/// Describes the tables selected by `relations`, a FROM clause that provides `c` and `condition`.
 pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str) -> Result<Vec<Table>> {
     let padded = schema.ignores_padding.then(|| PaddedTypes::read(source)).transpose()?;
     let columns = format!(
@@ -134,7 +139,7 @@ pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str
             "configuration" => Following::Nothing("it belongs to an extension"),
             "unlogged" => Following::Nothing("it is unlogged"),
             "not owned" => Following::Nothing("only its owner may publish it"),
-            // A key that is deleted and inserted again would stop the subscription.
+            // A key that is deleted and then inserted again would stop the subscription.
             "unique" => Following::Nothing("it has a unique key but no usable replica identity"),
             _ => Following::Inserts,
         };
@@ -155,7 +160,8 @@ pub(super) fn describe(source: &mut Connection, schema: &Schema, relations: &str
 }
 
 impl Import<'_> {
-    /// Copies what a new import or a new subscription lacks, and has the subscription pass over excluded tables.
+    /// Copies the tables that a new import or a new subscription lacks, and makes the subscription skip excluded
+    /// tables.
     pub(super) fn copy_due(&mut self, tables: &[Table]) -> Result<()> {
         const NEVER: &str = "FFFFFFFF/FFFFFFFF";
         let names: Vec<_> = tables.iter().map(|table| quote_literal(&table.name)).collect();
@@ -183,16 +189,16 @@ impl Import<'_> {
         self.copy(&due)
     }
 
-    /// Replaces the tables' rows by those of a new snapshot, and leaves the subscription disabled.
+    /// Replaces the tables' rows with those of a new snapshot, and leaves the subscription disabled.
     pub(super) fn copy(&mut self, tables: &[&Table]) -> Result<()> {
         if tables.is_empty() {
             return Ok(());
         }
         if self.options.is_reversed {
-            // PostgreSQL cannot be told to skip the changes that a copy has.
+            // PostgreSQL has no way to skip the changes that a copy already includes.
             self.unsubscribe().and_then(|()| self.drop_slot())?;
         } else {
-            // The subscription must not get past the snapshot.
+            // The subscription must not advance past the snapshot.
             self.set_enabled(false)?;
         }
         let (snapshot, environment) = (Snapshot::export(self.options)?, &self.environment);
@@ -228,12 +234,13 @@ impl Table {
         Ok(Checksum { rows: number(&rows)?, sum })
     }
 
-    /// That evaluates the expressions of its indexes.
+    /// Runs ANALYZE on the table. It needs the database's settings, because ANALYZE evaluates index expressions.
     pub(super) fn analyze(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
         target.transaction(|target| environment.evaluate(target, &format!("ANALYZE {}", self.name)))
     }
 
-    /// Copies its first rows in the target's open transaction, and gives their checksums on both servers.
+    /// Copies the table's first `rows` rows in the target's open transaction, and returns their checksums on both
+    /// servers.
     pub(super) fn copy_sample(
         &self,
         rows: u64,
@@ -255,7 +262,7 @@ impl Table {
         source.run("COMMIT").map(|()| checksums)
     }
 
-    /// The rows, their position in the stream and the journal's record are committed together.
+    /// Copies the table. The rows, their LSN in the replication stream and the journal record are committed together.
     fn copy(
         &self,
         job: &mut Job<'_>,
@@ -288,7 +295,8 @@ impl Table {
         target.run("COMMIT")
     }
 
-    /// After an error the target takes statements again, and the source may not.
+    /// Streams the rows from the source to the target with COPY. After an error the target connection is usable again,
+    /// but the source connection may not be.
     fn transfer(
         &self,
         source: &mut Connection,
@@ -311,7 +319,7 @@ impl Table {
     }
 }
 
-/// Passes the source's COPY on to the target's, and counts the rows. The source sends one in each message.
+/// Forwards the source's COPY data to the target, and returns the row count. The source sends one row per message.
 fn relay(source: &mut Connection, target: &mut Connection, advance: &mut dyn FnMut(u64)) -> Result<u64> {
     let (mut piece, mut rows, mut pieces) = (Vec::new(), 0_u64, 0_u64);
     while let Some(row) = source.with(Remote::copy_data)? {

@@ -1,4 +1,5 @@
-//! Functions of extensions that the target declares, so that a schema loads, but that only answer `0A000`.
+//! Stub functions of extensions: the target declares them so that a schema loads, but they only raise `0A000` (feature
+//! not supported).
 
 use super::check::Finding;
 use super::connection::Connection;
@@ -7,7 +8,7 @@ use redoubt_extensions::Extension;
 use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 
-/// A condition on `pg_proc`.
+/// Returns a SQL condition on `pg_proc` that selects the stubs.
 fn is_unbuilt() -> String {
     let symbols = Vec::from_iter(
         Extension::all().flat_map(Extension::unbuilt_symbols).map(|symbol| quote_literal(&symbol)),
@@ -15,7 +16,7 @@ fn is_unbuilt() -> String {
     format!("prosrc = ANY (ARRAY[{}]::text[])", symbols.join(", "))
 }
 
-/// The names that no working function has. The target must have the source's schema.
+/// Returns the function names for which every overload is a stub. The target must already have the source's schema.
 pub(super) fn names(target: &mut Connection) -> Result<BTreeSet<String>> {
     let sql = format!(
         "SELECT proname FROM pg_proc WHERE 'internal'::regtype <> ALL (proargtypes) GROUP BY 1 HAVING bool_and({})",
@@ -24,7 +25,7 @@ pub(super) fn names(target: &mut Connection) -> Result<BTreeSet<String>> {
     target.column(&sql).map(BTreeSet::from_iter)
 }
 
-/// The objects that call such a function, and the names to search the application for.
+/// Returns notes on the objects that call a stub, and on the function names to search the application for.
 pub(super) fn findings(target: &mut Connection, names: &BTreeSet<String>) -> Result<Vec<Finding>> {
     let mut notes = target.column(&format!(
         "SELECT DISTINCT format('%s calls %s, which is not built', pg_describe_object(d.classid, d.objid, 0), p.oid::regprocedure)

@@ -1,6 +1,7 @@
-//! PostGIS's companions, which images and providers create unasked. The target lacks them, so an unused one is left out.
+//! PostGIS's companion extensions, which container images and providers install by default. The target lacks them, so
+//! any that is unused is excluded.
 //!
-//! Any other extension was created for a reason, and may be called from the application alone.
+//! Any other extension was installed deliberately, and may be called only from the application.
 
 use super::connection::Connection;
 use super::schema::Entry;
@@ -15,12 +16,13 @@ const COMPANIONS: [&str; 6] = [
     "address_standardizer",
     "address_standardizer_data_us",
 ];
-/// Queries for users' rows in the tables of the extension `$extension`.
+/// Generates the queries that check for users' rows in the configuration tables of the extension `$extension`.
 const CONFIGURATION: &str = "
     SELECT format('EXISTS (SELECT FROM %s %s)', relid::regclass, condition)
     FROM pg_extension e, unnest(extconfig, extcondition) wanted (relid, condition), pg_class c
     WHERE e.oid = $extension AND c.oid = relid AND relkind = 'r'";
-/// Its schema if that is its own, and the names that only its functions have.
+/// Lists the names whose use implies the extension: its schema, if it has its own, and the names that only its
+/// functions have.
 const NAMES: &str = "
     SELECT nspname || '.' FROM pg_extension e, pg_namespace n
     WHERE e.oid = $extension AND n.oid = extnamespace AND nspname IN ('topology', 'tiger');
@@ -28,7 +30,8 @@ const NAMES: &str = "
         LEFT JOIN pg_depend ON classid = p.tableoid AND objid = p.oid AND deptype = 'e' AND refobjid = $extension
     GROUP BY 1 HAVING count(objid) = count(*)";
 
-/// The names of their entries. What is `excluded` uses nothing, and one that `is_substituted` is on the target.
+/// Returns the entry names of the unused companion extensions. Objects in `excluded` do not count as uses, and an
+/// extension for which `is_substituted` is true is already on the target.
 pub(super) fn extensions(
     source: &mut Connection,
     target: &mut Connection,
@@ -42,7 +45,7 @@ pub(super) fn extensions(
             left_out.insert(entry.id);
         }
     }
-    // Backwards, since one may need another.
+    // Go in reverse order, because one extension may depend on another.
     for extension in entries.iter().rev() {
         let Some(name) = extension.name.strip_prefix("EXTENSION ").filter(|name| COMPANIONS.contains(name))
         else {
@@ -77,11 +80,12 @@ fn is_used<'a>(
             return Ok(true);
         }
     }
-    // Rows that cannot be read may be there.
+    // If a table cannot be read, assume that it has rows.
     Ok(source.column(&about(CONFIGURATION))?.iter().any(|has_rows| source.holds(has_rows).unwrap_or(true)))
 }
 
-/// The body of a routine has no dependencies. Each of `names` ends with the sign that follows it.
+/// Returns whether `sql` mentions one of `names`, each of which ends with the `.` or `(` that follows it. This text
+/// search is needed because routine bodies have no recorded dependencies.
 fn mentions(sql: &str, names: &[String]) -> bool {
     let sql = sql.to_lowercase().replace('"', "");
     let is_in_word = |c: char| c.is_alphanumeric() || c == '_';

@@ -1,6 +1,8 @@
-//! The way back: an import with the servers exchanged, whose schema and rows are there already.
+//! Reverse replication (`--way-back`): an import with the two servers swapped, whose schema and rows are already in
+//! place.
 //!
-//! It has no journal. Its publication on the cluster says that it is open, and has the excluded objects in its comment.
+//! It has no journal. Its publication on the cluster shows that it is active, and lists the excluded objects in its
+//! comment.
 
 use super::connection::Connection;
 use super::cutover::Verified;
@@ -24,8 +26,8 @@ const NARROW_ENCODING: &str = "
     SELECT format('On the way back, the source stops following at the first %s',
         CASE e WHEN 'SQL_ASCII' THEN 'text with more bytes than its column allows' ELSE 'character that ' || e || ' lacks' END)
     FROM current_setting('server_encoding') e WHERE e <> 'UTF8'";
-/// Whether applying a change to the table `c` would repeat what a trigger has done already, or call a function that may need a
-/// search path. PostgreSQL's workers have none.
+/// A SQL condition for whether applying a change to the table `c` would repeat what a trigger has already done, or call
+/// a function that may need a search path. PostgreSQL's apply workers have no search path.
 const RUNS_USERS_CODE: &str = "
     EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgenabled IN ('A', 'R'))
     OR EXISTS (SELECT FROM (
@@ -39,7 +41,7 @@ const RUNS_USERS_CODE: &str = "
         WHERE classid = class AND objid = part.oid AND refclassid = p.tableoid AND refobjid = p.oid
           AND prolang > 13 AND prosrc <> '' AND coalesce(proconfig::text, '') !~ 'search_path=')";
 
-/// Makes the source equal to the cluster again, and closes the way back.
+/// Synchronises the source with the cluster again, and removes the reverse replication.
 pub(crate) fn go_back(options: &Options) -> Result<Verified> {
     let reversed = options.reversed();
     let mut back = Import::way_back(&reversed)?;
@@ -73,7 +75,7 @@ pub(crate) fn go_back(options: &Options) -> Result<Verified> {
     back.close().map(|()| verified)
 }
 
-/// Says whether there was one.
+/// Removes the reverse replication. Returns whether there was any.
 pub(super) fn give_up(options: &Options, target: &mut Connection) -> Result<bool> {
     if !target.holds(&format!("EXISTS (SELECT FROM pg_publication WHERE pubname ~ '^{NAME_PREFIX}')"))? {
         return Ok(false);
@@ -84,7 +86,7 @@ pub(super) fn give_up(options: &Options, target: &mut Connection) -> Result<bool
 }
 
 impl<'a> Import<'a> {
-    /// Fails if the way back could not be opened. Changes nothing.
+    /// Fails if reverse replication could not be set up. Changes nothing.
     pub(super) fn rehearse_way_back(&mut self) -> Result<()> {
         let mut problems =
             [self.target.column(CLUSTER_PROBLEMS)?, self.source.column(POSTGRES_PROBLEMS)?].concat();
@@ -101,7 +103,8 @@ impl<'a> Import<'a> {
         if problems.is_empty() { Ok(()) } else { Err(refusal("the way back cannot be opened", problems)) }
     }
 
-    /// While both servers hold the same. Returns when the source follows, with a line for each table that it follows in part.
+    /// Sets up reverse replication. Both servers must have the same contents. Returns once the source is replicating,
+    /// with a report line for each table that is only partly replicated.
     pub(super) fn open_way_back(&self, schema: &Schema) -> Result<Vec<String>> {
         let reversed = self.options.reversed();
         let mut back = Import::way_back(&reversed)?;
@@ -119,7 +122,8 @@ impl<'a> Import<'a> {
         Ok(tables.iter().filter_map(line).chain(back.target.column(NARROW_ENCODING)?).collect())
     }
 
-    /// Its name follows from the two databases, so that nothing has to remember it.
+    /// Creates the import for the reverse direction. Its slot name is derived from the two databases' identities, so it
+    /// need not be stored.
     fn way_back(reversed: &'a Options) -> Result<Self> {
         let (mut cluster, mut postgres) = (Connection::source(reversed)?, Connection::target(reversed)?);
         cluster.silence_triggers()?;
@@ -142,7 +146,8 @@ impl<'a> Import<'a> {
         Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)
     }
 
-    /// Nothing if the way back is not open.
+    /// Returns the excluded objects recorded in the publication's comment, or `None` if there is no reverse
+    /// replication.
     fn recorded_exclusions(&mut self) -> Result<Option<BTreeSet<String>>> {
         let slot = self.journal.slot();
         let query = format!(
@@ -175,7 +180,7 @@ impl<'a> Import<'a> {
     }
 }
 
-/// Follows less of a table if PostgreSQL could not apply all of its changes.
+/// Restricts which changes of a table are replicated, if PostgreSQL could not apply all of them.
 fn limit_following(postgres: &mut Connection, table: &mut Table) -> Result<()> {
     let facts = postgres.rows(&format!(
         "SELECT {RUNS_USERS_CODE}, relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate),

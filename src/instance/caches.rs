@@ -1,7 +1,7 @@
-//! The file cache under the buffer pool, and warming both after a start.
+//! Sets up the file cache below the buffer pool, and warms both after a start.
 //!
-//! `DIR/prewarm` lists the pages that were cached, as lines `FIRST COUNT`. It is a hint: it is never flushed, and
-//! whatever it says, pages come from the volume.
+//! `DIR/prewarm` lists the pages that were cached, as lines of `FIRST COUNT`. It is only a hint: it is never flushed,
+//! and whatever it contains, the pages are read from the volume.
 
 mod file;
 mod saved_index;
@@ -20,44 +20,46 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{fs, io};
 
-/// The first connections have storage to themselves for so long.
+/// The delay before warming starts, so that the first connections do not compete with it for storage.
 const WARM_AFTER: Duration = Duration::from_millis(500);
 const SAVE_EVERY: Duration = Duration::from_secs(30);
-/// The list is saved while the server runs once one in so many of the pool's pages has come or gone.
+/// While the server runs, the list is saved once the pages added or evicted exceed the pool's page count divided by
+/// this.
 const STALE_DIVISOR: u64 = 16;
 pub(crate) const PAGES_TOGETHER: usize = 64;
 
-/// The last record of each page that has changed since some position.
+/// The LSN of the last record of each page that has changed since some LSN.
 pub(crate) type Changes = HashMap<PageId, Lsn>;
 
-/// What an instance of a cluster with readers knows of the writer, or can ask it.
+/// An instance's source of cache information from the writer, in a cluster with readers.
 pub(crate) trait Upstream: Send + Sync {
-    /// A random number that a writer draws at its start, and its readers take over. Within one, an LSN has one meaning.
+    /// Returns the lineage: a random number that a writer chooses at startup and its readers adopt. Within one lineage,
+    /// an LSN always refers to the same record.
     fn lineage(&self) -> Option<u64>;
-    /// On a reader: the changes above `after`, at least up to where its stream began. Blocks.
+    /// On a reader: returns the pages changed after `after`, at least up to where its stream began. Blocks.
     fn changes_since(&self, after: Lsn) -> Option<Changes>;
-    /// On a reader: the writer's [`list`]. Blocks.
+    /// On a reader: returns the writer's [`cached_page_list`]. Blocks.
     fn cached_pages(&self) -> Option<String>;
 }
 
-/// Where an instance's caches are, and what tells whether they are current.
+/// The location of an instance's caches, and the sources from which to tell whether they are current.
 pub(crate) struct Sources<'a> {
     pub(crate) directory: &'a Path,
-    /// The volume, once this is the writer.
+    /// The writable volume, once this instance is the writer.
     pub(crate) written: Arc<OnceLock<Volume>>,
     pub(crate) upstream: Option<Arc<dyn Upstream>>,
 }
 
-/// The threads that record what is cached, for the last time when this is dropped.
+/// The threads that record which pages are cached. They do so one last time when this is dropped.
 pub(crate) struct Caches {
     _prewarm: Prewarm,
     _file: Option<file::Saving>,
 }
 
-/// Warms the caches, then keeps the list of their pages up to date.
+/// The thread that warms the caches and then keeps the list of cached pages up to date.
 struct Prewarm(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
 
-/// Gives the pool its file cache, and begins to warm it.
+/// Attaches the file cache to the buffer pool, and starts warming the caches.
 pub(crate) fn start(pool: &BufferPool, sources: &Sources<'_>, settings: &Settings) -> io::Result<Caches> {
     keep_read_floor_moving(pool.clone())?;
     let (verifying, verified) = mpsc::channel();
@@ -87,7 +89,7 @@ fn prewarm(
         verified,
         stop,
     };
-    // Pages that displace each other would make an idle instance grow.
+    // Prewarmed pages that evict each other would make an idle instance scale up.
     let room_pages = match settings::capacity_bounds(settings) {
         Ok(Some((min, _))) => settings::pool_pages(min) / 2,
         _ => pool.capacity_pages().max(file_pages),
@@ -101,14 +103,14 @@ impl Drop for Prewarm {
     fn drop(&mut self) {
         if let Some((keep, thread)) = self.0.take() {
             drop(keep);
-            // A panic was reported when it happened.
+            // A panic was already reported when it happened.
             let _ = thread.join();
         }
     }
 }
 
-/// Sessions raise the floor as they work. When they all wait for room in the log, which the nodes can make only below the
-/// floor, somebody else has to.
+/// Starts a thread that advances the read floor periodically. Sessions normally advance it, but they may all be waiting
+/// for log space, which the storage nodes can free only below the floor.
 fn keep_read_floor_moving(pool: BufferPool) -> io::Result<()> {
     let raise = move || loop {
         std::thread::park_timeout(Duration::from_millis(250));
@@ -121,7 +123,7 @@ struct Warmer {
     pool: BufferPool,
     path: PathBuf,
     upstream: Option<Arc<dyn Upstream>>,
-    /// It is closed when the file cache knows which of its pages it keeps.
+    /// Closed once the file cache has determined which of its saved pages are still valid.
     verified: mpsc::Receiver<()>,
     stop: mpsc::Receiver<()>,
 }
@@ -131,7 +133,7 @@ impl Warmer {
         let own = fs::read_to_string(&self.path).ok();
         let text = own.or_else(|| self.upstream.as_ref()?.cached_pages());
         let listed = decode(&text.unwrap_or_default(), room_pages);
-        // A list that was not gone through stays for the next start.
+        // If warming was interrupted, the list is kept for the next start.
         if !listed.is_empty() && !self.warm(&listed) {
             return;
         }
@@ -150,12 +152,13 @@ impl Warmer {
         }
     }
 
-    /// Returns whether the server goes on.
+    /// Sleeps for `time`. Returns false if the server is stopping.
     fn wait(&self, time: Duration) -> bool {
         self.stop.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
     }
 
-    /// Returns whether the server goes on. Pages are fetched as for a scan, so that none displaces one in use.
+    /// Loads `pages` into the caches. Returns false if the server is stopping. Pages are fetched as for a scan, so that
+    /// none evicts a page in use.
     fn warm(&self, pages: &[PageId]) -> bool {
         let fetch = |some: &[PageId]| {
             let missing = Vec::from_iter(some.iter().copied().filter(|page| !self.pool.is_local(*page)));
@@ -180,7 +183,7 @@ impl Warmer {
     }
 }
 
-/// The pages that are cached. Those in memory come first, and are the first to come back.
+/// Returns the encoded list of cached pages. Those in memory come first, and so are reloaded first.
 pub(crate) fn list(pool: &BufferPool) -> String {
     let (mut in_memory, mut in_file) = (pool.cached_pages(), pool.file_cached_pages());
     in_memory.sort_unstable();
@@ -194,7 +197,7 @@ fn encode(pages: &[PageId]) -> String {
     runs.map(|run| format!("{} {}\n", run[0].get(), run.len())).collect()
 }
 
-/// Up to `most` pages, as far as the text makes sense.
+/// Decodes up to `most` pages, stopping at the first malformed line.
 pub(crate) fn decode(text: &str, most: usize) -> Vec<PageId> {
     let run = |line: &str| {
         let (first, count) = line.split_once(' ')?;

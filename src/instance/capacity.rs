@@ -1,7 +1,7 @@
-//! An instance's size follows its load, between `redoubt.min_capacity` and `redoubt.max_capacity`.
+//! Scales an instance's capacity with its load, between `redoubt.min_capacity` and `redoubt.max_capacity`.
 //!
-//! It doubles as soon as pages displace each other or statements queue. After each `redoubt.scale_down_after_s` without
-//! that, it shrinks to twice the pages that were used since the last time.
+//! The capacity doubles as soon as pages are evicted or statements queue. After each `redoubt.scale_down_after_s`
+//! without either, it shrinks to twice the pages used in that period.
 
 use crate::datadir::settings::{capacity_bounds, pool_pages};
 use crate::error::{Error, Result};
@@ -12,13 +12,13 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 const TICKS_PER_S: u32 = 4;
-/// In one tick: a few pages may displace others, and a few statements wait, without that being a need.
+/// Up to this many evictions or queued statements in one tick do not count as a need for more capacity.
 const FEW: u64 = 16;
 
-/// Follows the load until the result is dropped.
+/// Starts the thread that scales the capacity, which runs until the result is dropped.
 pub(crate) fn start(pool: &BufferPool, host: &Host, settings: &Settings) -> Result<Option<mpsc::Sender<()>>> {
     let Some((min, max)) = capacity_bounds(settings)? else { return Ok(None) };
-    // Otherwise freed memory goes back only while other memory is allocated.
+    // Without its background thread, jemalloc releases freed memory only while other memory is being allocated.
     if let Err(error) = tikv_jemalloc_ctl::background_thread::write(true) {
         tracing::warn!(%error, "an idle instance will not give memory back");
     }
@@ -62,7 +62,7 @@ impl Capacity {
         }
     }
 
-    /// One for each unit.
+    /// Returns the number of workers: one per capacity unit, up to the number of cores.
     fn workers(&self) -> usize {
         (self.units.ceil() as usize).min(self.cores)
     }

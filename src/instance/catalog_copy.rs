@@ -1,4 +1,4 @@
-//! The writer hands out a copy of its catalogs, so that an upgrade can be tried without stopping it.
+//! The writer serves a copy of its catalogs, so that a major upgrade can be tested without stopping it.
 
 use crate::datadir::requests::{self, Call};
 use crate::error::Result;
@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 const SOCKET: &str = "catalogs";
 
-/// All that decides whether a cluster can be upgraded.
+/// Everything that determines whether a cluster can be upgraded.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CatalogCopy {
-    /// In Base64.
+    /// The exported catalogs, in Base64.
     catalogs: String,
     pub(crate) prepared_transactions: Vec<String>,
 }
@@ -24,12 +24,12 @@ impl CatalogCopy {
         Ok(Self { catalogs, prepared_transactions: prepared_transactions(engine) })
     }
 
-    /// Nothing if no writer runs in `home`.
+    /// Requests a copy from the writer in `home`. Returns `None` if no writer is running there.
     pub(crate) fn ask(home: &Path) -> Result<Option<Self>> {
         Call::to(home, SOCKET).ok().map(|call| call.ask(&(), None)).transpose()
     }
 
-    /// A volume in memory that has these catalogs.
+    /// Opens an engine on an in-memory volume that contains these catalogs.
     pub(crate) fn open(&self) -> Result<Arc<Engine>> {
         let bytes = BASE64_STANDARD.decode(&self.catalogs).map_err(|error| error.to_string())?;
         let (engine, _) = Engine::in_memory()?;
@@ -39,12 +39,12 @@ impl CatalogCopy {
     }
 }
 
-/// Their names.
+/// Returns the names (GIDs) of the prepared transactions.
 pub(crate) fn prepared_transactions(engine: &Engine) -> Vec<String> {
     engine.txns().prepared_transactions().iter().map(|prepared| prepared.gid.to_string()).collect()
 }
 
-/// Answers [`CatalogCopy::ask`].
+/// Serves the requests of [`CatalogCopy::fetch`].
 pub(crate) fn serve(home: &Path, engine: &Arc<Engine>) {
     let engine = Arc::downgrade(engine);
     let handle = move |(), call: Call| match engine.upgrade() {

@@ -1,7 +1,7 @@
-//! The server's end of `redoubt ctl check`. Routers carry one answer to a request, so the command starts a check and
-//! then polls it. A check whose command has gone is cancelled.
+//! The server side of `redoubt ctl check`. Routers forward only one response per request, so the command starts a check
+//! and then polls it. A check is cancelled if its command disappears.
 //!
-//! The same socket tells which settings wait for a restart, and takes the requests of `copies`.
+//! The same socket also reports which settings need a restart, and accepts the requests of `copies`.
 
 use crate::datadir::options::Start;
 use crate::datadir::requests::{self, Call};
@@ -21,7 +21,7 @@ use std::time::Duration;
 pub(crate) const SOCKET: &str = "check";
 /// How long a poll waits for the report.
 const POLL: Duration = Duration::from_millis(500);
-/// How long a check goes on without being polled.
+/// How long a check keeps running without being polled.
 const ABANDONED: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
@@ -30,9 +30,10 @@ pub(crate) enum Request {
     Poll {
         id: u64,
     },
-    /// Answered with the names of settings, as the files are now. Releases before 0.6.0 do not answer.
+    /// Requests the names of the settings in the current files that need a restart. Releases before 0.6.0 do not
+    /// respond.
     PendingRestart,
-    /// Releases before 0.6.0 do not answer.
+    /// A request about the copies of pages. Releases before 0.6.0 do not respond.
     Copies(copies::Request),
 }
 
@@ -42,10 +43,10 @@ pub(crate) enum Answer {
     Ended(Report),
 }
 
-/// Where the polls of each running check go.
+/// For each running check, the channel that receives its polls.
 type Running = Mutex<HashMap<u64, Sender<Call>>>;
 
-/// Takes requests in the cluster's directory, on the writer or a standby.
+/// Serves the request socket in the cluster's directory, on the writer or a standby.
 pub(crate) fn serve(start: &Start, instance: &Arc<Instance>, copies: Option<Weak<Copies>>) {
     let (directory, start) = (&start.directory, start.clone());
     let (instance, running) = (Arc::downgrade(instance), Arc::<Running>::default());
@@ -73,7 +74,7 @@ fn pending_restart(start: &Start, instance: &Weak<Instance>) -> Result<Vec<&'sta
 }
 
 struct Check {
-    /// Random, so that the next writer takes it for none of its own.
+    /// A random ID, so that the next writer does not mistake it for one of its own checks.
     id: u64,
     handle: Arc<Handle>,
     report: Receiver<Result<Report>>,
@@ -98,7 +99,7 @@ impl Check {
         Ok(started)
     }
 
-    /// Answers the first call and the polls that follow it.
+    /// Responds to the first request and to the polls that follow it.
     fn attend(self, first: Call, running: &Running) {
         let (sender, polls) = mpsc::channel();
         running.lock().insert(self.id, sender);

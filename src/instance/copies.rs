@@ -1,6 +1,7 @@
-//! The writer's end of comparing the storage nodes' copies of pages, and of `redoubt ctl repair` (decision 95).
+//! The writer's side of comparing the storage nodes' copies of pages, and of `redoubt ctl repair` (decision 95).
 //!
-//! No request leaves state behind. A command goes through the volume by asking again from where the last answer ended.
+//! Requests are stateless. A command covers the whole volume by sending each request from where the last response
+//! ended.
 
 mod repair;
 mod scrub;
@@ -23,25 +24,26 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::{Duration, Instant};
 
-/// How long one [`Request::Compare`] goes on.
+/// How long one [`Request::Compare`] runs.
 const COMPARE_FOR: Duration = Duration::from_millis(500);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Answered with a [`Progress`], or with null by a standby. The `slow` nodes are not waited for again.
+    /// Compares pages starting at `from`. The response is a [`CompareProgress`], or null from a standby. The `slow`
+    /// nodes are not waited for again.
     Compare { from: u64, slow: Vec<u16> },
-    /// Answered with an [`Evidence`] for each page.
+    /// Requests a [`PageReport`] for each page.
     Evidence { pages: Vec<u64>, with_items: bool },
-    /// Answered with what each of the sorted pages belongs to, in words or null.
+    /// Requests a description of the relation that each of the sorted pages belongs to, or null if it is unknown.
     Owners { pages: Vec<u64> },
-    /// Answered with an [`Outcome`] for each page.
+    /// Repairs the pages. The response has a [`RepairOutcome`] for each.
     Repair { pages: Vec<u64>, choice: Choice },
 }
 
-/// What comparing a part of the volume has found.
+/// The results of comparing a part of the volume.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Findings {
-    /// Pages that exist, and of which at least two copies were read.
+    /// The number of pages that exist, and of which at least two copies were read.
     pub(crate) compared_pages: u64,
     pub(crate) differing_pages: Vec<u64>,
     pub(crate) uncompared: Vec<UncomparedNode>,
@@ -51,7 +53,7 @@ pub(crate) struct Findings {
 pub(crate) struct UncomparedNode {
     pub(crate) node: u16,
     pub(crate) reason: String,
-    /// Asking it again would cost another timeout.
+    /// Whether the node timed out, so that querying it again would cost another timeout.
     pub(crate) is_slow: bool,
 }
 
@@ -62,7 +64,8 @@ pub(crate) struct Progress {
     pub(crate) volume_pages: u64,
 }
 
-/// It lives as long as the instance writes. The scrub ends with it.
+/// Compares and repairs the copies of pages. It exists while the instance is the writer, and dropping it stops the
+/// scrub.
 pub(crate) struct Copies {
     volume: Volume,
     pool: BufferPool,
@@ -72,7 +75,7 @@ pub(crate) struct Copies {
 }
 
 impl Findings {
-    /// Keeps the first reason of each node.
+    /// Merges in more findings. For each uncompared node, the first reason is kept.
     pub(crate) fn add(&mut self, more: Self) {
         self.compared_pages += more.compared_pages;
         self.differing_pages.extend(more.differing_pages);
@@ -106,7 +109,7 @@ impl Findings {
     }
 }
 
-/// Carries out a request. A standby has no `copies`.
+/// Executes a request. `copies` is `None` on a standby.
 pub(super) fn answer(copies: Option<&Weak<Copies>>, request: Request) -> Result<Value> {
     let Some(copies) = copies else {
         return match request {
@@ -124,7 +127,7 @@ pub(super) fn answer(copies: Option<&Weak<Copies>>, request: Request) -> Result<
 }
 
 impl Copies {
-    /// Also starts the scrub.
+    /// Creates the checker, and starts the background scrub.
     pub(crate) fn start(
         volume: &Volume,
         pool: &BufferPool,
@@ -164,7 +167,7 @@ impl Copies {
         Ok(Progress { findings, next_page, volume_pages })
     }
 
-    /// Updates the record of damage, and saves the copies of the differing pages that it lists.
+    /// Updates the damage record, and saves the copies of the differing pages that it lists.
     fn record_findings(&self, covered: &[Range<u64>], findings: &Findings) -> Result<()> {
         let differing = &findings.differing_pages;
         let before = damage::differing_pages().pages;
@@ -181,7 +184,7 @@ impl Copies {
         Ok(())
     }
 
-    /// One round trip. Also returns the pages that it accounts for.
+    /// Compares the next batch of pages in one round trip. Also returns the range of pages covered.
     fn compare_next(&self, first: u64, slow: &[NodeId]) -> Result<(Findings, Range<u64>)> {
         let comparison = self.volume.compare_copies(page_id(first)?, slow)?;
         Ok((Findings::of(&comparison), first..comparison.next_page))
@@ -196,7 +199,7 @@ impl Copies {
     }
 }
 
-/// Takes the `covered` pages, of which all copies were read, off the record of damage, and puts the `differing` ones on it.
+/// Removes the `covered` pages, whose copies were all read, from the damage record, and adds the `differing` ones.
 fn record(covered: &[Range<u64>], differing: &[u64]) -> Result<()> {
     let known = damage::differing_pages();
     if known.is_empty() && differing.is_empty() {

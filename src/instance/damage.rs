@@ -1,7 +1,7 @@
-//! Puts the damage that this instance meets on record, and takes off what is resolved.
+//! Records the damage that this instance encounters, and removes entries once they are resolved.
 //!
-//! A page that could not be read is tried again in the background. Copies that differ are resolved by a repair, or by a
-//! comparison that finds them equal. Everything else is resolved by a `ctl check` that covers it.
+//! An unreadable page is retried in the background. Differing copies are resolved by a repair, or by a comparison that
+//! finds them equal. All other damage is resolved by a `ctl check` that covers it.
 
 use crate::datadir::damage::{Damage, DamageRecord, DifferingPages};
 use crate::datadir::directory::Mode;
@@ -18,19 +18,19 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-/// How often the record is read, and lost pages are tried.
+/// How often the damage record is re-read and unreadable pages are retried.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// The record as it was last read, and what this instance has met since.
+/// The damage record as last read, plus the damage that this instance has encountered since.
 static KNOWN: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
-/// Sessions only add to this. They never wait for the record.
+/// The damage that has not been saved yet. Sessions only append here, and never wait for the stored record.
 static UNSAVED: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
-/// Locked during an update.
+/// The stored damage record. Locked during an update.
 static RECORD: Mutex<Option<DamageRecord>> = Mutex::new(None);
 static VOLUME: Mutex<Option<Weak<dyn PageVolume>>> = Mutex::new(None);
 static WATCHER: OnceLock<Thread> = OnceLock::new();
 
-/// Keeps the record up to date for the life of the process.
+/// Starts the thread that keeps the damage record up to date for the life of the process.
 pub(super) fn start(dir: &Path) -> Result<()> {
     *RECORD.lock() = Some(DamageRecord::of(dir, &Topology::to_start(dir, Mode::default())?)?);
     redoubt_session::damage::observe(|error, database| {
@@ -46,29 +46,29 @@ pub(super) fn start(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The volume for an engine: the same, but a page that is lost goes on record, whoever reads it.
+/// Wraps an engine's volume so that every read of a lost page is recorded as damage, whoever issues it.
 pub(crate) fn watch_reads(volume: Arc<dyn PageVolume>) -> Arc<dyn PageVolume> {
     *VOLUME.lock() = Some(Arc::downgrade(&volume));
     Arc::new(WatchedVolume(volume))
 }
 
-/// The cluster's unresolved damage. What other instances have found may take a few seconds to show.
+/// Returns the cluster's unresolved damage. Damage found by other instances may take a few seconds to appear.
 pub(crate) fn known() -> Vec<Damage> {
     KNOWN.lock().clone()
 }
 
-/// The pages whose copies are known to differ.
+/// Returns the pages whose copies are known to differ.
 pub(crate) fn differing_pages() -> DifferingPages {
     KNOWN.lock().iter().find_map(|damage| damage.copies.clone()).unwrap_or_default()
 }
 
-/// For a check that begins: only what was found before can be resolved by it.
+/// Returns the damage known when a check starts. The check can resolve only that damage.
 pub(super) fn before_check() -> Vec<Damage> {
     let _reported_by_the_watcher = update(|_| ());
     known()
 }
 
-/// Takes off what a check has covered, and records what it has found.
+/// Removes the damage that a check has covered, and records the damage that it has found.
 pub(super) fn after_check(
     before: &[Damage],
     request: &Request,
@@ -90,7 +90,7 @@ pub(super) fn after_check(
     }
 }
 
-/// Whether a check would have reported this damage if it were still there.
+/// Returns whether the check would have reported this damage if it were still present.
 fn is_covered(damage: &Damage, request: &Request, visited: &[(String, String)], report: &Report) -> bool {
     if damage.copies.is_some() {
         return false;
@@ -100,7 +100,7 @@ fn is_covered(damage: &Damage, request: &Request, visited: &[(String, String)], 
     let is_whole =
         request.tables.is_empty() && (request.database.is_none() || request.database == damage.database);
     let Some(table) = &damage.table else {
-        // A violated constraint explains no failed read.
+        // A violated constraint cannot be the cause of a failed read.
         let is_stored = |finding: &Finding| ["database", "table", "index"].contains(&finding.kind.as_str());
         return is_whole
             && !report.damaged.iter().chain(&report.unchecked).filter(in_database).any(is_stored);
@@ -123,7 +123,7 @@ fn note(damage: impl FnOnce() -> Damage) {
     });
 }
 
-/// Saves what this instance has met, then applies `change`.
+/// Saves the damage that this instance has encountered, then applies `change` to the record.
 pub(super) fn update(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
     let record = RECORD.lock();
     let Some(record) = record.as_ref() else { return Ok(()) };
@@ -158,13 +158,14 @@ fn watch() {
         }
         was_failing = is_failing;
         thread::park_timeout(INTERVAL);
-        // A read may take long, and must not hold up the recording.
+        // A read may take long, and must not delay saving new damage.
         let has_unsaved = !UNSAVED.lock().is_empty();
         readable = if has_unsaved { Vec::new() } else { readable_pages(round) };
     }
 }
 
-/// Tries the lost pages until one fails. Each round begins with another.
+/// Retries the lost pages until one fails, and returns those that could be read. Each round starts with a different
+/// page.
 fn readable_pages(round: usize) -> Vec<u64> {
     let mut pages = Vec::from_iter(known().iter().filter_map(|damage| PageId::try_new(damage.page?)));
     let volume = VOLUME.lock().as_ref().and_then(Weak::upgrade);
@@ -201,7 +202,7 @@ impl PageVolume for WatchedVolume {
         })
     }
 
-    /// Pages that fail here are read again without the filter.
+    /// Failures are not recorded here, because such pages are read again without the filter.
     fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &Filtering) -> Vec<Page> {
         self.0.read_filtered(ids, at, filtering)
     }

@@ -1,7 +1,7 @@
 //! The events that the console lists (`console/src/history/events.rs`).
 //!
-//! Code of any crate makes a line of the log an event by giving it the target `event::KIND`, as in
-//! `tracing::info!(target: "event::backup", ...)`. The log does not print targets.
+//! Any crate can turn a log line into an event by giving it the target `event::KIND`, as in `tracing::info!(target:
+//! "event::backup", ...)`. Targets are not printed in the log.
 
 use redoubt_console::history::{EventKind, EventLevel, RecentEvents};
 use std::fmt::{Debug, Write};
@@ -10,10 +10,10 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-/// It belongs to the process, since events occur while the volume is being opened.
+/// The recent events. They are global to the process, because events also occur while the volume is still being opened.
 pub(super) static RECENT: LazyLock<Arc<RecentEvents>> = LazyLock::new(Arc::default);
 
-/// Records the lines of the log that are events.
+/// A tracing layer that records the log lines that are marked as events.
 pub(crate) struct EventLayer;
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ struct Fields {
     others: String,
 }
 
-/// Records an event that has no line in the log.
+/// Records an event without writing a log line.
 pub(crate) fn record(kind: EventKind, level: EventLevel, message: &str, detail: &str) {
     let now_ms = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
     RECENT.record(now_ms, kind, level, message, detail);

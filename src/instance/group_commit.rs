@@ -1,9 +1,9 @@
-//! Commits wait a moment for one another when many have lately been waiting together.
+//! Group commit: a commit waits briefly for others if many commits have recently been waiting at the same time.
 //!
-//! A flush on a quorum costs more processor time than a short transaction. Where processors are the limit, flushes are
-//! over before many commits have gathered, so each carries one or two. The size of a group follows the number of commits
-//! that a new one finds waiting: one that finds nobody, as with a single client, is never held. Nor is any
-//! when the nodes are distant: many wait then although processors are idle.
+//! A quorum flush costs more CPU time than a short transaction. When CPU is the bottleneck, flushes finish before many
+//! commits have accumulated, so each carries only one or two. The group size follows the number of commits that a new
+//! commit finds waiting. A commit that finds none, as with a single client, is never delayed. Nor is any commit delayed
+//! when the storage nodes are distant, because many are then waiting even though the CPUs are idle.
 
 use redoubt_client::Volume;
 use redoubt_error::PgResult;
@@ -13,12 +13,12 @@ use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long the first of a group waits for the others; the timer rounds it up to the next millisecond.
+/// How long the first commit of a group waits for the others. The timer rounds this up to the next millisecond.
 const HOLD: Duration = Duration::from_millis(1);
 /// The weight of one commit in the moving average.
 const WEIGHT: f32 = 1.0 / 16.0;
 
-/// The volume's end, as sessions' answers wait for it.
+/// The [`Durability`] of a writer: sessions wait here, in groups, until their commits are durable.
 pub(crate) struct GroupCommit {
     volume: Volume,
     groups: Mutex<Groups>,
@@ -26,18 +26,18 @@ pub(crate) struct GroupCommit {
 
 #[derive(Default)]
 struct Groups {
-    /// Commits that are not durable yet, sent or held.
+    /// The number of commits that are not durable yet, whether sent or still delayed.
     waiting: u32,
-    /// A moving average of that number as new commits find it, themselves included.
+    /// A moving average of `waiting` as each new commit finds it, including that commit.
     usual: f32,
-    /// The group that is filling: its number, its size and its highest LSN.
+    /// The number of the group that is currently filling. The next two fields are its size and its highest LSN.
     filling: u64,
     held: u32,
     highest: Lsn,
 }
 
 impl Groups {
-    /// A commit joins the group that is filling. Returns whether that is full now.
+    /// Adds a commit to the current group. Returns whether the group is now full.
     fn join(&mut self, lsn: Lsn) -> bool {
         self.waiting += 1;
         self.usual += (self.waiting as f32 - self.usual) * WEIGHT;
@@ -45,7 +45,7 @@ impl Groups {
         self.held >= self.usual as u32
     }
 
-    /// Ends a group, unless it has ended. Returns how far the log has to be sent for it.
+    /// Closes a group, unless it is already closed. Returns the LSN up to which the log must be sent for it.
     fn release(&mut self, group: u64) -> Option<Lsn> {
         (group == self.filling).then(|| {
             (self.filling, self.held) = (group + 1, 0);
@@ -54,7 +54,8 @@ impl Groups {
     }
 }
 
-/// A waiting commit. However its wait ends, its group is not left without the one who keeps the time.
+/// A waiting commit. Its group is released however the wait ends, so that the group is never left without a member that
+/// runs its timer.
 struct Member<'a> {
     commits: &'a GroupCommit,
     group: u64,
@@ -86,7 +87,7 @@ impl GroupCommit {
     }
 
     fn groups(&self) -> MutexGuard<'_, Groups> {
-        // It is held for arithmetic only.
+        // The lock is held only for arithmetic, so poisoning is harmless.
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -96,7 +97,7 @@ impl GroupCommit {
             (groups.join(lsn), groups.held == 1, Member { commits: self, group: groups.filling })
         };
         if is_full && redoubt_wire::is_lone_turn() {
-            // Embedded nodes then write the log on this thread.
+            // Embedded storage nodes then write the log on this thread.
             redoubt_io::lend_thread(|| member.release());
         } else if is_full
             || self.volume.is_distant()
@@ -126,7 +127,7 @@ impl Durability for GroupCommit {
 mod tests {
     use super::*;
 
-    /// Lets commits come while so many others are being flushed, until a group is full; returns its size.
+    /// Adds commits, while `flushing` others are being flushed, until a group is full. Returns the group's size.
     fn fill(groups: &mut Groups, flushing: u32) -> u32 {
         groups.waiting = flushing;
         while !groups.join(groups.highest.next()) {}

@@ -1,4 +1,5 @@
-//! What an instance can vouch for: how many more failures its volume survives, and what probes are answered from.
+//! An instance's health: how many more failures its volume can survive, and the status from which health probes are
+//! answered.
 
 use crate::instance::reports::{GroupStatus, SegmentStatus, WriterStatus};
 use redoubt_client::{ReadOnlyVolume, Volume};
@@ -7,17 +8,19 @@ use redoubt_session::Instance;
 use redoubt_session::cluster::Role;
 use serde::{Deserialize, Serialize};
 
-/// How many more storage nodes may fail, whichever they are. Negative when too many have.
+/// How many more storage nodes may fail, whichever they are. Negative if too many have failed already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tolerance {
-    /// With commits going on.
+    /// The number that may fail while commits continue.
     pub(crate) writes: i32,
-    /// For good, without the loss of a commit. That takes a read quorum with a full segment in it.
+    /// The number that may fail permanently without losing a commit. That requires a read quorum that includes a full
+    /// segment.
     pub(crate) data: i32,
 }
 
 impl Tolerance {
-    /// During a replacement both memberships need their quorum, so its two segments count as one at best.
+    /// Computes a protection group's tolerance. During a replacement both the old and the new membership need a quorum,
+    /// so the leaving and joining segments count as at most one.
     fn of(group: &GroupStatus, copies: i32) -> Self {
         let ready = group.segments.iter().filter(|segment| segment.ready);
         let (changing, mut counted): (Vec<&SegmentStatus>, Vec<_>) = ready.partition(|segment| {
@@ -36,7 +39,8 @@ impl Tolerance {
 }
 
 impl WriterStatus {
-    /// Works the tolerances out. The writer takes seconds to miss a node, so the caller may know of some that are `down`.
+    /// Fills in the fault tolerances. The writer takes seconds to notice a failed node, so the caller may pass nodes
+    /// that it knows are `down`.
     pub(crate) fn assessed(mut self, down: &[u16]) -> Self {
         let copies = *self.copies.get_or_insert(Copies::Six.count()) as i32;
         for group in &mut self.groups {
@@ -54,7 +58,7 @@ impl WriterStatus {
     }
 }
 
-/// What a load balancer asks.
+/// A load balancer's health probe.
 #[derive(Clone, Copy)]
 pub(crate) enum Probe {
     Ready,
@@ -62,11 +66,11 @@ pub(crate) enum Probe {
     Replica { max_lag_ms: u64 },
 }
 
-/// What an instance says of itself.
+/// An instance's own status, from which probes are answered.
 pub(crate) struct InstanceStatus {
     pub(crate) role: Role,
     pub(crate) lag_us: u64,
-    /// As in `redoubt ctl status`.
+    /// The writer's status, as in `redoubt ctl status`.
     pub(crate) writer: Option<WriterStatus>,
     pub(crate) is_closed: bool,
     pub(crate) can_read: bool,
@@ -74,7 +78,7 @@ pub(crate) struct InstanceStatus {
 }
 
 impl InstanceStatus {
-    /// May block.
+    /// Collects the instance's status. May block.
     pub(crate) fn of(instance: &Instance, written: Option<&Volume>, read: Option<&ReadOnlyVolume>) -> Self {
         let own = instance.cluster().map(|cluster| cluster.status().own);
         let (role, lag_us) = own.map_or((Role::Writer, 0), |own| (own.role, own.lag_us));

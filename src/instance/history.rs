@@ -1,7 +1,7 @@
-//! Keeps the console's history (`console/src/history.rs`) on an instance that has a console.
+//! Maintains the console's history (`console/src/history.rs`) on an instance that has a console.
 //!
-//! The sampler never waits. The recorder may wait for the catalogs, and the keeper for the log or the writer, so each
-//! has a thread. No session waits for either.
+//! The sampler never blocks. The recorder may block on the catalogs, and the persister on the log or the writer, so
+//! each has its own thread. No session waits for either.
 
 mod pages;
 mod recorder;
@@ -31,10 +31,10 @@ const SOCKET: &str = "history";
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
-/// The last save does not hold up a stop for longer.
+/// The longest that the final save may delay a shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Connects to a socket in the writer's directory, without ending a pause.
+/// A function that connects to a socket in the writer's directory, without resuming a paused cluster.
 pub(crate) type DialWriter = fn(&Path, &str) -> io::Result<UnixStream>;
 
 /// A history that is being recorded.
@@ -43,9 +43,9 @@ pub(crate) struct Recording {
     keeper: Keeper,
 }
 
-/// The threads that run while the instance serves clients.
+/// The history threads that run while the instance serves clients.
 pub(crate) struct Keeping {
-    /// The keeper drops what it is sent when it ends.
+    /// Stops the persister thread, which drops the sender that it receives when it exits.
     keeper: mpsc::Sender<mpsc::Sender<()>>,
     _watcher: Option<mpsc::Sender<()>>,
 }
@@ -56,21 +56,21 @@ struct Keeper {
     name: String,
     directory: PathBuf,
     dial: DialWriter,
-    /// The writer's last answer.
+    /// The writer's last response.
     answer: News,
-    /// Once this is the writer.
+    /// When the history was last saved. Set once this instance is the writer.
     saved: Option<Instant>,
     is_failing: bool,
-    /// It has started as a reader.
+    /// Whether this instance started as a reader.
     was_reader: bool,
-    /// It has looked how the previous writer ended. A save that is tried again must not report that twice.
+    /// Whether this instance has checked how the previous writer ended. A retried save must not report that twice.
     has_checked_previous: bool,
-    /// The volume names it as the last writer.
+    /// Whether the volume records this instance as the last writer.
     is_on_record: bool,
 }
 
-/// For the first writer of a volume that was copied or taken back. The writer that the volume names has not crashed: it was
-/// running at that point.
+/// Records the first start of a writer on a copied or rewound volume. The last writer that the volume names did not
+/// crash: it was simply running at that point in time.
 pub(crate) fn note_new_branch(engine: &Arc<Engine>) {
     let message = "first start after a clone, a restore, a backtrack or a standby's promotion";
     events::record(EventKind::Backup, EventLevel::Info, message, "");
@@ -85,7 +85,7 @@ pub(crate) fn note_new_branch(engine: &Arc<Engine>) {
 }
 
 impl Recording {
-    /// Starts the instance's sampler too.
+    /// Starts recording the history, and also starts the instance's sampler.
     pub(crate) fn start(
         instance: &Arc<Instance>,
         engine: &Arc<Engine>,
@@ -119,7 +119,8 @@ impl Recording {
         Ok(Self { history, keeper })
     }
 
-    /// Begins to save or exchange it. The instance must have taken its first role.
+    /// Starts saving the history (on the writer) or exchanging it with the writer (on a reader). The instance must have
+    /// assumed its first role.
     pub(crate) fn keep(self, volume: &Arc<OnceLock<Volume>>) -> Keeping {
         let (mut keeper, (stop, stopping)) = (self.keeper, mpsc::channel());
         keeper.was_reader = volume.get().is_none();
@@ -130,7 +131,7 @@ impl Recording {
             .inspect_err(|error| tracing::warn!(%error, "the console will list no events of storage nodes or throttling"))
             .ok();
         let run = move || {
-            // An instance that crashes again and again may not live for a whole interval.
+            // Run once right away, because an instance that keeps crashing may not live for a whole interval.
             keeper.round(false);
             loop {
                 let told = stopping.recv_timeout(EXCHANGE_INTERVAL);
@@ -149,7 +150,7 @@ impl Recording {
 }
 
 impl Keeping {
-    /// Begins the last save. The result waits for it.
+    /// Starts the final save. Returns a function that waits for it.
     pub(crate) fn stop(self) -> impl FnOnce() {
         let (begun, (running, ended)) = (Instant::now(), mpsc::channel());
         events::record(EventKind::Restart, EventLevel::Info, "stopped", "");
@@ -164,7 +165,7 @@ impl Keeper {
     fn round(&mut self, is_last: bool) {
         let Some(instance) = self.instance.upgrade() else { return };
         if instance.settings().bool(Parameter::InHotStandby) {
-            // There may be no writer, or one without a console or of an earlier release.
+            // Ignore failures: there may be no writer, or one without a console or of an earlier release.
             let _tried_again = self.exchange();
             return;
         }
@@ -175,7 +176,7 @@ impl Keeper {
         if !instance.may_answer() {
             return;
         }
-        // After a failure, events too wait for the next interval.
+        // After a failure, saving events also waits for the next interval.
         let mut outcome =
             if !self.is_failing || is_due || is_last { self.save_events(is_last) } else { Ok(false) };
         if is_due || is_last {
@@ -193,7 +194,8 @@ impl Keeper {
         self.is_failing = outcome.is_err();
     }
 
-    /// Returns whether it has written anything. A writer that crashes cannot say so; the next one does.
+    /// Saves new events, and returns whether anything was written. A writer that crashes cannot record that, so the
+    /// next writer does.
     fn save_events(&mut self, is_last: bool) -> PgResult<bool> {
         let (log, is_first) = (&self.history.events, !self.is_on_record);
         let previous = if self.has_checked_previous { None } else { log.last_writer()? };

@@ -1,4 +1,5 @@
-//! Whether the metadata store would let a failover happen. A cluster that runs writes nothing there, and would find out only in need.
+//! Monitors whether the metadata store accepts writes, which a failover needs. A running cluster normally writes
+//! nothing there, and would otherwise find out only during a failover.
 
 use crate::datadir::joining::Machine;
 use crate::error::{Error, Result};
@@ -8,7 +9,8 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(2);
 const METRIC: &str = "redoubt_metadata_writable";
 
-/// Keeps the metric and the log up to date for the life of the process, if the directory has joined a cluster.
+/// Starts a thread that keeps the metric up to date and logs changes for the life of the process, if the directory has
+/// joined a cluster.
 pub(super) fn start(directory: &Path) -> Result<()> {
     let Some(machine) = Machine::read(directory)? else { return Ok(()) };
     let (store, mut was_writable) = (machine.connect()?, true);

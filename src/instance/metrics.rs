@@ -1,7 +1,7 @@
-//! `/metrics` in Prometheus' text format, and the probes of load balancers.
+//! Serves `/metrics` in Prometheus' text format, and the health probes for load balancers.
 //!
-//! Sessions count as they go; what the volume and the buffer pool know is asked for when somebody asks. Without
-//! the setting `redoubt.metrics_address` there is no recorder, and counting costs nothing.
+//! Sessions update their counters as they run. The statistics of the volume and the buffer pool are read on each
+//! scrape. Without the setting `redoubt.metrics_address` there is no recorder, and counting costs nothing.
 
 pub(crate) mod list;
 
@@ -28,20 +28,20 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpListener;
 
-/// Upper bounds of the commit wait's histogram, in seconds.
+/// The upper bounds of the commit wait histogram's buckets, in seconds.
 const WAIT_BOUNDS_S: [f64; 13] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0];
-/// How often what histograms have gathered is added up, so that it stays small when nobody asks.
+/// How often histogram samples are aggregated, so that their memory stays small when nothing scrapes them.
 const UPKEEP: Duration = Duration::from_secs(5);
 
-/// The recorder, and where its numbers are asked for.
+/// The metrics recorder, and the listener on which it is scraped.
 pub(crate) struct MetricsServer {
     handle: PrometheusHandle,
     listener: TcpListener,
     services: Services,
 }
 
-/// What is asked when somebody asks.
+/// The objects that are queried on each scrape or probe.
 struct Sources {
     handle: PrometheusHandle,
     volume: Arc<OnceLock<Volume>>,
@@ -54,7 +54,7 @@ struct Sources {
 }
 
 impl MetricsServer {
-    /// Takes the address and installs the recorder. Called before anything is counted.
+    /// Binds the address and installs the recorder. Must be called before anything is counted.
     pub(crate) async fn bind(address: &str, port_offset: u16, services: Services) -> Result<MetricsServer> {
         let mut address: SocketAddr = address
             .parse()
@@ -70,7 +70,7 @@ impl MetricsServer {
         Ok(MetricsServer { handle, listener, services })
     }
 
-    /// Answers until the runtime ends.
+    /// Serves requests until the runtime shuts down.
     pub(crate) fn serve(
         self,
         volume: Arc<OnceLock<Volume>>,
@@ -108,7 +108,7 @@ impl MetricsServer {
     }
 }
 
-/// Tells `/readyz` that the server stops, when dropped.
+/// A guard that, when dropped, makes `/readyz` report that the server is stopping.
 pub(crate) struct Stop(Arc<Sources>);
 
 impl Drop for Stop {
@@ -121,7 +121,7 @@ async fn answer_on(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<Sources>
     let service = service_fn(move |request| {
         let sources = sources.clone();
         let (tell, told) = tokio::sync::oneshot::channel();
-        // A probe that waited for a thread would have the server taken for dead.
+        // If a probe had to wait for a thread, the server would be considered dead.
         crate::program::spawn_or_run("redoubt-metrics", move || drop(tell.send(answer(&request, &sources))));
         told
     });

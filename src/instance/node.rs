@@ -1,4 +1,4 @@
-//! A storage node that is reached by QUIC.
+//! Starts a storage node that is reached over QUIC.
 
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::{encryption, settings};
@@ -12,7 +12,7 @@ use redoubt_session::settings::Settings;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// A node whose threads run, and what the log says of it.
+/// A running storage node, with the details that are logged at its start.
 pub(crate) struct Running {
     pub(crate) shards: Shards,
     pub(crate) listen: SocketAddr,
@@ -21,7 +21,7 @@ pub(crate) struct Running {
     pub(crate) reader: String,
 }
 
-/// Opens a node whose directory nobody else uses, and tells the cluster where it listens.
+/// Opens a storage node and publishes its address to the cluster. No other process may be using its directory.
 pub(crate) fn start(
     cluster: &Cluster,
     entry: &NodeEntry,
@@ -35,7 +35,7 @@ pub(crate) fn start(
     let name = format!("node {}", entry.id);
     let own = cluster.machine.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), |machine| machine.address);
     let listen = listen.unwrap_or(SocketAddr::new(own, 0));
-    // Nodes that are reached over the loopback interface are all on this machine.
+    // If nodes are reached over the loopback interface, they are all on this machine.
     let is_alone = !listen.ip().is_loopback();
     let executors = settings::shards(settings, if is_alone { 1 } else { cluster.nodes.len() });
     options.prefetch_bytes = settings::node_prefetch_bytes(executors);
@@ -47,7 +47,7 @@ pub(crate) fn start(
     let storage =
         DiskStorage::open(&home.join("data"), device.device, PortableOptions::for_shards(executors))
             .context(&name)?;
-    // New, or its disk was lost: whatever it held before, it holds no segment now, and gets new ones.
+    // The node is new, or its disk was lost. Either way it has no segments now, and will be given new ones.
     let is_new = block_on(ShardIdentity::read(&storage)).context(&name)?.is_none();
     let mut server = NodeServer::new(
         cluster.serving_identity(member)?,
@@ -65,7 +65,8 @@ pub(crate) fn start(
     Ok(Running { shards, listen: address.shards[0], is_new, executors, reader: storage.reader_for_peers() })
 }
 
-/// A failed flush or write: what is durable is known only from media, by whoever opens it next.
+/// Exits the process after a failed write or flush. What is durable can then only be determined from the disk, when it
+/// is next opened.
 fn stop_when_failed(result: &Result<(), ShardError>) {
     if let Err(error) = result {
         tracing::error!("storage failed, stopping: {error}");

@@ -1,4 +1,5 @@
-//! The writer's thread that gives space back: it frees dropped relations, discards free extents and cuts commit status and timestamps.
+//! The writer's thread that reclaims space: it frees dropped relations, discards free extents, and truncates the commit
+//! status and commit timestamps.
 
 use redoubt_access::Engine;
 use redoubt_buffer::FreeingSpace;
@@ -8,14 +9,14 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-/// Between rounds when nothing is left to do.
+/// The interval between rounds when there is nothing left to do.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A round that waits for storage does not hold up a stop for longer. It may end at any record.
+/// The longest that a round blocked on storage may delay a shutdown. A round can safely be cut off at any record.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// A handle to the thread that reclaims space.
 pub(crate) struct Reclaimer {
-    /// The thread drops what it is sent when it ends.
+    /// Stops the thread, which drops the sender that it receives when it exits.
     stop: mpsc::Sender<mpsc::Sender<()>>,
 }
 
@@ -48,7 +49,7 @@ impl Reclaimer {
     }
 }
 
-/// Returns whether more is left to do.
+/// Runs one round of reclaiming. Returns whether more work is left.
 fn round(engine: &Engine) -> PgResult<bool> {
     let freeing = FreeingSpace::begin();
     engine.sweep_storage()?;

@@ -1,6 +1,6 @@
-//! Whether a server that runs could start again. It has read its files and keys long ago, and keeps what it has when a reload
-//! fails. So a new process of the installed binary, with the same command line and environment, does all that a start does
-//! before it touches the volume.
+//! Checks that a running server could restart. It read its files and keys long ago, and keeps its current settings when
+//! a reload fails. So the check runs a new process from the installed binary, with the same command line and
+//! environment, which does everything that a start does before touching the volume.
 
 use crate::datadir::directory::{Found, Mode};
 use crate::datadir::options::Start;
@@ -16,14 +16,14 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// The ports that this process was started with, which a rehearsal finds taken.
+/// The ports that this process was started with, which a dry run will find in use.
 static OWN_PORTS: OnceLock<Vec<u16>> = OnceLock::new();
 
 pub(crate) fn note_ports(settings: &Settings) {
     OWN_PORTS.get_or_init(|| sockets(settings).iter().flatten().map(SocketAddr::port).collect());
 }
 
-/// Rehearses the next start of this process.
+/// Does a dry run of this process's next start, in a child process.
 pub(crate) fn run() -> Result<()> {
     let ports = OWN_PORTS.get().into_iter().flatten().chain(&[0]).map(|port| format!("--rehearse={port}"));
     let output = Command::new(program::binary()?).args(std::env::args_os().skip(1)).args(ports).output();
@@ -36,7 +36,7 @@ pub(crate) fn run() -> Result<()> {
     Err(format!("it could not start again: {reason}").into())
 }
 
-/// The new process's side.
+/// Performs the dry run's checks, in the child process.
 pub(crate) fn check(start: &Start, own_ports: &[u16]) -> Result<()> {
     let (settings, _) = settings::load(&Start { segment_pages: None, ..start.clone() }, &Found::Cluster)?;
     settings::shard_options(&settings)?;
@@ -52,7 +52,7 @@ pub(crate) fn check(start: &Start, own_ports: &[u16]) -> Result<()> {
     Ok(())
 }
 
-/// The same for a storage node.
+/// Performs the dry run's checks for a storage node.
 pub(crate) fn check_node(dir: &Path, arguments: &[String]) -> Result<()> {
     let settings = settings::load_for_node(dir, arguments)?;
     settings::shard_options(&settings)?;
@@ -60,8 +60,8 @@ pub(crate) fn check_node(dir: &Path, arguments: &[String]) -> Result<()> {
     encryption::cipher_of(dir).map(drop)
 }
 
-/// Whether a directory's settings and rules load in a cluster of this version. For a command that runs no session. Certificates
-/// are left out: no archive has them, and a command line may name others.
+/// Checks that a directory's settings and access rules load under this PostgreSQL version. Only for commands that run
+/// no sessions. Certificates are not checked: they are never archived, and a command line may name others.
 pub(crate) fn check_files(dir: &Path, arguments: &[String], version: PostgresVersion) -> Result<()> {
     let start = Start { directory: dir.into(), settings: arguments.into(), ..Start::default() };
     let before = PostgresVersion::current();
@@ -74,7 +74,7 @@ pub(crate) fn check_files(dir: &Path, arguments: &[String], version: PostgresVer
 
 fn sockets(settings: &Settings) -> Result<Vec<SocketAddr>> {
     let (ports, mut sockets) = ([Parameter::Port, Parameter::DataApiPort], Vec::new());
-    // A start does without IPv6 for `*`.
+    // For `*`, a start succeeds even without IPv6.
     for address in
         server::listen_addresses(settings)?.into_iter().filter(|at| at.is_ipv4() || !at.is_unspecified())
     {

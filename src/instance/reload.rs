@@ -1,4 +1,4 @@
-//! Reloads and ALTER SYSTEM, whichever instance of the cluster they were asked of.
+//! Applies reloads and ALTER SYSTEM changes, whichever instance of the cluster they were requested on.
 
 use crate::datadir::options::Start;
 use crate::datadir::shared_config::{ARCHIVE_SETTINGS, ReloadMark, Scope, SharedConfig};
@@ -18,11 +18,12 @@ struct Reloader {
     start: Start,
     door: Arc<Door>,
     shared: SharedConfig,
-    /// The cluster's last reload that was carried out here. Locked during a reload.
+    /// The last cluster-wide reload that this instance has applied. Locked during a reload.
     done: Mutex<ReloadMark>,
 }
 
-/// Follows the cluster's configuration until the result is dropped. For an instance that serves nobody yet.
+/// Keeps an instance in sync with the cluster's configuration until the result is dropped. The instance must not be
+/// serving clients yet.
 pub(crate) fn start(start: &Start, instance: &Arc<Instance>, door: &Arc<Door>) -> Result<mpsc::Sender<()>> {
     let shared = SharedConfig::open(start)?;
     let reloader =
@@ -36,7 +37,7 @@ pub(crate) fn start(start: &Start, instance: &Arc<Instance>, door: &Arc<Door>) -
     });
     let (running, stopped) = mpsc::channel();
     if has_peers {
-        // It may have waited long for its role since it read the rules.
+        // The instance may have waited a long time for its role since it read the access rules.
         reloader.load(instance, Scope::Edits);
         let (instance, thread) =
             (instance.clone(), std::thread::Builder::new().name("redoubt-config".into()));
@@ -45,7 +46,7 @@ pub(crate) fn start(start: &Start, instance: &Arc<Instance>, door: &Arc<Door>) -
     Ok(running)
 }
 
-/// A promoted reader archives as the cluster is set to now, and not as it was when the reader started.
+/// Makes a promoted reader archive with the cluster's current settings, rather than those from when the reader started.
 pub(crate) fn adopt_archive_settings(start: &Start, instance: &Instance) {
     match settings::load_settings(start, true) {
         Ok(settings) => instance.adopt_start_settings(&settings, &ARCHIVE_SETTINGS),
@@ -68,7 +69,7 @@ impl Reloader {
                 _ => {}
             }
             is_failing = polled.is_err();
-            // A reload that has failed is not repeated.
+            // A failed reload is not retried.
             let mut done = self.done.lock();
             *done = std::mem::take(&mut *done).max(polled.unwrap_or_default());
         }
@@ -82,7 +83,8 @@ impl Reloader {
         }
     }
 
-    /// Returns whether the files could be loaded. If not, the settings stay as they were.
+    /// Loads and applies the configuration files. Returns false if they could not be loaded, in which case the settings
+    /// are unchanged.
     fn load(&self, instance: &Instance, scope: Scope) -> bool {
         let mut done = self.done.lock();
         match self.shared.synchronise(scope) {
@@ -99,7 +101,7 @@ impl Reloader {
         });
         if let Err(error) = &loaded {
             tracing::error!(%error, "the configuration has not been read again");
-            // A slip in one machine's settings must not leave it open to clients that the others refuse.
+            // A mistake in one machine's settings must not leave it open to clients that the other machines reject.
             let (dir, tls) = (&self.start.directory, self.door.rules().tls.clone());
             if self.shared.spans_machines()
                 && let Ok(rules) = settings::load_rules(dir, &instance.settings(), tls, true)

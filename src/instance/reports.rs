@@ -1,6 +1,6 @@
-//! What members say of themselves. The names of fields are those of `redoubt ctl status --json`.
+//! The status reports of cluster members. The field names are those in the output of `redoubt ctl status --json`.
 //!
-//! During an upgrade a report may come from an older program, so a field that is added needs a default.
+//! During an upgrade a report may come from an older release, so any new field needs a default.
 
 use crate::instance::health::Tolerance;
 use redoubt_client::{ChangeStep, Volume};
@@ -10,13 +10,13 @@ use redoubt_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// What a writer says of its volume.
+/// A writer's report on its volume.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct WriterStatus {
     pub(crate) pid: u32,
     pub(crate) port: u16,
-    /// The major version. Earlier releases do not say, and have 15.
+    /// The major version of PostgreSQL. Earlier releases do not report it, and are always 15.
     pub(crate) postgres_version: Option<u32>,
     pub(crate) volume_epoch: u64,
     pub(crate) vdl: u64,
@@ -24,35 +24,35 @@ pub(crate) struct WriterStatus {
     pub(crate) next_lsn: u64,
     pub(crate) read_floor: u64,
     pub(crate) unacked_bytes: u64,
-    /// For how long the oldest bulk write that is not durable has been waiting.
+    /// How long the oldest bulk write that is not yet durable has been waiting.
     pub(crate) backlog_ms: u64,
-    /// What a throttled session has waited for within the last second.
+    /// The cause of throttling, if a session was throttled within the last second.
     pub(crate) throttled_by: Option<String>,
-    /// Writes fail for want of space.
+    /// Whether writes are failing for lack of disk space.
     pub(crate) disk_full: bool,
-    /// As [`NodeProcess::io_method`], where the nodes run in the writer's process.
+    /// Same as [`NodeProcess::io_method`], if the storage nodes run in the writer's process.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) io_method: Option<String>,
     pub(crate) hedged_reads: u64,
     pub(crate) damaged_reads: u64,
-    /// What the nodes that run in the writer's process have found.
+    /// The damage counters of the storage nodes, if they run in the writer's process.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) embedded_nodes: Option<EmbeddedNodes>,
     pub(crate) origin_lsn: Option<u64>,
-    /// What is wrong with a clone's origin, or keeps it from being detached.
+    /// The problem with a clone's origin, or the error that prevents detaching it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origin_error: Option<String>,
     pub(crate) archiver: Option<ArchiverStatus>,
-    /// The segments that each group should have. Earlier releases do not say, and have six.
+    /// The number of segments that each group should have. Earlier releases do not report it, and always have six.
     pub(crate) copies: Option<usize>,
-    /// The most that any group lacks of them.
+    /// The largest number of segments that any group is missing.
     pub(crate) copies_missing: i32,
-    /// The least among the groups.
+    /// The lowest fault tolerance of any group.
     pub(crate) tolerates: Option<Tolerance>,
     pub(crate) groups: Vec<GroupStatus>,
 }
 
-/// The counterpart of [`NodeProcess`] for the nodes of an embedded server, as far as it concerns damage.
+/// The damage counters of an embedded server's storage nodes, like those in [`NodeProcess`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct EmbeddedNodes {
@@ -71,7 +71,7 @@ impl EmbeddedNodes {
     }
 }
 
-/// How the writer's archiver is doing.
+/// The status of the writer's archiver.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ArchiverStatus {
@@ -79,14 +79,14 @@ pub(crate) struct ArchiverStatus {
     pub(crate) lag_ms: u64,
     pub(crate) failures: u64,
     pub(crate) error: Option<String>,
-    /// The newest point that a drill has proven.
+    /// The latest point in time that a restore test has verified.
     pub(crate) proven: Option<ArchivedMoment>,
-    /// What drills, the scrub and other instances have found.
+    /// Problems found by restore tests, the archive scrub and other instances.
     #[serde(default)]
     pub(crate) warnings: Vec<String>,
 }
 
-/// In the forms that users give as targets.
+/// A point in time in the archive, in the formats that users give as recovery targets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ArchivedMoment {
     pub(crate) time: String,
@@ -99,7 +99,7 @@ impl From<redoubt_archive::Moment> for ArchivedMoment {
     }
 }
 
-/// A protection group.
+/// The status of a protection group.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct GroupStatus {
@@ -112,7 +112,7 @@ pub(crate) struct GroupStatus {
     pub(crate) segments: Vec<SegmentStatus>,
 }
 
-/// A change of a group's membership that is under way.
+/// A membership change of a protection group that is in progress.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ChangeStatus {
@@ -122,7 +122,7 @@ pub(crate) struct ChangeStatus {
     pub(crate) step: String,
 }
 
-/// A segment, as the writer sees it.
+/// The status of a segment, as the writer sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SegmentStatus {
@@ -135,25 +135,25 @@ pub(crate) struct SegmentStatus {
     pub(crate) failed: Option<String>,
 }
 
-/// A storage node.
+/// The status of a storage node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct NodeStatus {
     pub(crate) node: u16,
     pub(crate) zone: char,
-    /// False for one that does not answer, and left out otherwise.
+    /// False for a node that does not respond, and omitted otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) running: Option<bool>,
     #[serde(flatten)]
     pub(crate) process: Option<NodeProcess>,
 }
 
-/// What only a running node can tell.
+/// The details that only a running storage node can report.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct NodeProcess {
     pub(crate) pid: u32,
     pub(crate) listen: String,
     pub(crate) shards: usize,
-    /// What `redoubt.io_method` has come to, with the reason if that is the second choice.
+    /// The I/O method that `redoubt.io_method` resolved to, with the reason if it is a fallback.
     pub(crate) io_method: Option<String>,
     pub(crate) segments: Vec<HeldSegment>,
     pub(crate) log_writes: u64,
@@ -172,7 +172,7 @@ pub(crate) struct NodeProcess {
     pub(crate) peer_images: u64,
 }
 
-/// A segment, as its node sees it.
+/// The status of a segment, as its storage node sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct HeldSegment {
@@ -192,7 +192,7 @@ pub(crate) struct HeldSegment {
     pub(crate) images: Option<ImageProgress>,
 }
 
-/// How far a segment is with the images that a peer gives it.
+/// A segment's progress in receiving page images from a peer.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ImageProgress {

@@ -1,7 +1,7 @@
-//! From a directory to a server, and back.
+//! Starts a server from a data directory, and shuts it down.
 //!
-//! Nothing is touched before the directory, the settings and the port have been found usable; every
-//! refusal is one line.
+//! Nothing is modified until the directory, the settings and the port have been found usable. Every startup error is
+//! one line.
 
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::joining::Machine;
@@ -29,7 +29,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tokio::runtime::Runtime;
 
-/// Looks whether a server could be started so, with the cluster's configuration. Nothing else is touched.
+/// Checks that a server could start with these options and the cluster's configuration. It only synchronises the
+/// configuration files, and changes nothing else.
 pub(crate) fn check_start(start: &Start, found: &Found) -> Result<Settings> {
     SharedConfig::open(start)?.synchronise(Scope::Receive)?;
     let (settings, _) = settings::load(start, found)?;
@@ -42,20 +43,20 @@ pub(crate) fn check_start(start: &Start, found: &Found) -> Result<Settings> {
     Ok(settings)
 }
 
-/// What a server offers on behalf of the layers above it.
+/// The callbacks through which a server offers the features of the layers above it.
 #[derive(Clone, Copy)]
 pub(crate) struct Services {
-    /// Carries out a request of the console for the cluster in a directory.
+    /// Executes a console request for the cluster in a directory.
     pub(crate) operate: fn(&Path, &redoubt_console::Operation) -> Result<serde_json::Value>,
     pub(crate) dial_writer: DialWriter,
-    /// Brings their metrics up to date.
+    /// Updates the metrics of the upper layers.
     pub(crate) measure: fn(),
     pub(crate) probe: fn(&InstanceStatus, Probe) -> Result<(), Obstacle>,
-    /// The version that the server would start again as, if it could.
+    /// Checks that the server could restart, and returns the version that it would restart as.
     pub(crate) check_upgrade: fn() -> Result<String>,
 }
 
-/// A server's settings and sockets, before it has storage.
+/// A server's settings and bound sockets, before it has storage.
 pub(crate) struct Front {
     pub(crate) settings: Settings,
     started: Instant,
@@ -64,15 +65,16 @@ pub(crate) struct Front {
     metrics: Option<MetricsServer>,
     web: web::Ports,
     services: Services,
-    /// For accepting, signals and metrics. Connections have threads of their own, which come with the listeners.
+    /// The runtime for accepting connections, signals and metrics. Connections run on separate threads, which the
+    /// listeners provide.
     runtime: Runtime,
 }
 
-/// A server that has everything it needs.
+/// A fully assembled server, ready to serve clients.
 pub(crate) struct Server {
     pub(crate) instance: Arc<Instance>,
     pub(crate) host: Host,
-    /// What it reads from while it is a reader, for the probes.
+    /// The volume that the server reads from while it is a reader. Used by the health probes.
     pub(crate) read_only: Option<Arc<ReadOnlyVolume>>,
     _reloads: std::sync::mpsc::Sender<()>,
     engine: Arc<Engine>,
@@ -83,7 +85,8 @@ pub(crate) struct Server {
 }
 
 impl Front {
-    /// Only in a cluster with readers has the instance a name, and may its metrics be at a later port.
+    /// Loads the settings and binds the ports. Only an instance of a cluster with readers has a `name`, or an offset
+    /// for its metrics port.
     pub(crate) fn bind(
         start: &Start,
         found: &Found,
@@ -102,7 +105,7 @@ impl Front {
         }
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
-            // Sessions of HTTP clients run on its blocking threads.
+            // The sessions of HTTP clients run on the runtime's blocking threads.
             .max_blocking_threads(settings.int(Parameter::MaxConnections) as usize + 64)
             .thread_stack_size(redoubt_wire::STACK_BYTES)
             .enable_all()
@@ -120,7 +123,7 @@ impl Front {
         Ok(Self { settings, started, door, listeners, metrics, web, services, runtime })
     }
 
-    /// Puts sessions over an engine.
+    /// Builds a server that runs sessions on an engine.
     pub(crate) fn assemble(
         mut self,
         start: &Start,
@@ -131,7 +134,7 @@ impl Front {
     ) -> Result<Server> {
         if i64::from(adopt_version(start, engine)?.number()) != self.settings.int(Parameter::ServerVersionNum)
         {
-            // The settings were read before the version was known, and their defaults depend on it.
+            // The settings were loaded before the PostgreSQL version was known, and their defaults depend on it.
             let mut settings = settings::load_settings(start, true)?;
             settings.set_fact(Parameter::InstanceName, self.settings.text(Parameter::InstanceName));
             self.settings = settings;
@@ -171,7 +174,8 @@ impl Front {
 }
 
 impl Server {
-    /// Serves clients until `ended`, then ends their sessions. `volume` is there once this is the writer.
+    /// Serves clients until `ended` completes, then ends their sessions. `volume` is set once this instance is the
+    /// writer.
     pub(crate) fn run(
         self,
         volume: Arc<OnceLock<Volume>>,
@@ -185,7 +189,7 @@ impl Server {
         &self.front.listeners
     }
 
-    /// As [`Server::run`]. `drain` runs when no client is accepted any more, and sessions still go on.
+    /// Like [`Server::run`], but runs `drain` after clients stop being accepted and while sessions are still running.
     pub(crate) fn run_and_drain(
         self,
         volume: Arc<OnceLock<Volume>>,
@@ -209,13 +213,13 @@ impl Server {
         let last_save = keeping.map(|keeping| keeping.stop());
         self.instance.shut_down();
         last_save.into_iter().for_each(|wait| wait());
-        // Sessions end at their next check; what they had not committed is undone.
+        // Sessions end at their next interrupt check, and their uncommitted work is rolled back.
         drop(workers);
         runtime.shutdown_timeout(std::time::Duration::from_secs(10));
     }
 }
 
-/// Makes the catalogs of a new volume, or brings an old one's up to date.
+/// Creates the catalogs of a new volume, or brings an existing volume's up to date.
 pub(crate) fn prepare_catalogs(start: &Start, found: &Found, mode: Mode, engine: &Engine) -> Result<()> {
     adopt_version(start, engine)?;
     redoubt_catalog::bootstrap(engine).context("initialisation failed")?;
@@ -226,7 +230,7 @@ pub(crate) fn prepare_catalogs(start: &Start, found: &Found, mode: Mode, engine:
         .context(format!("could not finish directory \"{}\"", start.directory.display()))
 }
 
-/// Gives the process the volume's PostgreSQL version, or the one that was chosen for a new volume.
+/// Sets this process's PostgreSQL version to the volume's, or to the one chosen for a new volume.
 fn adopt_version(start: &Start, engine: &Engine) -> Result<PostgresVersion> {
     let mut version = redoubt_catalog::postgres_version(engine)?;
     if version.is_none()
@@ -245,7 +249,7 @@ fn adopt_version(start: &Start, engine: &Engine) -> Result<PostgresVersion> {
     Ok(version)
 }
 
-/// SIGHUP means what `pg_reload_conf` means.
+/// Reloads the configuration on each SIGHUP, just as `pg_reload_conf` does.
 async fn reload_when_told(instance: Arc<Instance>) {
     signals::on_reload(move || {
         let instance = instance.clone();

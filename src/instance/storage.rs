@@ -1,4 +1,4 @@
-//! An instance's volume: over storage nodes in this process, or over nodes that are reached by QUIC.
+//! Opens an instance's volume, on storage nodes in this process or on nodes that are reached over QUIC.
 
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::members::Cluster;
@@ -19,19 +19,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long a writer that stops waits for a quorum to take its last records.
+/// How long a stopping writer waits for a quorum to acknowledge its last records.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
-/// A volume, and what keeps it running.
+/// A volume, and the resources that keep it running.
 pub(crate) struct Storage {
     pub(crate) volume: Volume,
-    /// The nodes and their zones, to be shown.
+    /// The storage nodes and their zones, for status reports.
     pub(crate) zones: Vec<(NodeId, char)>,
-    /// What the nodes have done, where they run in this process.
+    /// Handles to the storage nodes' shards, for their statistics, if the nodes run in this process.
     pub(crate) nodes: Option<Vec<ShardHandle>>,
-    /// How those reach the disk.
+    /// The I/O method of the storage nodes, if they run in this process.
     pub(crate) io_method: Option<String>,
-    /// Stops what runs in this process, once the engine has stopped.
+    /// Stops the storage components in this process. Call it after the engine has stopped.
     pub(crate) stop: Box<dyn FnOnce() -> Result<()> + Send>,
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -
         Err(redoubt_embedded::ClusterError::Lock(_)) => return Err(Error::InUse(dir.into())),
         other => other.context(format!("directory \"{}\"", dir.display()))?,
     };
-    // From here on the lock of the volume keeps others out.
+    // From here on, the volume's own lock keeps other processes out.
     drop(lock);
     tracing::info!(shards = options.shards, %device, "storage nodes are open");
     let zones = EmbeddedCluster::nodes(volume.status().copies)
@@ -75,7 +75,8 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    /// Every instance has the writer's certificate, for any may become the writer.
+    /// Connects to the storage nodes. Every instance uses the writer's certificate, because any of them may become the
+    /// writer.
     pub(crate) fn dial(cluster: &Cluster) -> Result<Self> {
         let (addresses, receiver) = (cluster.endpoints()?, Receiver::new());
         let metadata = addresses.store.clone();
@@ -84,7 +85,8 @@ impl Nodes {
         Ok(Self { cluster: cluster.clone(), metadata, transport, receiver, early_reads: None })
     }
 
-    /// For a server: it answers queries while an opening lacks its write quorum. If it is `owned`, its owner's stop ends an opening.
+    /// Configures the connections for a server, which serves queries while volume recovery still lacks a write quorum.
+    /// If `owned`, recovery is cancelled when the supervisor stops.
     pub(crate) fn for_server(self, owned: bool, read_lease: Duration) -> Result<Self> {
         if owned {
             let receiver = self.receiver.clone();
@@ -93,7 +95,8 @@ impl Nodes {
         Ok(Self { early_reads: Some(read_lease), ..self })
     }
 
-    /// For a writer on several machines: each call tells its volume which nodes are active, and which are spares.
+    /// Returns a function for the writer of a multi-machine cluster. Each call updates the volume with the current
+    /// active and spare nodes.
     pub(crate) fn placement_follower(&self, settings: &Settings) -> impl Fn(&Volume) -> Result<()> + use<> {
         let (metadata, after_s) = (self.metadata.clone(), settings.int(Parameter::ReplaceAfter) as u64);
         move |volume| {
@@ -115,7 +118,7 @@ impl Nodes {
             .map_err(Error::from)
     }
 
-    /// Opens the volume, or makes it in a directory that is being initialised.
+    /// Opens the volume, or creates it if the directory is being initialised.
     pub(crate) fn open(
         &self,
         found: &Found,
@@ -130,7 +133,8 @@ impl Nodes {
         if cluster.machine.is_some() {
             let registry = Registry::read(&*metadata)?;
             nodes = registry.nodes;
-            // With one copy, any silent node might hold a whole group. The layout names those that the volume began on.
+            // With a single copy, any unresponsive node might hold a whole group. The layout lists the nodes that the
+            // volume was created on.
             if Placement::exists(&*metadata)? {
                 let placement = Placement::read(&*metadata)?;
                 unused = registry.never_added;
@@ -145,7 +149,7 @@ impl Nodes {
         if *found == Found::Cluster || cluster.machine.is_some() {
             Volume::verify_layout(&known, &*metadata, &*transport, receiver)?;
         }
-        // A directory that has joined does not know whether any other has made the volume.
+        // A joined directory does not show whether another member has already created the volume.
         if cluster.machine.is_some() && !Placement::exists(&*metadata)? {
             found = &Found::Unfinished;
         }
@@ -172,7 +176,7 @@ impl Nodes {
         let zones = nodes.iter().map(|node| (node.node(), node.zone)).collect();
         let written = volume.clone();
         let stop = Box::new(move || {
-            // Commits that were answered without waiting may still be behind a batch that is under way.
+            // Asynchronous commits may still be queued behind a batch that is in flight.
             let begun = Instant::now();
             while written.status().unacked_bytes > 0
                 && written.ended().is_none()

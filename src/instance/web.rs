@@ -1,4 +1,4 @@
-//! The console and the Data API: their ports, and what they need of the cluster.
+//! Sets up the web console and the Data API: their ports, and their access to the cluster.
 
 use crate::datadir::credentials::Credentials;
 use crate::error::{Context, Result};
@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The ports that are set.
+/// The configured ports of the consoles and the Data API.
 pub(crate) struct Ports {
     console: Option<SocketAddr>,
     writer_console: Option<SocketAddr>,
@@ -21,7 +21,7 @@ pub(crate) fn data_api_port(settings: &Settings) -> Option<u16> {
     Some(settings.int(Parameter::DataApiPort) as u16).filter(|port| *port > 0)
 }
 
-/// The address of the console that follows the writer.
+/// Returns the address of the console that always routes to the current writer.
 pub(crate) fn writer_console(settings: &Settings) -> Result<Option<SocketAddr>> {
     let port = settings.int(Parameter::WriterConsolePort) as u16;
     if port == 0 {
@@ -37,7 +37,7 @@ pub(crate) fn writer_console(settings: &Settings) -> Result<Option<SocketAddr>> 
     Ok(Some(SocketAddr::new(own.ip(), port)))
 }
 
-/// The console of the first instance.
+/// Returns the address of the first instance's console.
 pub(crate) fn console_address(settings: &Settings) -> Result<Option<SocketAddr>> {
     let text = settings.text(Parameter::ConsoleAddress);
     if text.is_empty() {
@@ -48,7 +48,8 @@ pub(crate) fn console_address(settings: &Settings) -> Result<Option<SocketAddr>>
 }
 
 impl Ports {
-    /// Each instance has a console, `offset` ports on. The other two ports are the router's, if there is one.
+    /// Binds the ports. Each instance has its own console, at the configured port plus `offset`. The router binds the
+    /// other two ports, if there is one.
     pub(crate) fn bind(listeners: &mut Listeners, settings: &Settings, offset: u16) -> Result<Self> {
         let (mut console, data_api) = (console_address(settings)?, data_api_port(settings));
         let (writer_console, has_router) =
@@ -87,7 +88,7 @@ impl Ports {
                 (services.operate)(&directory, operation).map_err(|reason| reason.to_string())
             });
             if let Some(address) = self.writer_console {
-                // The router chooses the instance for each connection, so each request needs a new one.
+                // The router chooses the instance per connection, so each request needs a new connection.
                 host.serve_http(address.port(), routes.clone(), false);
                 tracing::info!("the writer's console is at http://{address}/");
             }
@@ -96,7 +97,7 @@ impl Ports {
         }
         if let Some(port) = self.data_api {
             let credentials = Credentials::of(directory);
-            // The router knows that the cluster is in use by the connections that it accepts.
+            // The router detects that the cluster is in use only from the connections that it accepts.
             let keep_alive = host.instance.settings().int(Parameter::PauseAfter) == 0;
             host.serve_http(
                 port,

@@ -1,5 +1,6 @@
-//! The first process of a container inherits all orphans, and their zombies count towards its limit on tasks. A server cannot wait
-//! for any child without taking other threads' results, so process 1 runs it as a child and does nothing else.
+//! PID 1 of a container inherits all orphaned processes, whose zombies count towards its task limit. A server cannot
+//! wait for arbitrary children without stealing other threads' results, so PID 1 runs the server as a child and does
+//! nothing else.
 
 use crate::error::{Error, Result};
 use crate::program;
@@ -7,9 +8,9 @@ use crate::signals::BlockedHangups;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Returns in any process but the first, which exits as its child does.
+/// In PID 1, runs the command line as a child process and exits with its status. In any other process, just returns.
 pub(super) fn leave_process_1() -> Result<()> {
-    // One that an earlier release has started again has sockets and children to keep.
+    // A process that an earlier release has re-executed has sockets and children that it must keep.
     if !getpid().is_init() || program::is_restarted() {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! `redoubt node`: one storage node in a process of its own.
+//! `redoubt node`: runs one storage node in its own process.
 
 use crate::admin::upgrade;
 use crate::datadir::control::Control;
@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-/// What a storage node is started with.
+/// A storage node's command-line options.
 #[derive(Default)]
 pub(crate) struct Options {
     pub(crate) directory: PathBuf,
@@ -25,15 +25,15 @@ pub(crate) struct Options {
     pub(crate) zone: Option<char>,
     pub(crate) listen: Option<SocketAddr>,
     pub(crate) settings: Vec<String>,
-    /// It stops when standard input ends.
+    /// Whether the node stops when standard input is closed.
     pub(crate) owned: bool,
 }
 
-/// Runs a node until it is told to stop.
+/// Runs a storage node until it is signalled to stop.
 pub(crate) fn run(options: &Options) -> Result<()> {
     super::init::leave_process_1()?;
     signals::allow_stop_while_starting();
-    // Asked now: later the file may have been replaced.
+    // Resolve the path now, because the binary may be replaced later.
     program::binary()?;
     let machine = super::waiting::for_metadata(
         &options.joining,
@@ -60,7 +60,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let (device, member) = (settings::device(&settings)?, MemberName::Node(entry.node()));
     let home = cluster.member_dir(member);
     let _lock = MemberLock::exclusive(&home, member)?;
-    // In a rolling upgrade older members still read a shared directory. Its owner is the last to be replaced, and marks it.
+    // During a rolling upgrade, older members still read the shared directory. The supervisor is replaced last, and
+    // updates its format version.
     if !options.owned {
         directory::upgrade(&options.directory)?;
     }

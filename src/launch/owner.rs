@@ -1,4 +1,5 @@
-//! What `redoubt start` does for other commands. It keeps its process id throughout, so that a service manager notices nothing.
+//! Handles other commands' requests to `redoubt start`. The process keeps its PID throughout, so that a service manager
+//! notices nothing.
 
 use crate::admin::upgrade;
 use crate::cluster::scaling::Wanted;
@@ -14,17 +15,18 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Who waits for this process to have stopped its cluster.
+/// The pending suspend request, which gets its response once this process has stopped its cluster.
 static SUSPENDER: Mutex<Option<Call>> = Mutex::new(None);
 static IS_UPGRADE_DUE: AtomicBool = AtomicBool::new(false);
 
-/// Answers while it lives.
+/// Serves the supervisor's request socket until it is dropped.
 pub(crate) struct Owner {
     socket: PathBuf,
 }
 
 impl Owner {
-    /// For who has locked the directory. `wanted` is there if instances come and go with the load.
+    /// Starts serving the socket. The caller must have locked the directory. `wanted` is set if instances are
+    /// autoscaled.
     pub(crate) fn serve(start: &Start, wanted: Option<Wanted>) -> Result<Self> {
         LastStart::record_server(start);
         let (pid, formats) = (std::process::id(), upgrade::formats());
@@ -61,7 +63,7 @@ impl Owner {
         Ok(Self { socket: start.directory.join(SOCKET) })
     }
 
-    /// Whether [`Request::Upgrade`] has come since the last call.
+    /// Returns whether a [`Request::Upgrade`] has arrived since the last call.
     pub(crate) fn take_upgrade() -> bool {
         IS_UPGRADE_DUE.swap(false, Ordering::SeqCst)
     }
@@ -73,7 +75,7 @@ impl Drop for Owner {
     }
 }
 
-/// Runs a server, and again if it was suspended.
+/// Runs a server. If it stopped because of a suspend request, re-executes the process to run it again.
 pub(crate) fn run(start: &Start, serve: impl FnOnce(&Start) -> Result<()>) -> Result<()> {
     program::binary()?;
     if let Ok(file) = File::open(start.directory.join(MAINTENANCE_FILE))
@@ -82,9 +84,9 @@ pub(crate) fn run(start: &Start, serve: impl FnOnce(&Start) -> Result<()>) -> Re
         tracing::info!("waiting for a backtrack or an upgrade to end");
         file.lock_shared()?;
     }
-    // The volume is not new the second time.
+    // After a restart, the volume is no longer new.
     let segment_pages = start.segment_pages.filter(|_| !program::is_restarted());
-    // An upgrade or a backtrack may have changed it.
+    // An upgrade or a backtrack may have changed the PostgreSQL version.
     let postgres_version = start.postgres_version.filter(|_| !program::is_restarted());
     serve(&Start { segment_pages, postgres_version, ..start.clone() })?;
     let Some(suspender) = SUSPENDER.lock().take() else { return Ok(()) };

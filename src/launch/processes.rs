@@ -1,8 +1,8 @@
-//! `redoubt start` as a supervisor. With `--processes` it owns the storage nodes and a writer or several instances; on one
-//! machine among several, that machine's instance.
+//! `redoubt start` as a supervisor. With `--processes` it supervises the storage nodes and either a writer or several
+//! instances. In a multi-machine cluster it supervises that machine's instance.
 //!
-//! It stays in the foreground, and stops everybody when it is told to stop. A member that crashes is started again, unless
-//! `restart_after_crash` is off. One that was told to stop stays away.
+//! It stays in the foreground, and stops all members when it is signalled to stop. A member that crashes is restarted,
+//! unless `restart_after_crash` is off. A member that was stopped deliberately is not.
 
 mod child;
 mod upgrade;
@@ -36,16 +36,18 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use upgrade::Kept;
 
-/// How long members have to stop by themselves.
+/// How long members get to stop before they are killed.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
-/// Before a member that has crashed is started again: a promotion has the processors first. It doubles with each crash,
+/// The initial delay before a crashed member is restarted, which leaves the CPUs to a promotion first. It doubles with
+/// each crash.
 const RESTART_AFTER: Duration = Duration::from_millis(300);
-/// up to this. A member that has run for so long, or was killed from outside, begins anew.
+/// The maximum restart delay. The delay is reset for a member that has run for this long, or that was killed
+/// externally.
 const MAX_RESTART_AFTER: Duration = Duration::from_secs(5);
-/// How often it is looked whether the writer is ready, or somebody has ended.
+/// How often to check whether the writer is ready or a member has exited.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Starts the members that the directory holds.
+/// Starts and supervises the directory's members.
 pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
     let (mut kept, files) = Files::inherit::<Kept>()?.unzip();
     let (mut files, handover) =
@@ -104,7 +106,8 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
     outcome
 }
 
-/// Takes the directory, and initialises it when it is new: certificates and description here, the volume by the writer.
+/// Locks the directory, and initialises it if it is new. The certificates and the cluster description are created here,
+/// and the volume by the writer.
 fn prepare(start: &Start, found: &Found) -> Result<(Cluster, DirectoryLock)> {
     let directory = start.directory.as_path();
     let lock = match found {
@@ -135,20 +138,20 @@ impl std::fmt::Display for Owned {
     }
 }
 
-/// The processes this one owns.
+/// The supervisor's state: the member processes that it runs.
 struct Members<'a> {
     start: &'a Start,
     cluster: &'a Cluster,
-    /// As they were at the start.
+    /// The settings as of startup.
     settings: Settings,
     reservation: Option<Reservation>,
     binary: PathBuf,
     running: Vec<(Owned, Child)>,
-    /// Who is to be started, and when.
+    /// The members to start, each with the time at which to start it.
     due: Vec<(Owned, Instant)>,
-    /// By name, for those that have crashed: the last delay, and its end.
+    /// For each crashed member, by name: the last restart delay and the time at which it ends.
     backoffs: BTreeMap<String, (Duration, Instant)>,
-    /// There has been a writer. Until then a failure is taken for one of the configuration.
+    /// Whether a writer has ever been ready. Until then, a failure is treated as a configuration error.
     was_ready: bool,
     is_new: bool,
     router: Option<RouterHandle>,
@@ -168,9 +171,9 @@ impl Members<'_> {
         let spawned = Command::new(binary)
             .args(arguments)
             .arg("--owned")
-            // Held open as long as this process lives; a member whose owner has gone stops.
+            // The pipe stays open while this process lives, so a member stops if its supervisor dies.
             .stdin(Stdio::piped())
-            // A Ctrl-C is for this process, which stops the members in their order.
+            // A Ctrl-C should reach only this process, which stops the members in the right order.
             .process_group(0)
             .spawn();
         self.running.push((member, spawned.context(format!("{member} could not be started"))?.into()));
@@ -186,14 +189,14 @@ impl Members<'_> {
             Some(_) => Owned::Instance(cluster.machine.as_ref().map_or(1, |machine| machine.id)),
             None => Owned::Writer,
         })?;
-        // Readers come when there is a volume.
+        // Readers are started once there is a volume.
         self.due.extend((2..=self.start.readers + 1).map(|id| (Owned::Instance(id), Instant::now())));
         Ok(())
     }
 
-    /// Keeps the members running until this process is told to stop.
+    /// Keeps the members running until this process is signalled to stop.
     fn attend(&mut self, stop: &JoinHandle<()>, wanted: Option<&Wanted>) -> Result<()> {
-        // When this is gone, the writer knows that no other follows it.
+        // Once this socket is gone, a stopping writer can tell that no other writer will succeed it.
         let _owner = Owner::serve(self.start, wanted.cloned())?;
         loop {
             std::thread::park_timeout(LOOK);
@@ -213,7 +216,7 @@ impl Members<'_> {
                             );
                             return Ok(());
                         }
-                        // It may have been ready between two polls, so this counts as any later stop.
+                        // The member may have become ready between two polls, so treat this like any later stop.
                         self.was_ready = true;
                         self.on_ended(member, status)?;
                     }
@@ -223,12 +226,13 @@ impl Members<'_> {
             wanted.into_iter().for_each(|wanted| self.follow(wanted));
             self.spawn_due();
             self.upgrade_when_due()?;
-            // Last, so that a router which has just handed over is not given the reload.
+            // Do this last, so that the reload is not sent to a router that has just handed over.
             if self.was_ready && signals::take_reload() {
                 self.reload();
             }
         }
-        // A backtrack or an upgrade of PostgreSQL is about to fence the writer, so it does not wait.
+        // Drain only after a signal: a backtrack or a PostgreSQL upgrade is about to fence the writer, and does not
+        // wait.
         if let Some((router, limit)) = self.router.as_ref().zip(self.start.drain)
             && signals::is_signalled()
         {
@@ -241,10 +245,10 @@ impl Members<'_> {
     fn on_ended(&mut self, member: Owned, status: ExitStatus) -> Result<()> {
         let is_node = |member: Owned| matches!(member, Owned::Node(_));
         let nodes = self.running.iter().filter(|(member, _)| is_node(*member)).count();
-        // Half of the nodes are a read quorum.
+        // Half of the nodes form a read quorum.
         let may_open = is_node(member) && !self.is_new && 2 * nodes >= self.cluster.nodes.len();
         let is_fatal = !status.success() && !self.was_ready && !may_open;
-        // Read now, so that it follows the configuration.
+        // Read the setting now, so that it reflects the current configuration.
         let is_restarted = || {
             let loaded = settings::load_again(self.start).ok();
             loaded.is_none_or(|(settings, _)| settings.bool(Parameter::RestartAfterCrash))
@@ -282,7 +286,7 @@ impl Members<'_> {
         }
     }
 
-    /// Stops the instances that are not wanted, and makes those due that are missing.
+    /// Stops the instances that should not be running, and schedules a start for those that are missing.
     fn follow(&mut self, wanted: &Wanted) {
         let mut missing = wanted.lock().clone();
         for (member, child) in &mut self.running {
@@ -294,7 +298,7 @@ impl Members<'_> {
         self.due.extend(missing.into_iter().map(|id| (Owned::Instance(id), Instant::now())));
     }
 
-    /// Passes SIGHUP on.
+    /// Forwards a SIGHUP to the members.
     fn reload(&self) {
         self.router.iter().for_each(RouterHandle::reload);
         for (_, child) in self.running.iter().filter(|(member, _)| *member == Owned::Writer) {
@@ -302,7 +306,7 @@ impl Members<'_> {
         }
     }
 
-    /// Takes those who have ended off the list.
+    /// Removes the members that have exited from the list, and returns them with their exit statuses.
     fn reap(&mut self) -> Vec<(Owned, ExitStatus)> {
         let mut ended = Vec::new();
         self.running.retain(|(member, child)| match child.wait(WaitOptions::NOHANG) {
@@ -315,10 +319,10 @@ impl Members<'_> {
         ended
     }
 
-    /// Stops the writer, then the nodes: what it still has to say is heard.
+    /// Stops the writer first and then the storage nodes, so that they still receive its last records.
     fn stop(&mut self) {
         self.router.iter().for_each(RouterHandle::wind_down);
-        // Instances that were added by hand end with the router anyway, and one of them may be the writer.
+        // Manually added instances stop with the router anyway, and one of them may be the writer.
         let mut added =
             if self.router.is_some() { running::processes(&self.start.directory) } else { Vec::new() };
         added.retain(|process| process.is_added_instance() && process.signal(Signal::TERM).is_ok());
@@ -332,7 +336,7 @@ impl Members<'_> {
 
     fn stop_those(&mut self, wanted: impl Fn(Owned) -> bool) {
         for (_, child) in self.running.iter_mut().filter(|(member, _)| wanted(*member)) {
-            // Closing its standard input tells it to stop.
+            // Closing a member's standard input makes it stop.
             drop(child.stdin.take());
         }
         let deadline = std::time::Instant::now() + STOP_LIMIT;
@@ -349,8 +353,8 @@ impl Members<'_> {
     }
 }
 
-/// Whether somebody else has started the member with this directory. A writer that has fenced another holds no lock on the
-/// directory, and a new one would fence it in turn.
+/// Returns whether the member with this directory was started by someone else. It checks the PID file, because a writer
+/// that has fenced another holds no lock on the directory, and a new writer would fence it in turn.
 fn runs_by_hand(home: &Path) -> bool {
     std::fs::File::open(home.join("pid")).is_ok_and(|file| file.try_lock().is_err())
 }
@@ -363,7 +367,7 @@ fn describe(status: ExitStatus) -> String {
     }
 }
 
-/// The arguments that start a node by hand.
+/// Returns the command-line arguments that start a storage node.
 fn node_line(start: &Start, entry: &NodeEntry) -> Vec<String> {
     let directory = start.directory.display().to_string();
     let (id, zone) = (entry.id.to_string(), entry.zone.to_string());
@@ -372,7 +376,7 @@ fn node_line(start: &Start, entry: &NodeEntry) -> Vec<String> {
     line
 }
 
-/// The arguments that start the writer by hand.
+/// Returns the command-line arguments that start the writer.
 fn writer_line(start: &Start) -> Vec<String> {
     let mut line: Vec<String> =
         ["writer", "-D", &start.directory.display().to_string()].map(String::from).to_vec();
@@ -392,7 +396,7 @@ fn writer_line(start: &Start) -> Vec<String> {
     line
 }
 
-/// An instance has its settings from the router.
+/// Returns the command-line arguments that start an instance. It gets its settings from the router.
 fn instance_line(start: &Start, id: u16) -> Vec<String> {
     ["reader", "-D", &start.directory.display().to_string(), "--id", &id.to_string()]
         .map(String::from)

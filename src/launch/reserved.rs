@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
-/// Waits until the volume is free. From then on, this process starts again when it is reserved.
-/// Returns the record as it was when the volume was free. After an upgrade that is `known`, and the instance runs already.
+/// Waits until the volume is not reserved, then starts a thread that restarts this process whenever it is reserved
+/// again. Returns the reservation record from when the volume was free. After an upgrade that record is passed as
+/// `known`, and the instance is already running.
 pub(super) fn wait_and_watch(dir: &Path, known: Option<Reservation>) -> Result<Option<Reservation>> {
     let mut watch = Watch { dir: dir.into(), metadata: None };
     let mut seen = known.or_else(|| watch.read());
@@ -43,8 +44,8 @@ struct Watch {
 }
 
 impl Watch {
-    /// Nothing while the store fails, which the router reports. The directory also learns where the archive is, for a restore
-    /// after the metadata are lost.
+    /// Reads the reservation. Returns `None` while the store is failing, which the router reports. Also writes the
+    /// archive's location to the directory, for a restore after the metadata is lost.
     fn read(&mut self) -> Option<Reservation> {
         self.metadata = self.metadata.take().or_else(|| Cluster::read(&self.dir).ok()?.metadata().ok());
         let metadata = self.metadata.as_deref()?;

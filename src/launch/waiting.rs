@@ -1,4 +1,4 @@
-//! Members start in any order: each waits for what it needs.
+//! Members may start in any order, so each waits for the services that it depends on.
 
 use crate::backup::cloning::machines;
 use crate::datadir::joining::{Joining, Machine, Part};
@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-/// As [`Joining::enter`]. A member of a cluster on several machines returns only when etcd answers.
+/// Like [`JoinOptions::join_if_needed`], but for a member of a multi-machine cluster it retries until the metadata
+/// store responds.
 pub(super) fn for_metadata(joining: &Joining, directory: &Path, part: Part) -> Result<Option<Machine>> {
     retry(
         "the metadata store and the member's address",
@@ -25,7 +26,7 @@ pub(super) fn for_metadata(joining: &Joining, directory: &Path, part: Part) -> R
     )
 }
 
-/// Gives an instance of a clone its origin, as soon as the parent's archive answers.
+/// Fetches the origin for an instance of a clone, retrying until the parent's archive responds.
 pub(super) fn for_origin(cluster: &Cluster) -> Result<()> {
     retry(
         "the clone's origin",
@@ -34,7 +35,7 @@ pub(super) fn for_origin(cluster: &Cluster) -> Result<()> {
     )
 }
 
-/// Opens a volume as soon as enough of its nodes run.
+/// Opens a volume, retrying until enough of its storage nodes are running.
 pub(super) fn for_nodes<T>(open: impl FnMut() -> Result<T>) -> Result<T> {
     retry("the storage nodes", |error| matches!(error, Error::Open(OpenError::Unavailable(_))), open)
 }

@@ -1,4 +1,4 @@
-//! A writer without a router: in one process with its storage nodes, or as `redoubt writer` over QUIC.
+//! A writer without a router: either in one process with its storage nodes, or as `redoubt writer` over QUIC.
 
 use super::waiting;
 use crate::admin::upgrade;
@@ -26,7 +26,7 @@ use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// Runs an embedded server until it is told to stop.
+/// Runs an embedded server until it is signalled to stop.
 pub(crate) fn run_embedded(start: &Start) -> Result<()> {
     let found = directory::examine(&start.directory, Mode::Embedded)?;
     let home = start.directory.clone();
@@ -35,7 +35,7 @@ pub(crate) fn run_embedded(start: &Start) -> Result<()> {
     })
 }
 
-/// Runs a writer until it is told to stop or a newer one fences it.
+/// Runs a writer until it is signalled to stop or a newer writer fences it.
 pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
     signals::allow_stop_while_starting();
     let found = directory::examine(&start.directory, Mode::Processes)?;
@@ -52,7 +52,7 @@ pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
             "this cluster runs with readers and chooses its writer itself; see redoubt ctl failover".into()
         );
     }
-    // After a crash or in an upgrade it has the command line that made the volume.
+    // After a crash or during an upgrade, the writer is restarted with the same command line that created the volume.
     let is_repeated = found == Found::Cluster && (owned || program::is_restarted());
     let start = &Start {
         segment_pages: start.segment_pages.filter(|_| !is_repeated),
@@ -68,12 +68,12 @@ pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
     serve(start, &found, Mode::Processes, owned, &home, |found, settings| {
         let nodes = Nodes::dial(&cluster)?.for_server(owned, std::time::Duration::ZERO)?;
         let open = || nodes.open(found, start.segment_pages, Lsn::ZERO, settings);
-        // An owner starts it again.
+        // A supervised writer does not wait for the nodes, because its supervisor restarts it.
         if owned || *found != Found::Cluster { open() } else { waiting::for_nodes(open) }
     })
 }
 
-/// What is returned is notified when `redoubt ctl upgrade` wants this server to start again.
+/// Serves the restart socket. The result is notified when `redoubt ctl upgrade` requests a restart of this server.
 fn serve_upgrades(home: &Path, epoch: u64) -> Arc<Notify> {
     let upgrades = Arc::new(Notify::new());
     let wanted = upgrades.clone();
@@ -90,7 +90,7 @@ fn serve_upgrades(home: &Path, epoch: u64) -> Arc<Notify> {
     upgrades
 }
 
-/// Runs an engine on the storage that `open` gives, until it is told to stop or is fenced.
+/// Runs an engine on the storage that `open` returns, until it is signalled to stop or is fenced.
 fn serve(
     start: &Start,
     found: &Found,
@@ -126,7 +126,7 @@ fn serve(
         tokio::select! {
             () = signals::told_to_stop(owned) => tracing::info!("stopping"),
             () = upgrades.notified() => is_upgraded.set(true),
-            // The last of all numbers is never reached: this ends when the volume does.
+            // `Lsn::MAX` is never reached, so this completes only when the volume is closed.
             Err(error) = volume.watch_durable(Lsn::MAX) => tracing::error!(%error, "stopping"),
         }
         fenced = volume.ended();

@@ -1,4 +1,4 @@
-//! What a status means: a verdict, and each trouble with its remedy.
+//! Interprets a cluster's status: an overall verdict, and a list of problems with their remedies.
 
 use super::{Kind, Status};
 use crate::admin::nodes::Registered;
@@ -25,18 +25,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// As in the packaged alert rules.
+/// The same thresholds as in the packaged alert rules.
 const MAX_READER_LAG_S: u64 = 5;
 const MAX_ARCHIVE_LAG_S: u64 = 300;
-/// How long the metadata store may take for a write.
+/// The timeout for a test write to the metadata store.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long `redoubt start` may take to describe itself.
+/// The timeout for `redoubt start` to respond to a `Describe` request.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
 const HANG_REMEDY: &str = "if it is suspended, continue it with SIGCONT; otherwise stop it with --mode immediate, and start it again";
-/// With less than this beyond its reserve, a disk is nearly full.
+/// A disk with less free space than this beyond its reserve is reported as nearly full.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
-/// From best to worst.
+/// The overall health of a cluster, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Verdict {
@@ -44,7 +44,7 @@ pub(crate) enum Verdict {
     Paused,
     /// Clients are served, but something needs attention.
     Degraded,
-    /// Nothing can be committed.
+    /// No transaction can commit.
     Unavailable,
     Stopped,
 }
@@ -55,25 +55,26 @@ pub(crate) struct Trouble {
     pub(crate) remedy: String,
 }
 
-/// The document of `redoubt status --json`.
+/// The JSON output of `redoubt status --json`.
 #[derive(Serialize)]
 pub(crate) struct Diagnosis {
     pub(crate) verdict: Verdict,
     pub(crate) troubles: Vec<Trouble>,
-    /// What does not change the verdict.
+    /// Problems that do not affect the verdict.
     pub(crate) warnings: Vec<Trouble>,
-    /// Whether any member runs in this directory.
+    /// Whether any member is running in this directory.
     pub(crate) running: bool,
-    /// The command of the directory's last start, without secrets. Earlier releases have not recorded it.
+    /// The command line of the directory's last start, without secrets. Earlier releases did not record it.
     pub(crate) start_command: Option<String>,
-    /// Settings that the files have changed, and that need a restart.
+    /// Settings that were changed in the configuration files and need a restart to take effect.
     pub(crate) pending_restart: Vec<String>,
     #[serde(flatten)]
     pub(crate) status: Status,
 }
 
 impl Diagnosis {
-    /// Fails only if the directory holds no cluster that can be read. It does not end a pause.
+    /// Diagnoses the cluster in `dir`. Fails only if the directory has no readable cluster. Does not resume a paused
+    /// cluster.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
         let running = running::is_running(dir);
         let directory = match DataDirectory::read(dir) {
@@ -120,7 +121,7 @@ impl Diagnosis {
     }
 }
 
-/// The remedy for a directory in which nothing runs.
+/// Returns advice on how to start a directory in which nothing is running.
 pub(crate) fn start_advice(dir: &Path, topology: &Topology) -> String {
     match LastStart::read(dir) {
         Some(last) => format!("start it as last time: {}", start_command(dir, topology, &last.options)),
@@ -141,7 +142,8 @@ fn command(words: &str, dir: &Path) -> String {
     format!("redoubt {words} -D {}", quoted(&dir.to_string_lossy()))
 }
 
-/// The store's own retries may outlast the operator's wait for a status.
+/// Tests a write to the metadata store under a short timeout, because the store's own retries could take longer than an
+/// operator will wait for a status.
 fn probe_metadata(machine: Machine) -> Result<()> {
     let (tell, told) = std::sync::mpsc::channel();
     crate::program::spawn_or_run("redoubt-probe", move || {
@@ -241,9 +243,9 @@ impl Findings {
         }
     }
 
-    /// Also fills in the status's list.
+    /// Reports recorded damage, and also fills in `status.damage`.
     fn check_damage(&mut self, status: &mut Status) {
-        // A metadata store that cannot be read is a trouble already.
+        // An unreadable metadata store has been reported already.
         if status.mode != Kind::Machine || status.members.is_some() {
             match DamageRecord::of(&self.dir, &self.topology).and_then(|record| record.read()) {
                 Ok(damage) => status.damage = damage,
@@ -278,7 +280,8 @@ impl Findings {
                 "wait; if that lasts, check the disk",
             );
         }
-        // The nodes only count. A copy that was overwritten since is no longer damaged, so this is no proof of a loss.
+        // The nodes report only counters. A copy that has since been overwritten is no longer damaged, so this does not
+        // prove data loss.
         let processes = status.nodes.iter().flat_map(|node| &node.process);
         let mut counts = processes
             .map(|node| (node.damage_found, node.damage_repaired))
@@ -291,7 +294,8 @@ impl Findings {
         }
     }
 
-    /// The writer reports a full disk only when writes have waited for a while, and not if a quorum has room.
+    /// Reports a nearly full disk. The writer reports a full disk only after writes have waited for a while, and not at
+    /// all if a quorum still has free space.
     fn check_room(&mut self) {
         let is_short =
             |folder: &PathBuf| matches!(redoubt_archive::missing_bytes(folder, MIN_FREE_BYTES), Ok(1..));
@@ -309,7 +313,7 @@ impl Findings {
         let mut remedy =
             "wait if it is starting, recovering or failing over; the server's log tells".to_owned();
         if mode == Kind::Processes && !are_instances_known {
-            // A writer that is started by hand would fence the router's.
+            // A manually started writer would fence the router's writer.
             remedy += &match crate::cluster::members(&self.dir) {
                 Ok(Some(_)) => ". A server of an earlier release may only be paused: connect to it".into(),
                 Ok(None) => format!(". If it was stopped: {}", command("writer", &self.dir)),
@@ -355,7 +359,7 @@ impl Findings {
         }
     }
 
-    /// One trouble for each node, however many groups it is in.
+    /// Reports at most one problem for each storage node, however many protection groups it belongs to.
     fn check_nodes(&mut self, status: &Status) {
         let segments = status
             .any_writer()
@@ -398,7 +402,8 @@ impl Findings {
         }
     }
 
-    /// Nothing if there is no router, or nobody tells.
+    /// Returns the IDs of the instances that should be running. `None` if there is no router or they cannot be
+    /// determined.
     fn expected_instances(&mut self, status: &Status) -> Option<BTreeSet<u16>> {
         if status.mode == Kind::Machine {
             let instance = |member: &Registered| match member {
@@ -509,7 +514,7 @@ impl Findings {
         if let Err(error) = probe_metadata(machine.clone()) {
             return self.degrade(format!("the metadata store takes no writes: {error}"), REMEDY);
         }
-        // Files that do not load are a trouble already.
+        // Configuration files that do not load have been reported already.
         for difference in
             SharedConfig::of(&self.dir).and_then(|shared| shared.differences()).unwrap_or_default()
         {

@@ -1,5 +1,5 @@
-//! The storage nodes' part in an upgrade. Nodes on other machines share only the metadata store with the command, so it leaves
-//! its request there, and each node its reply.
+//! The storage nodes' side of a rolling upgrade. Nodes on other machines share only the metadata store with the
+//! command, so the command writes its request there, and each node writes its reply there.
 
 use super::check_server;
 use crate::cluster::waiting::{LIMIT, LOOK, Sign, answered};
@@ -13,24 +13,25 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 const REQUEST_KEY: &str = "instances/upgrade";
-/// How often a node looks for a request while no upgrade is under way.
+/// How often a node polls for a request while no upgrade is in progress.
 const IDLE_LOOK: Duration = Duration::from_secs(1);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Request {
-    /// Drawn by the command.
+    /// A random ID that the command chooses for this upgrade.
     upgrade: u64,
-    /// The run that is to start again. So a request that comes back with a backup of the store is for nobody.
+    /// The run ID of the node process to restart. Run IDs are not reused, so a request restored from a backup of the
+    /// store matches no process.
     restart: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Reply {
     upgrade: u64,
-    /// Drawn at each start of the node.
+    /// The node's run ID, chosen randomly at each start.
     pub(super) run: u64,
-    /// Of the binary that is installed for it, or why that will not do.
+    /// The version of the binary installed for the node, or why that binary cannot be used.
     pub(super) version: Result<String, Failure>,
 }
 
@@ -42,7 +43,8 @@ fn heartbeat_key(node: u16) -> String {
     format!("instances/upgrade-heartbeat-{node}")
 }
 
-/// For a node: does what an upgrade may be waiting for, and shows meanwhile that it is alive.
+/// Runs `work` on a storage node. While an upgrade is in progress, publishes heartbeats meanwhile to show that the node
+/// is alive.
 pub(crate) fn with_heartbeat<T>(metadata: Arc<dyn MetadataStore>, node: u16, work: impl FnOnce() -> T) -> T {
     let (_working, ended) = mpsc::channel::<()>();
     let beat = move || {
@@ -65,7 +67,8 @@ fn overwrite(metadata: &dyn MetadataStore, key: &str, value: &impl Serialize) ->
     Ok(metadata.compare_and_set(key, revision, &serde_json::to_vec(value)?)?)
 }
 
-/// For a node: replies to upgrades. When it is to start again, the flag is set and the process told to stop.
+/// Starts the thread with which a storage node replies to upgrade requests. On a restart request, it sets the returned
+/// flag and signals the process to stop.
 pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<AtomicBool>> {
     let (run, is_upgraded) = (program::run(), Arc::new(AtomicBool::new(false)));
     let (flag, mut answered) = (is_upgraded.clone(), None::<(u64, Instant)>);
@@ -86,7 +89,7 @@ pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<
                 }
                 _ => {}
             }
-            // A command that is killed leaves its request behind.
+            // A command that is killed leaves its request in the store.
             let is_under_way = request.is_some() && answered.is_some_and(|(_, at)| at.elapsed() < LIMIT);
             std::thread::park_timeout(if is_under_way { 5 * LOOK } else { IDLE_LOOK });
         }
@@ -95,7 +98,7 @@ pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<
     Ok(is_upgraded)
 }
 
-/// The command's request, which is withdrawn when this is dropped.
+/// The command's request to the storage nodes. Dropping it withdraws the request.
 pub(super) struct NodeUpgrade {
     metadata: Arc<dyn MetadataStore>,
     upgrade: u64,

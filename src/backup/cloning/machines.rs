@@ -1,5 +1,6 @@
-//! A clone on several machines. The parent's archive keeps its moment: on demand by a hold with a published origin, otherwise
-//! by a snapshot. Each instance makes its own `origin` from that before it starts.
+//! Clones that span several machines. The parent's archive retains the clone's point in time: with a retention hold and
+//! a published origin for an on-demand clone, and with a snapshot otherwise. Each instance builds its own `origin` from
+//! that before it starts.
 
 use super::{ORIGIN, State};
 use crate::backup::branch::{self, Source};
@@ -20,23 +21,24 @@ use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::path::Path;
 
-/// Followed by the number of the clone's cluster, it names the snapshot or the hold.
+/// The prefix of the name of a clone's snapshot or hold. The clone's cluster ID follows it.
 const SNAPSHOT_PREFIX: &str = "clone-";
 
-/// What the metadata say of a clone's origin.
+/// The description of a clone's origin in the metadata store.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SharedOrigin {
     archive: String,
-    /// The one that was made for the clone. Nothing if `archive` is a snapshot itself, or is read on demand.
+    /// The snapshot that was created for the clone. `None` if `archive` is itself a snapshot, or is read on demand.
     snapshot: Option<String>,
-    /// For a clone on demand, until the hold is released.
+    /// The retention hold of an on-demand clone, until it is released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     held: Option<Held>,
     lsn: u64,
     pub(super) state: State,
 }
 
-/// Makes the volume that is reserved for the instance in `dir` a clone. It can be repeated for the same moment.
+/// Creates the clone's volume, which must be reserved for the instance in `data`. Can be repeated for the same point in
+/// time.
 pub(super) fn make_volume(
     archive: &Archive,
     is_snapshot: bool,
@@ -66,7 +68,7 @@ pub(super) fn make_volume(
         former.filter(|_| shared.snapshot.is_none()).map_or(Ok(()), |former| former.drop_snapshot())?;
         volume.set_origin_lsn(Some(lsn))?;
         volume.reserve_pages(PageId::new(pages_in_use(&origin.page(PageId::new(0))?).saturating_sub(1)))?;
-        // With page 0 nobody takes the volume for empty.
+        // Write page 0, so that the volume is not mistaken for an empty one.
         origin.fill(volume, 1, &mut |_, _| ())?;
         progress::step("volume-filled");
         volume.inherit(&super::opener(dir))?;
@@ -78,14 +80,14 @@ pub(super) fn make_volume(
     Ok(())
 }
 
-/// Whether a snapshot of this name was made for a clone.
+/// Returns whether this is the name of a snapshot that was created for a clone.
 pub(crate) fn is_origin(snapshot: &str) -> bool {
     snapshot
         .strip_prefix(SNAPSHOT_PREFIX)
         .is_some_and(|id| id.len() == 16 && u64::from_str_radix(id, 16).is_ok())
 }
 
-/// Makes an instance's origin, if its volume needs one and it has none.
+/// Builds an instance's local origin, if the volume needs one and the instance does not have it yet.
 pub(crate) fn fetch_origin(cluster: &Cluster) -> Result<()> {
     let (dir, shared) = (&cluster.directory, Reservation::read(&*cluster.metadata()?)?.origin);
     let (folder, unfinished) = (dir.join(ORIGIN), dir.join("unfinished-origin"));
@@ -93,21 +95,21 @@ pub(crate) fn fetch_origin(cluster: &Cluster) -> Result<()> {
     let Some(shared) = shared.filter(is_missing) else { return Ok(()) };
     let _no_earlier_attempt = fs::remove_dir_all(&unfinished);
     shared.make_in(&unfinished).context("the clone's origin")?;
-    // One that is there is damaged, or of an attempt that another has overtaken.
+    // An existing origin is damaged, or belongs to an attempt that another has superseded.
     Origin::abandon(&folder)?;
     let _absent = fs::remove_dir_all(&folder);
     fs::rename(unfinished, folder)?;
     Ok(File::open(dir)?.sync_all()?)
 }
 
-/// Frees an instance's origin after any writer has detached the volume.
+/// Deletes an instance's local origin once any writer has detached the volume.
 pub(crate) fn remove_detached_origin(dir: &Path, reservation: &Reservation) {
     if reservation.origin.as_ref().is_some_and(|shared| shared.state == State::Detached) {
         let _absent_or_tried_again = fs::remove_dir_all(dir.join(ORIGIN));
     }
 }
 
-/// A clone that is detached stays so, and its snapshot goes.
+/// Updates the clone's state. A detached clone stays detached, and its snapshot is dropped.
 pub(super) fn set_state(metadata: &dyn MetadataStore, state: &State) -> Result<()> {
     let changed = Reservation::change_origin(metadata, |origin| {
         origin
@@ -123,7 +125,7 @@ pub(super) fn set_state(metadata: &dyn MetadataStore, state: &State) -> Result<(
     Ok(())
 }
 
-/// For a clone that is detached: releases its hold, if it still has one.
+/// Releases a detached clone's retention hold, if it still has one.
 pub(super) fn release_hold(metadata: &dyn MetadataStore) -> Result<()> {
     let Some(held) = Reservation::read(metadata)?.origin.and_then(|shared| shared.held) else {
         return Ok(());
@@ -134,7 +136,8 @@ pub(super) fn release_hold(metadata: &dyn MetadataStore) -> Result<()> {
         .map(drop)
 }
 
-/// Releases the holds of earlier attempts at a clone. Its volume is made, so the metadata will never name another.
+/// Releases the retention holds of earlier attempts to create this clone. Its volume now exists, so the metadata store
+/// will never refer to another hold.
 fn release_other_holds(archive: &Archive, name: &str, metadata: &dyn MetadataStore) -> Result<()> {
     let reservation = Reservation::read(metadata)?;
     if !reservation.has_data(metadata)? {
@@ -150,12 +153,12 @@ fn release_other_holds(archive: &Archive, name: &str, metadata: &dyn MetadataSto
 }
 
 impl SharedOrigin {
-    /// Makes its snapshot anew, if it is to have one.
+    /// Creates or re-creates the clone's snapshot, if it uses one.
     fn create_snapshot(&self, archive: &Archive) -> Result<()> {
         let lsn = Lsn::new(self.lsn);
         if let Some(name) = &self.snapshot {
             self.drop_snapshot()?;
-            // A snapshot is made of whole objects.
+            // A snapshot consists of whole archive objects.
             let last = archive.catalog.of(Kind::Log).find(|log| log.after < lsn && lsn <= log.upto);
             archive.create_snapshot(name, last.map_or(lsn, |log| log.upto))?;
         }

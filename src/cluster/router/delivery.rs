@@ -1,5 +1,6 @@
-//! Gets clients, streams and orders to an instance, wherever it runs. One of this machine is given the socket itself, so that
-//! no byte of its sessions passes through the router. To another machine the bytes are carried.
+//! Delivers clients, streams and messages to an instance, wherever it runs. An instance on this machine receives the
+//! socket itself, so none of its session traffic passes through the router. For an instance on another machine, the
+//! bytes are proxied.
 
 use super::Router;
 use super::remote::Command;
@@ -12,19 +13,19 @@ use redoubt_wire::Ends;
 use serde::{Deserialize, Serialize};
 use std::os::fd::OwnedFd;
 
-/// Clients handed over after one offer; their packets fit the link's buffer.
+/// The most clients handed over after one offer. Their packets fit in the link's buffer.
 const CLIENTS_PER_OFFER: usize = 32;
 
-/// What a router does for another, or for itself. Instances are named by their runs.
+/// An operation that a router performs for another router or for itself. Instances are identified by their run IDs.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Call {
-    /// Gossip follows, for as long as the connection lasts.
+    /// Opens a gossip stream, which lasts as long as the connection.
     Gossip,
-    /// Joins the connection to a socket in the router's directory.
+    /// Connects this connection to the named socket in the router's data directory.
     Dial(String),
-    /// From a command in any member's directory.
+    /// A command that was run in any member's directory.
     Command(Command),
-    /// Goes on carrying the socket that was suspended under this number.
+    /// Resumes proxying the socket that was suspended under this number.
     Resume(u64),
     Feed {
         writer: u64,
@@ -35,7 +36,7 @@ pub(super) enum Call {
     Client {
         run: u64,
         ends: Option<Ends>,
-        /// The caller. Release 0.4.0 does not say.
+        /// The calling router. Release 0.4.0 does not send it.
         router: Option<u16>,
     },
     Cancel {
@@ -49,7 +50,7 @@ pub(super) enum Call {
     },
 }
 
-/// Who has to know that a call has failed. Others find their socket closed.
+/// Who must be notified if a call fails. Anyone else just finds their socket closed.
 pub(super) enum Sender {
     Nobody,
     Asker(u64),
@@ -59,7 +60,7 @@ pub(super) enum Sender {
 
 pub(super) struct Parcel {
     pub(super) call: Call,
-    /// Nothing, a socket, or a client's socket and the description of its session.
+    /// The attached files: none, a socket, or a client's socket and its serialised session.
     pub(super) files: Vec<OwnedFd>,
     sender: Sender,
 }
@@ -74,7 +75,7 @@ impl Router {
         }
     }
 
-    /// Returns whether an instance of this machine has got the order.
+    /// Executes a call locally. Returns whether an instance on this machine received the message.
     pub(super) fn execute(&mut self, call: &Call, files: &[OwnedFd]) -> bool {
         match *call {
             Call::Gossip | Call::Dial(_) | Call::Command(_) | Call::Resume(_) => false,
@@ -112,7 +113,7 @@ impl Router {
         }
     }
 
-    /// Answers [`crate::cluster::link::Request::Dial`].
+    /// Handles [`crate::cluster::link::Request::Dial`].
     pub(super) fn dial(&self, instance: Option<u16>, socket: String, files: Vec<OwnedFd>) -> Result<Order> {
         let appointment = self.election.appointment();
         let router = instance.or(appointment.writer.map(|_| appointment.router)).unwrap_or(self.id);
@@ -126,7 +127,7 @@ impl Router {
         Ok(Order::Dialed { is_local: false })
     }
 
-    /// Accepts clients, and offers or carries them to instances.
+    /// Accepts clients, and offers them to local instances or proxies them to remote ones.
     pub(super) fn route(&mut self) {
         let mut serving: Vec<Member> = self.serving().collect();
         serving.sort_by_key(|member| member.id);
@@ -153,17 +154,18 @@ impl Router {
 
     fn carry_clients(&mut self, to: &Member) {
         let Some((peers, other)) = self.peers.as_ref().zip(self.address_of_run(to.run)) else { return };
-        // One after the other: listeners come first.
+        // Moved sessions are delivered one at a time and in order, because those that use LISTEN come first.
         let mut sessions = Vec::new();
         for (at, address) in self.addresses.iter_mut().enumerate() {
             let (taken, left) = address.waiting.drain(..).partition(|client| client.instance == Some(to.id));
             address.waiting = left;
             for Waiting { files, since_ms, .. } in taken {
                 let is_new = files.len() == 1;
-                // It fails if the client has gone. A session knows its addresses, and the instance waits for it in any case.
+                // This fails if the client has gone. A moved session already has its addresses, and the instance
+                // expects it in any case.
                 let ends = if is_new { redoubt_wire::ends_of(&files[0]) } else { Ok(None) };
                 let Ok(ends) = ends else { continue };
-                // The instance has no TCP socket to set them on. A session that moves keeps those that it has.
+                // The instance has no TCP socket on which to set keepalives. A moved session keeps the ones it has.
                 if let Some(Err(error)) = ends.map(|_| self.keepalive.apply(&files[0])) {
                     tracing::warn!(%error, "TCP keepalives were refused");
                 }

@@ -1,7 +1,9 @@
-//! Before one of several machines stops, the sessions that run on it or pass through it end between transactions.
+//! Before a machine of a multi-machine cluster stops, the sessions that run on it or are proxied through it are closed
+//! between transactions.
 //!
-//! Only an instance can tell when that is. The others learn by gossip which router is draining. Orders mark the connections
-//! that are there, and are repeated for those that were on their way, so nothing has to be taken back when the machine returns.
+//! Only an instance can tell when a session is between transactions. The other routers learn by gossip which router is
+//! draining. A `Drain` message marks only the existing connections, and is repeated for those that were in transit, so
+//! nothing has to be undone when the machine returns.
 
 use super::{Router, RouterHandle};
 use crate::cluster::link::Order;
@@ -12,7 +14,7 @@ const ORDER_INTERVAL_MS: u64 = 100;
 const LOOK: Duration = Duration::from_millis(20);
 
 impl RouterHandle {
-    /// Refuses new clients from now on, and waits for the others to have ended.
+    /// Rejects new clients from now on, and waits up to `limit` for the existing ones to disconnect.
     pub(crate) fn drain(&self, limit: Duration) {
         tracing::info!("draining sessions");
         self.wind_down();

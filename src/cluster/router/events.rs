@@ -1,4 +1,5 @@
-//! How the threads that wait for the metadata store and for other machines reach the router.
+//! The channel through which the threads that wait on the metadata store and on other machines send events to the
+//! router.
 
 use super::delivery::{Call, Parcel};
 use super::roles::Change;
@@ -12,12 +13,12 @@ use std::sync::{Arc, mpsc};
 use tokio::sync::oneshot;
 
 pub(super) enum Event {
-    /// The answer to the election's request.
+    /// The metadata store's response to a request of the election.
     Stored(Result<Option<(u64, ElectionRecord)>>),
-    /// Whether the store answers, for a change that this link has asked for.
+    /// The result of checking that the metadata store is writable, for a role change requested on this link.
     Checked(u64, Change, Result<()>),
     Gossip(Gossip),
-    /// From another router, which waits to hear whether it was carried out.
+    /// A call from another router, with the channel on which to report whether it was executed.
     Called(Call, Vec<OwnedFd>, oneshot::Sender<bool>),
     Undelivered(Parcel),
 }
@@ -41,7 +42,7 @@ impl Inbox {
         self.1.clone()
     }
 
-    /// Readable while there are events.
+    /// Returns the eventfd that is readable while events are pending.
     pub(super) fn bell(&self) -> &OwnedFd {
         &self.1.1
     }

@@ -1,7 +1,8 @@
-//! In an upgrade a router leaves its sockets and what it knows to the next program. Its instances only see a pause.
+//! During an upgrade, the router passes its sockets and state across `exec` to the new binary. Its instances only
+//! notice a pause.
 //!
-//! It leaves when no role is changing. The election's state is then the appointment and who runs, and the next router counts
-//! every lease from its own start, which is later than any renewal.
+//! The handover happens when no role is changing. The election state then consists only of the appointment and the
+//! running instances. The new router measures every lease from its own start, which is later than any renewal.
 
 use super::events::Inbox;
 use super::peers::Suspended;
@@ -19,12 +20,13 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::os::fd::{AsFd, OwnedFd};
 
-/// A part of the instance protocol: the next program must understand it.
+/// The router state that is passed across `exec`. It is part of the instance protocol, so the next release must be able
+/// to read it.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Handover {
     door: FileNumber,
     listeners: Vec<FileNumber>,
-    /// The files of each client, by address.
+    /// The files of each waiting client, grouped by address.
     waiting: Vec<Vec<Vec<FileNumber>>>,
     locals: BTreeMap<u64, KeptLocal>,
     others: BTreeMap<u16, Gossip>,
@@ -49,14 +51,14 @@ struct KeptLocal {
 }
 
 impl Handover {
-    /// Has the next router take these listeners instead of binding their addresses.
+    /// Makes the new router reuse these listeners instead of binding their addresses.
     pub(crate) fn offer_listeners(&self, files: &mut Files) -> Result<()> {
         files.take_all(&self.listeners).map(Listeners::inherit)
     }
 }
 
 impl Router {
-    /// Takes a step towards a handover, if one is wanted. Returns whether the router can leave now.
+    /// Advances a requested handover by one step. Returns whether the router can stop now.
     pub(super) fn prepare_handover(&mut self, inbox: &Inbox) -> bool {
         let limit = *self.signals.hand_over.lock();
         if !self.is_suspending {
@@ -79,7 +81,7 @@ impl Router {
                 && local.switchover.is_none()
                 && (local.member.is_none() || self.serving().any(|member| member.run == *key))
         };
-        // The next program cannot start without the store.
+        // The new router cannot start without the metadata store.
         !self.is_store_down
             && self.pending_changes == 0
             && self.locals.iter().all(is_steady)
@@ -127,7 +129,8 @@ impl Router {
         Ok((handover, files))
     }
 
-    /// For a router that has not run yet. Returns the socket at which instances join.
+    /// Restores the handed-over state into a router that has not run yet. Returns the listening socket on which
+    /// instances join.
     pub(super) fn take_over(&mut self, left: Handover, files: &mut Files) -> Result<OwnedFd> {
         for (address, clients) in self.addresses.iter_mut().zip(left.waiting) {
             for client in clients {

@@ -1,5 +1,6 @@
-//! What crosses between the routers of two machines: a TCP connection with mutual TLS for each call. A call is one message and
-//! an empty answer, after which a socket's bytes may follow. A refusal is [`REFUSED`], or closes the connection.
+//! Communication between the routers of different machines, over one mutual-TLS TCP connection per call. A call is one
+//! message and an empty response, after which a proxied socket's bytes may follow. A call is rejected with
+//! [`REJECTED`], or by closing the connection.
 
 use super::delivery::{Call, Parcel};
 use super::events::{Event, EventSender};
@@ -31,27 +32,29 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// How long a call may take to be answered.
+/// The timeout for the response to a call.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Before a call that has failed is given back to be tried again.
+/// The delay before a failed call is returned to the router to be retried.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
-/// Connections through a machine are cut when it has been silent for so many such intervals in a row. They are counted, so that
-/// a pause of this process cuts nothing.
+/// Connections through a machine are closed after this many consecutive intervals without gossip from it. Intervals are
+/// counted rather than timed, so that a stall of this process closes nothing.
 const SILENT_INTERVALS: u32 = 7;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a router that has suspended a connection may take to resume it.
 const RESUME_LIMIT: Duration = Duration::from_secs(60);
 
-/// The answer to a call that no instance has got. Release 0.4.0 cannot read it, which is a refusal to it too.
+/// The response to a call that reached no instance. Release 0.4.0 cannot parse it, and so also treats it as a
+/// rejection.
 const REFUSED: bool = false;
 
 type Connection = tokio_rustls::TlsStream<TcpStream>;
 
-/// Held by every task that may have a client's socket. It tells the task when to suspend, and how long it may take.
+/// Held by every task that may own a client's socket. It signals when the task must suspend, and how long it may take
+/// to do so.
 type Busy = watch::Receiver<Option<Duration>>;
 
-/// A socket whose other end waits at a router, under a number.
+/// A suspended proxied socket, with the router at which its other end waits and the number that identifies it there.
 pub(super) type Suspended<File = OwnedFd> = (File, SocketAddr, u64);
 
 pub(super) struct Peers {
@@ -64,18 +67,18 @@ pub(super) struct Peers {
     events: EventSender,
     gossip: watch::Sender<Option<Gossip>>,
     gossip_interval: Duration,
-    /// The routers that get gossip, and how often each has been heard.
+    /// The routers that this one sends gossip to, each with the number of messages received from it.
     heard: Mutex<BTreeMap<SocketAddr, u64>>,
     pub(super) listener: TcpListener,
     suspension: watch::Sender<Option<Duration>>,
     pub(super) suspended: Mutex<Vec<Suspended>>,
-    /// The sockets that other routers have suspended, and when.
+    /// The sockets whose proxying another router has suspended, each with the time of suspension.
     parked: Mutex<BTreeMap<u64, (OwnedFd, Instant)>>,
-    /// See [`Peers::count_client`].
+    /// Its reference count tracks the proxied clients. See [`Peers::count_client`].
     clients: Arc<()>,
 }
 
-/// Completes when the router suspends, with the time that is left then.
+/// Completes when the router suspends. Returns the time allowed for suspending.
 async fn suspension(mut busy: Busy) -> Duration {
     busy.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default()
 }
@@ -101,7 +104,8 @@ async fn read<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T
 }
 
 impl Peers {
-    /// Answers other routers from [`Peers::resume`] on, until the runtime is dropped.
+    /// Binds the listener. Calls from other routers are served from [`Peers::resume`] on, until the returned runtime is
+    /// dropped.
     pub(super) fn start(
         cluster: &Cluster,
         address: SocketAddr,
@@ -132,7 +136,7 @@ impl Peers {
         Ok((peers, runtime))
     }
 
-    /// Takes calls, and goes on carrying the sockets that are suspended.
+    /// Starts accepting calls, and resumes proxying the suspended sockets.
     pub(super) fn resume(self: &Arc<Self>) {
         self.suspension.send_replace(None);
         let (peers, busy) = (self.clone(), self.suspension.subscribe());
@@ -159,37 +163,39 @@ impl Peers {
         }
     }
 
-    /// Leaves new calls in the backlog, and stops carrying. A connection whose bytes are not taken within `limit` is cut.
+    /// Stops accepting calls, which stay in the listen backlog, and suspends proxying. A connection whose bytes are not
+    /// consumed within `limit` is closed.
     pub(super) fn suspend(&self, limit: Duration) {
         self.suspension.send_replace(Some(limit + PATIENCE));
     }
 
-    /// Whether [`Peers::suspend`] has taken effect everywhere.
+    /// Returns whether every task has acted on [`Peers::suspend`].
     pub(super) fn is_suspended(&self) -> bool {
         self.suspension.receiver_count() == 0
     }
 
-    /// Whether another router is starting again.
+    /// Returns whether any socket is parked, which means that another router is restarting.
     pub(super) fn has_parked(&self) -> bool {
         !self.parked.lock().is_empty()
     }
 
-    /// Whether a client's connection passes through that neither side has closed.
+    /// Returns whether any proxied client connection is still open on both sides.
     pub(super) fn carries_clients(&self) -> bool {
         Arc::strong_count(&self.clients) > 1
     }
 
-    /// Counts a client for as long as the result lives. Nothing says what a resumed connection is for, so it is taken for one.
+    /// Returns a guard that counts a proxied client while it lives. The purpose of a resumed connection is unknown, so
+    /// it is counted as a client.
     fn count_client(&self, call: &Call) -> Option<Arc<()>> {
         matches!(call, Call::Client { .. } | Call::Resume(_)).then(|| self.clients.clone())
     }
 
-    /// Closes the sockets of a router that has not come back.
+    /// Closes the parked sockets of a router that has not come back in time.
     pub(super) fn expire_parked(&self) {
         self.parked.lock().retain(|_, (_, since)| since.elapsed() < RESUME_LIMIT);
     }
 
-    /// Sets what the others are told from now on.
+    /// Sets the gossip that is sent to the other routers from now on.
     pub(super) fn publish(&self, gossip: Gossip) {
         self.gossip.send_if_modified(|last| {
             let is_news = last.as_ref().is_none_or(|last| gossip.is_news_after(last));
@@ -198,7 +204,7 @@ impl Peers {
         });
     }
 
-    /// Begins to gossip to a router, unless it has already.
+    /// Starts sending gossip to a router, unless this has already started.
     pub(super) fn introduce(self: &Arc<Self>, other: SocketAddr) {
         if other != self.address
             && let Entry::Vacant(entry) = self.heard.lock().entry(other)
@@ -213,7 +219,7 @@ impl Peers {
         }
     }
 
-    /// Makes calls in their order. The first that fails comes back to the router, with all after it.
+    /// Makes the calls in order. The first that fails is returned to the router, along with all later ones.
     pub(super) fn deliver(self: &Arc<Self>, to: SocketAddr, parcels: Vec<Parcel>) {
         let (peers, busy) = (self.clone(), self.suspension.subscribe());
         self.runtime.spawn(async move {
@@ -248,8 +254,9 @@ impl Peers {
         self.check_admitted(&connection).map(|()| connection)
     }
 
-    /// Nothing if the session is known not to have arrived. After an error it must not be tried again: two copies would run
-    /// its next statement twice, and encrypt with the same nonces.
+    /// Makes a call that transfers a session. Returns `None` if the session is known not to have arrived. After an
+    /// error it must not be retried: two copies of the session would run its next statement twice, and encrypt with the
+    /// same nonces.
     async fn call_with_session(
         &self,
         to: SocketAddr,
@@ -272,7 +279,7 @@ impl Peers {
         Ok((answer != Some(REFUSED)).then_some(connection))
     }
 
-    /// Completes when another machine has fallen silent.
+    /// Completes when another machine has stopped sending gossip.
     async fn lost(&self, other: SocketAddr) {
         let (heard, mut silent) = (|| self.heard.lock().get(&other).copied(), 0);
         while silent < SILENT_INTERVALS {
@@ -283,7 +290,7 @@ impl Peers {
     }
 
     async fn call(&self, to: SocketAddr, call: &Call) -> io::Result<Connection> {
-        // All are resumed at once, and none is tried twice.
+        // All connections are resumed at the same time, and none is retried, so allow more time.
         let patience = if matches!(call, Call::Resume(_)) { RESUME_LIMIT } else { PATIENCE };
         let exchange = async {
             let mut connection = self.connect(to).await?;
@@ -294,7 +301,8 @@ impl Peers {
         timeout(patience, exchange).await?
     }
 
-    /// Each message is acknowledged, so that none waits in a buffer and is taken for news later.
+    /// Sends gossip to a router. Each message is acknowledged, so that none can sit in a buffer and later be mistaken
+    /// for current.
     async fn gossip_to(&self, other: SocketAddr) -> io::Result<()> {
         let (mut connection, mut news) = (self.call(other, &Call::Gossip).await?, self.gossip.subscribe());
         loop {
@@ -307,7 +315,8 @@ impl Peers {
         }
     }
 
-    /// Also returns whether the caller is an instance: storage nodes have certificates of the same authority.
+    /// Accepts a TLS connection. Also returns whether the caller is an instance, since storage nodes have certificates
+    /// from the same authority.
     async fn accept(&self, socket: TcpStream) -> io::Result<(Connection, bool)> {
         socket.set_nodelay(true)?;
         let connection = self.acceptor.accept(socket).await?;
@@ -372,7 +381,7 @@ impl Peers {
         self.carry(ours.into(), connection, other, busy, client).await
     }
 
-    /// Carries bytes both ways until they end or are suspended, or the other machine is lost.
+    /// Proxies bytes in both directions until the streams end or are suspended, or the other machine is lost.
     async fn carry(
         self: Arc<Self>,
         socket: OwnedFd,
@@ -382,9 +391,10 @@ impl Peers {
         client: Option<Arc<()>>,
     ) -> io::Result<()> {
         let _not_tcp = rustix::net::sockopt::set_tcp_nodelay(&socket, true);
-        // A machine may be back from a power cut before it is missed, and know nothing of an idle connection.
+        // Use keepalives: a machine may reboot before its absence is noticed, and then has no record of an idle
+        // connection.
         redoubt_wire::Keepalive([10, 5, 0, 0]).apply(connection.get_ref().0)?;
-        // Waiting, reading and writing are the same for sockets of every family.
+        // Polling, reading and writing work the same for sockets of every address family.
         let socket = UnixStream::from(socket);
         socket.set_nonblocking(true)?;
         let mut socket = tokio::net::UnixStream::from_std(socket)?;

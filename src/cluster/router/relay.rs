@@ -1,7 +1,7 @@
-//! Carries a socket's bytes over a connection to another router, in frames, so that both can stop at an exact byte and go on
-//! over another connection.
+//! Proxies a socket's bytes over a connection to another router. The bytes are framed, so that both routers can stop at
+//! an exact byte and continue over another connection.
 //!
-//! A frame is a length of 32 bits and that many bytes. The last one in each direction is [`END`] or [`SUSPEND`].
+//! A frame is a 32-bit length followed by that many bytes. The last frame in each direction is [`END`] or [`SUSPEND`].
 
 use std::io;
 use std::pin::pin;
@@ -10,13 +10,14 @@ use tokio::net::UnixStream;
 use tokio::sync::Notify;
 
 const END: u32 = 0;
-/// Followed by the number under which the sender will resume, or by zero in an answer.
+/// The frame that suspends proxying. It is followed by the number under which the sender will resume, or by zero in an
+/// acknowledgement.
 const SUSPEND: u32 = u32::MAX;
 const HEADER_BYTES: usize = 4;
-/// Fits a record of TLS.
+/// The maximum frame size, which fits in one TLS record.
 const FRAME_BYTES: usize = 16 << 10;
 
-/// Unless it has ended, every byte that was read from one socket has been written to the other.
+/// Why proxying stopped. After a suspension, every byte read from one socket has been written to the other.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Ended,
@@ -24,8 +25,8 @@ pub(super) enum Outcome {
     SuspendedThere(u64),
 }
 
-/// Carries until both directions have ended, or either side's `suspend` completes. Each direction calls `on_end` when its
-/// last byte is written.
+/// Proxies until both directions have ended, or either side's `suspend` completes. Each direction calls `on_end` after
+/// writing its last byte.
 pub(super) async fn run(
     socket: &mut UnixStream,
     connection: impl AsyncRead + AsyncWrite,

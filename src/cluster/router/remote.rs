@@ -1,5 +1,5 @@
-//! Commands in a directory without a running router: a storage node's, or a stopped instance's. Another machine's router
-//! carries them out.
+//! Runs commands from a directory that has no running router, such as a storage node's or a stopped instance's. Another
+//! machine's router executes them.
 
 use super::delivery::Call;
 use super::store;
@@ -22,7 +22,7 @@ use std::thread;
 use std::time::Duration;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
-/// How long a machine may take to accept a connection.
+/// The timeout for connecting to another machine.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]
@@ -34,7 +34,8 @@ pub(in crate::cluster) enum Command {
 }
 
 impl Command {
-    /// Carries it out through a directory's router, or else another machine's.
+    /// Executes the command through the directory's own router if it is running, and otherwise through another
+    /// machine's.
     pub(in crate::cluster) fn run<A: DeserializeOwned>(self, dir: &Path) -> Result<A> {
         let answer = match Machine::read(dir)?.filter(|_| Link::connect(dir).is_err()) {
             Some(machine) => self.forward(&machine)?,
@@ -89,7 +90,8 @@ impl Command {
     }
 }
 
-/// For an instance that is about to listen at `own`. Refuses if a router with its certificate answers where it listened last.
+/// Called before an instance listens at `own`. Fails if a router with the same certificate responds at the instance's
+/// previous address.
 pub(super) fn refuse_duplicate(machine: &Machine, own: SocketAddr) -> Result<()> {
     let last = store::routers(&machine.connect()?)?.1.remove(&machine.id);
     let Some(address) = last.filter(|last| *last != own) else { return Ok(()) };
@@ -120,7 +122,8 @@ fn connect(
     Ok((tls, socket))
 }
 
-/// Asks all at once, for some may be gone. One that is cut off knows no writer, and is taken only if no other does.
+/// Picks a router and returns it with its overview. All are queried in parallel, because some may be down. A
+/// partitioned router reports no writer, and is chosen only if no other reports one.
 fn choose(
     routers: impl Iterator<Item = SocketAddr>,
     identity: &Arc<Identity>,

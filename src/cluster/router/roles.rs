@@ -1,4 +1,5 @@
-//! Drives the election, and turns its outcome into orders: who leads, who follows, who steps down.
+//! Drives the writer election, and turns its outcome into messages that make instances become the writer, follow it or
+//! step down.
 
 use super::Router;
 use super::delivery::{Call, Sender};
@@ -13,12 +14,13 @@ use redoubt_session::cluster::Role;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering;
 
-/// So many evicted readers are remembered for routers that are cut off.
+/// The number of evicted readers that are remembered, for the benefit of partitioned routers.
 const EVICTIONS_KEPT: usize = 256;
-/// The store works again when it has not failed for so long. One that is full fails every write, and no read.
+/// The metadata store counts as recovered after this long without a failure. One success is not enough, because a full
+/// store fails every write but no read.
 const RECOVERY_MS: u64 = 1000;
 
-/// What an operator may ask for.
+/// A role change that an operator can request.
 #[derive(Clone, Copy)]
 pub(super) enum Change {
     Switchover { to: Option<u16> },
@@ -26,12 +28,12 @@ pub(super) enum Change {
 }
 
 impl Router {
-    /// Sees to it that there is a writer, and that this machine's other instances follow it.
+    /// Ensures that there is a writer, and that this machine's other instances follow it.
     pub(super) fn direct(&mut self) {
         if self.signals.wind_down.load(Ordering::SeqCst) {
             for seen in self.own_instances().collect::<Vec<_>>() {
                 match seen.member.role {
-                    // It waits for a role, and would not notice otherwise.
+                    // The instance is waiting for a role, and would not otherwise notice the shutdown.
                     Role::Starting => self.expel(seen.member.run),
                     _ => self.election.withdraw(seen.member.run),
                 }
@@ -83,7 +85,8 @@ impl Router {
         }
     }
 
-    /// The instance finds its link closed, and starts again. The other direction stays, to tell when it has ended.
+    /// Expels an instance by closing its link, which makes it restart. The receiving direction stays open, to detect
+    /// when it has exited.
     pub(super) fn expel(&mut self, run: u64) {
         if let Some(local) = self.locals.get_mut(&run) {
             (local.member, local.is_expelled) = (None, true);
@@ -100,7 +103,8 @@ impl Router {
         }
     }
 
-    /// A reader that ends before it has a stream would otherwise be waited for until its timeout.
+    /// Notifies the writer of expected readers that have gone. It would otherwise wait until the timeout for a reader
+    /// that exits before it gets a stream.
     fn release_missing_readers(&mut self) {
         let Some(writer) = self.election.appointment().writer.filter(|run| self.locals.contains_key(run))
         else {
@@ -134,13 +138,13 @@ impl Router {
                     vec![writers.into()],
                     Sender::Reader(reader),
                 );
-                // If it cannot be told, the writer finds the stream closed and evicts it.
+                // If this send fails, the writer finds the stream closed and evicts the reader.
                 self.tell(reader, &Order::Follow, &[readers.into()]);
             }
         }
     }
 
-    /// The run of the reader that a switchover goes to.
+    /// Returns the run ID of the reader that a switchover should promote.
     pub(super) fn successor(&self, to: Option<u16>) -> Result<u64> {
         let next = || self.election.next_writer(self.now_ms).map(|(_, candidate)| candidate.id);
         let to = to.or_else(next).ok_or(Error::NoReader)?;
@@ -148,7 +152,8 @@ impl Router {
         Ok(reader.ok_or(Error::Unavailable(format!("instance-{to} is not a running reader")))?.run)
     }
 
-    /// Nobody steps down unless the metadata store takes writes: no instance could take its place.
+    /// Queues a role change behind a check that the metadata store accepts writes. Otherwise no instance could replace
+    /// the one that steps down.
     pub(super) fn ask_for_change(&mut self, asker: u64, change: Change) {
         self.pending_changes += 1;
         let _panic_was_reported = self.store.send(Job::Check(asker, change));
@@ -173,7 +178,7 @@ impl Router {
         Ok(())
     }
 
-    /// Carries out [`Call::StepDown`].
+    /// Executes [`RouterCall::StepDown`].
     pub(super) fn step_down(&mut self, run: u64, successor: Option<u64>) -> bool {
         let member = self.serving().find(|member| member.run == run && !self.is_store_down);
         let Some(member) = member.filter(|_| self.tell(run, &Order::StepDown, &[])) else { return false };

@@ -1,4 +1,4 @@
-//! The router's calls to the metadata store, which may block for seconds, on threads of their own.
+//! Runs the router's calls to the metadata store on separate threads, because they may block for seconds.
 
 use super::events::{Event, EventSender};
 use super::peers::Peers;
@@ -16,13 +16,13 @@ use std::time::Duration;
 use std::{io, thread};
 
 const ELECTION_KEY: &str = "instances/election";
-/// Where each router listens for the others.
+/// The key of the list of addresses at which the routers listen for each other.
 const ROUTERS_KEY: &str = "instances/routers";
 const REGISTRATION_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) enum Job {
     Election(ElectionRequest),
-    /// See [`Event::Checked`].
+    /// Checks that the store is writable before a role change. See [`Event::StoreChecked`].
     Check(u64, Change),
 }
 
@@ -43,11 +43,11 @@ struct RecordJson {
 
 struct Store {
     metadata: Arc<dyn MetadataStore>,
-    /// On several machines, until there are enough nodes for a volume.
+    /// Set in a multi-machine cluster until enough storage nodes have joined to create a volume.
     awaits_nodes: Option<Machine>,
 }
 
-/// Does jobs one after the other, until the sender is dropped.
+/// Starts a thread that runs jobs in order until the returned sender is dropped.
 pub(super) fn spawn(
     metadata: Arc<dyn MetadataStore>,
     machine: Option<Machine>,
@@ -78,7 +78,7 @@ impl Store {
         self.awaits_nodes = None;
         match request {
             ElectionRequest::Read => Ok(self.metadata.read(ELECTION_KEY)?.map(|stored| {
-                // A damaged record is overwritten as a lost one is.
+                // A damaged record is overwritten, just like a lost one.
                 let RecordJson { appointment, is_challenged } =
                     serde_json::from_slice(&stored.value).unwrap_or_default();
                 (stored.revision, ElectionRecord { appointment, is_challenged })
@@ -91,7 +91,8 @@ impl Store {
     }
 }
 
-/// Keeps this router's address in the store, and introduces the others, for as long as it runs.
+/// Starts a thread that keeps this router's address in the store, and adds the other routers as peers, for as long as
+/// the router runs.
 pub(super) fn keep_registered(
     metadata: Arc<dyn MetadataStore>,
     id: u16,
@@ -99,7 +100,7 @@ pub(super) fn keep_registered(
 ) -> io::Result<()> {
     let peers = Arc::downgrade(peers);
     let run = move || {
-        // The election reports a store that fails.
+        // Errors are ignored here, because the election already reports a failing store.
         while peers.upgrade().map(|peers| register(&*metadata, id, &peers)).is_some() {
             thread::park_timeout(REGISTRATION_INTERVAL);
         }
@@ -107,7 +108,7 @@ pub(super) fn keep_registered(
     thread::Builder::new().name("redoubt-routers".into()).spawn(run).map(drop)
 }
 
-/// Where each router listens, after the revision of that list.
+/// Returns the revision of the router list, and the address of each router.
 pub(super) fn routers(metadata: &dyn MetadataStore) -> Result<(Option<u64>, BTreeMap<u16, SocketAddr>)> {
     let (revision, value) = metadata.read(ROUTERS_KEY)?.map(|stored| (stored.revision, stored.value)).unzip();
     Ok((revision, serde_json::from_slice(&value.unwrap_or_default()).unwrap_or_default()))

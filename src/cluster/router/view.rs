@@ -1,4 +1,4 @@
-//! The cluster's instances as one router sees them: its own, and those that the other routers have told of.
+//! One router's view of the cluster's instances: its own, and those that the other routers report by gossip.
 
 use super::Router;
 use super::store::AppointmentJson;
@@ -12,13 +12,13 @@ use std::net::SocketAddr;
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Seen {
     pub(super) member: Member,
-    /// It is alive, and neither steps down nor is drained.
+    /// Whether the instance is alive, and is neither stepping down nor being drained.
     is_available: bool,
-    /// It has been given a stream, so that the next writer has to expect it.
+    /// Whether the instance has been given a replication stream, in which case the next writer must expect it.
     pub(super) has_followed: bool,
 }
 
-/// What a router tells each of the others: its [`Announcement`], and its instances.
+/// The message that a router sends to each of the others: its [`Announcement`] and its instances.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Gossip {
     pub(super) router: u16,
@@ -29,15 +29,16 @@ pub(super) struct Gossip {
     fenced_epoch: u64,
     candidate: Option<u64>,
     instances: Vec<Seen>,
-    /// Readers that its writer has given up.
+    /// The readers that the sender's writer has evicted.
     evicted: Vec<u64>,
-    /// Its machine is about to stop. Release 0.4.0 does not say.
+    /// Whether the sender's machine is about to stop. Release 0.4.0 does not send this.
     #[serde(default)]
     is_draining: bool,
 }
 
 impl Gossip {
-    /// Whether they differ in more than positions and counts, which can wait for the next heartbeat.
+    /// Returns whether this differs from `before` in more than LSNs and counters, which can wait for the next
+    /// heartbeat.
     pub(super) fn is_news_after(&self, before: &Self) -> bool {
         let head = |said: &Self| (said.appointment, said.has_writer, said.fenced_epoch, said.candidate);
         let role = |seen: &Seen| (seen.member.run, seen.member.role, seen.is_available, seen.has_followed);
@@ -73,7 +74,7 @@ impl Router {
             candidate.map(|member| Candidate { run: member.run, id: member.id, applied: member.lsn });
         let announcement = Announcement { appointment, has_writer, fenced_epoch, candidate };
         self.election.on_announcement(router, &announcement, self.now_ms);
-        // A deposed writer gives up the readers that have left it for the next.
+        // Ignore the evictions of a deposed writer: it evicts the readers that have moved to the next writer.
         if has_writer && appointment == self.election.appointment() {
             said.evicted.iter().for_each(|reader| self.expel(*reader));
         }
@@ -98,13 +99,14 @@ impl Router {
         })
     }
 
-    /// What the routers have said that are not silent.
+    /// Returns the last gossip of each router that has sent any recently.
     pub(super) fn heard(&self) -> impl Iterator<Item = &Gossip> {
         let oldest_ms = self.now_ms.saturating_sub(self.admission.lease_ms.max(NEWS_MS));
         self.others.values().filter(move |(_, heard_ms)| *heard_ms >= oldest_ms).map(|(said, _)| said)
     }
 
-    /// Without deposed writers and evicted readers whose routers do not know yet.
+    /// Returns all known instances, except deposed writers and evicted readers whose routers have not learned of that
+    /// yet.
     pub(super) fn instances(&self) -> impl Iterator<Item = Seen> {
         let all = self.own_instances().chain(self.heard().flat_map(|said| said.instances.iter().cloned()));
         all.filter(|Seen { member, .. }| {
@@ -119,7 +121,7 @@ impl Router {
         members
     }
 
-    /// Those that take clients now.
+    /// Returns the instances that currently accept clients.
     pub(super) fn serving(&self) -> impl Iterator<Item = Member> {
         let available = self.instances().filter(|seen| seen.is_available).map(|seen| seen.member);
         available.filter(|member| {
@@ -135,7 +137,7 @@ impl Router {
         self.election.appointment().writer == Some(run)
     }
 
-    /// Where the router of another machine's instance listens.
+    /// Returns the address of the router of a remote instance, given the instance's run ID.
     pub(super) fn address_of_run(&self, run: u64) -> Option<SocketAddr> {
         self.heard()
             .find(|said| said.instances.iter().any(|seen| seen.member.run == run))

@@ -1,4 +1,4 @@
-//! What a standby's threads share, and the one that receives the log.
+//! The state shared by a standby's threads, and the thread that receives the log from the primary's archive.
 
 use super::StandbyStatus;
 use crate::backup::archiving::ENGINE_EPOCH;
@@ -23,49 +23,53 @@ use std::sync::{Arc, Weak, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How often the archive is asked for news.
+/// How often the archive is polled for new objects.
 const POLL: Duration = Duration::from_millis(100);
-/// While there are none, it waits a tenth of the time since the last, up to this.
+/// The longest poll interval while no new objects arrive. The interval is a tenth of the time since the last one.
 const IDLE_POLL: Duration = Duration::from_secs(2);
-/// While it fails, a tenth of the time since it last worked, from the second up to the first.
+/// The longest poll interval while the archive is failing. The interval is a tenth of the time since the last success,
+/// and at least [`RETRY_AFTER`].
 const FAILING_POLL: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How often a failure that lasts is logged.
+/// How often a persistent failure is logged.
 const REMINDER: Duration = Duration::from_secs(60);
-/// A promotion that may lose data gives up an archive from which nothing has come for so long,
+/// The base of the time after which a promotion that allows data loss gives up on an archive that delivers nothing.
 const LAST_CALL: Duration = Duration::from_secs(2);
-/// and for so many times [`State::answer_time`]: a look that is under way comes first, and objects take longer than listings.
+/// That timeout is extended by this multiple of [`State::response_time`], because a poll in progress must finish first,
+/// and objects take longer than listings.
 const LAST_CALL_ANSWERS: u32 = 4;
-/// The last look may have spanned a hung mount or a frozen process, which says nothing of the archive's speed.
+/// The cap on that timeout. The last poll may have spanned a hung mount or a frozen process, and then does not reflect
+/// the archive's speed.
 const LAST_CALL_LIMIT: Duration = Duration::from_secs(60);
-/// The origin is saved after so many objects however small they are, which bounds what a start has to replay.
+/// The origin is saved after this many objects, however small they are, which bounds the replay at startup.
 const OBJECTS_PER_SAVE: u64 = 4096;
 
 /// Why a standby stops serving.
 pub(super) enum End {
     Stop,
-    /// The primary was backtracked: nothing in memory holds.
+    /// The primary was backtracked or upgraded, so all in-memory state is invalid.
     Restart,
     Promote {
-        /// When the primary was stopped, if the archive shows that and has arrived whole.
+        /// When the primary was stopped, if the archive records a clean stop and has been received completely.
         stopped_at: Option<Time>,
         is_verified: bool,
         call: Option<Call>,
     },
 }
 
-/// See the module.
+/// The state of a standby that follows its primary's archive, shared by its threads.
 pub(super) struct Following {
     pub(super) origin: Arc<Origin>,
     pub(super) mirror: Mirror,
-    /// What snapshots see.
+    /// The LSN that new snapshots see.
     visible: AtomicU64,
     replayed_objects: AtomicU64,
     pub(super) source: Location,
     directory: PathBuf,
-    /// That of the volume which a promotion makes.
+    /// The mode of the volume that a promotion will create.
     mode: Mode,
-    /// An interrupted promotion has given the nodes of its cluster pages of this position. They take no others.
+    /// The LSN as of which an interrupted promotion has written pages to the cluster's storage nodes. They accept pages
+    /// of no other LSN.
     promoting_at: Option<Lsn>,
     state: Mutex<State>,
     changed: Condvar,
@@ -75,13 +79,13 @@ pub(super) struct Following {
 #[derive(Default)]
 struct State {
     status: ClusterStatus,
-    /// Since when objects have been waiting for replay.
+    /// Since when received objects have been waiting to be replayed.
     behind_since_us: Option<i64>,
     /// When the archive was last read to its end.
     heard_us: i64,
-    /// What it said then.
+    /// The primary's state, as the archive showed it at that time.
     primary: Option<Primary>,
-    /// The longest that nothing came, during that look.
+    /// The longest wait for data during the last poll of the archive.
     answer_time: Duration,
     error: Option<String>,
     end: Option<End>,
@@ -109,7 +113,7 @@ impl Following {
                 "a promotion was interrupted; nothing is replayed until redoubt ctl promote has finished it"
             );
         }
-        // Until the archive answers, nothing is known beyond the last object here.
+        // Until the archive responds, nothing is known beyond the last local object.
         let known_at = mirror.last().time.max(origin.last_commit().unwrap_or(ENGINE_EPOCH));
         let mut state = State { heard_us: engine_us(known_at), ..State::default() };
         state.status.own =
@@ -137,7 +141,7 @@ impl Following {
         Lsn::new(self.visible.load(Ordering::Acquire))
     }
 
-    /// Snapshots see the origin as it is now, with an object of this time.
+    /// Makes the origin's current state visible to new snapshots. `time` is the time of the object just applied.
     pub(super) fn show(&self, time: Time) {
         let (lsn, last_commit) = (self.origin.lsn(), self.origin.last_commit());
         self.update(|state| {
@@ -147,7 +151,7 @@ impl Following {
         });
     }
 
-    /// To be called after each object.
+    /// Saves the origin if a save is due. Call this after each replayed object.
     pub(super) fn save_if_due(&self) -> Result<(), ArchiveError> {
         let count = self.replayed_objects.fetch_add(1, Ordering::Relaxed) + 1;
         if count.is_multiple_of(OBJECTS_PER_SAVE) || self.origin.is_save_due() {
@@ -161,7 +165,7 @@ impl Following {
         self.promoting_at.unwrap_or_else(|| self.mirror.replayable_end())
     }
 
-    /// Moves the origin as far on as it may go. No engine may run.
+    /// Advances the origin as far as it can be replayed. No engine may be running.
     pub(super) fn catch_up(&self) -> Result<(), ArchiveError> {
         let end = self.replayable_end();
         while self.origin.lsn() < end {
@@ -173,7 +177,8 @@ impl Following {
         Ok(())
     }
 
-    /// The same, and further while the origin is in the middle of a backtrack. Releases up to 0.4.0 could leave it there.
+    /// Like [`Self::catch_up`], but also waits for more log while the origin is in the middle of a backtrack. Releases
+    /// up to 0.4.0 could leave it in that state.
     pub(super) fn catch_up_until_whole(&self) -> Result<()> {
         self.catch_up()?;
         while self.is_within_backtrack()? {
@@ -188,7 +193,7 @@ impl Following {
         Ok(backtrack_origin(&self.origin.page(PageId::new(0))?)?.is_some())
     }
 
-    /// Waits until there is something to replay and replay is not paused. Returns whether the standby goes on.
+    /// Waits until there is log to replay and replay is not paused. Returns false if the standby is stopping.
     pub(super) fn wait_for_log(&self) -> bool {
         let mut state = self.state.lock();
         self.changed.wait_while(&mut state, |state| {
@@ -198,7 +203,7 @@ impl Following {
         state.end.is_none()
     }
 
-    /// The first reason counts.
+    /// Stops the standby. If this is called more than once, the first reason is kept.
     pub(super) fn finish(&self, end: End) {
         self.update(|state| state.end = state.end.take().or(Some(end)));
         signals::stop();
@@ -229,19 +234,21 @@ impl Following {
         }
     }
 
-    /// For a promotion. The metadata store's address may have been corrected since the start.
+    /// Re-reads the data directory for a promotion, because the metadata store's address may have been corrected since
+    /// startup.
     pub(super) fn read_directory(&self) -> Result<DataDirectory> {
         DataDirectory::to_start(&self.directory, self.mode)
     }
 
-    /// Before any session is ended.
+    /// Checks that a promotion can succeed, before any session is ended.
     fn check_promotion(&self, is_emergency: bool) -> Result<()> {
         if self.origin.lsn() > self.mirror.replayable_end() {
             return Err("the standby has half of a backtrack; finish or undo that on the primary, or restore its archive".into());
         }
         rehearsal::run().context("the standby is not stopped")?;
         let data = self.read_directory()?;
-        // No estimate stands in the way of an emergency. What an interrupted attempt has left makes room for the next.
+        // A mere estimate must not block an emergency promotion. An interrupted attempt's files are removed, which
+        // frees space for the next.
         if !is_emergency && !directory::has_volume(&self.directory) {
             room::check_new_volume(&data, 0)?;
         }
@@ -301,7 +308,7 @@ impl Following {
                 }
                 _ => {}
             }
-            // A directory is listed whole each time, and may be long.
+            // Each poll lists the whole archive directory, which may be large.
             let rest = if self.mirror.last() == before { begun.elapsed() * 2 } else { Duration::ZERO };
             news = if rest.is_zero() { Instant::now() } else { news };
             worked = if logged.is_none() { Instant::now() } else { worked };
@@ -348,7 +355,7 @@ impl Following {
     }
 }
 
-/// To its sessions a standby is a reader whose writer cannot be asked.
+/// To its sessions, a standby looks like a reader whose writer cannot be contacted.
 impl Cluster for Following {
     fn status(&self) -> ClusterStatus {
         let (state, at_us) = (self.state.lock(), now_us());

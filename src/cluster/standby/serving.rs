@@ -1,4 +1,4 @@
-//! A standby's engine: a reader's, over the origin, to which the log is applied between transactions.
+//! A standby's engine: a reader engine on top of the origin. The log is applied to it between transactions.
 
 use super::following::{End, Following};
 use crate::backup::restore;
@@ -22,11 +22,12 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// New transactions first wait so long for older ones to end, then twice as long at each attempt, up to the second.
+/// How long new transactions are first blocked while replay waits for older ones to end. The time doubles with each
+/// attempt, up to [`MAX_BLOCK_TIME`].
 const FIRST_PATIENCE: Duration = Duration::from_millis(10);
 const MAX_PATIENCE: Duration = Duration::from_millis(320);
 
-/// The thread that replays. It ends with the standby.
+/// The replay thread, which exits when the standby stops.
 pub(super) type Replaying = JoinHandle<Result<()>>;
 
 struct Replay {
@@ -62,7 +63,7 @@ pub(super) fn assemble(
 
 impl Replay {
     fn run(&self) -> Result<()> {
-        // Since when there has been something to replay.
+        // Since when there has been log waiting to be replayed.
         let (following, mut behind) = (&self.following, None);
         while following.wait_for_log() {
             let (name, content) = following.mirror.next()?;
@@ -78,11 +79,12 @@ impl Replay {
         Ok(())
     }
 
-    /// Sessions in the way are ended `max_standby_archive_delay` after `behind`.
+    /// Applies an object once no transaction is running. Conflicting sessions are ended when
+    /// `max_standby_archive_delay` has passed since `behind`.
     fn apply_when_possible(&self, name: &Name, content: &[u8], behind: Instant) {
         let apply = || {
             if let Err(error) = self.apply(name, content) {
-                // No session may see half of it. Nothing that is durable has changed.
+                // No session may see a partly applied object. Nothing durable has changed.
                 tracing::error!(%error, "the primary's log cannot be applied; stopping");
                 std::process::exit(1);
             }
@@ -102,7 +104,8 @@ impl Replay {
     }
 
     fn apply(&self, name: &Name, content: &[u8]) -> Result<()> {
-        // The origin first: a page that is being fetched may be ahead of the pool, but never behind it.
+        // Advance the origin first: a page that is being fetched may be ahead of the buffer pool, but must never be
+        // behind it.
         self.following.origin.advance(name, content, restore::commit_time)?;
         let mut changed = Vec::new();
         self.engine
@@ -113,7 +116,7 @@ impl Replay {
         self.engine.after_replay(&changed)?;
         if redoubt_catalog::postgres_version(&self.engine)? != Some(PostgresVersion::current()) {
             tracing::warn!("the primary was upgraded; starting again");
-            // No session may read the new catalogs as the old version's.
+            // No session may interpret the new catalogs as those of the old version.
             self.instance.shut_down();
             self.following.finish(End::Restart);
             return Ok(());
@@ -124,7 +127,7 @@ impl Replay {
     }
 }
 
-/// A standby that does not replay must not go on as if it did.
+/// Stops the standby when replay ends, so that it does not keep serving as if it were still replaying.
 impl Drop for Replay {
     fn drop(&mut self) {
         self.following.finish(End::Stop);
@@ -160,7 +163,7 @@ impl PageVolume for Following {
         read_only()
     }
 
-    /// There is one version of each page.
+    /// Does nothing, because a standby keeps only one version of each page.
     fn set_read_floor(&self, _: Lsn) {}
 
     fn reserve_pages(&self, _: PageId) -> PgResult<()> {
@@ -168,7 +171,7 @@ impl PageVolume for Following {
     }
 }
 
-/// What a standby shows is durable already.
+/// The [`Durability`] of a standby: everything that is visible is already durable.
 struct Shown(Arc<Following>);
 
 impl Durability for Shown {

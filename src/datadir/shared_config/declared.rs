@@ -1,4 +1,5 @@
-//! A configuration that is given whole, from outside any member's directory, as an operator of Kubernetes does.
+//! A declarative configuration, supplied in full from outside any member's directory, for example by a Kubernetes
+//! operator.
 
 use super::files::{HBA_FILE, IDENT_FILE, MAIN_FILE, key_of};
 use super::record::{Author, DEFAULT, Record};
@@ -14,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-/// The record has this key once its configuration was declared.
+/// The record key that is present once the cluster has a declarative configuration.
 const DECLARED: &str = "declared";
 
-/// The texts of the files.
+/// The contents of the configuration files.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Declared {
@@ -29,7 +30,8 @@ pub(crate) struct Declared {
     maps: String,
 }
 
-/// Whether a directory's cluster was given its configuration. An archive's files do not replace that.
+/// Returns whether a directory's cluster has a declarative configuration. Files restored from an archive do not replace
+/// it.
 pub(crate) fn is_declared(dir: &Path) -> Result<bool> {
     let Some((_, store)) = SharedConfig::of(dir)?.member else { return Ok(false) };
     Ok(super::read(&*store)?.1.value(DECLARED).is_some())
@@ -42,7 +44,7 @@ impl Declared {
         Ok(Self { settings: read(MAIN_FILE)?, rules: read(HBA_FILE)?, maps: maps.unwrap_or_default() })
     }
 
-    /// For a cluster that nobody can join yet.
+    /// Stores this as the initial configuration of a cluster that no member can join yet.
     pub(crate) fn initialise(&self, store: &dyn MetadataStore) -> Result<()> {
         let (values, encryption) = (self.checked_values()?, super::encryption_of_process()?);
         let change = |record: &mut Record| {
@@ -53,7 +55,7 @@ impl Declared {
         super::update(store, change).map(drop)
     }
 
-    /// Makes it the configuration of a member's cluster, and has all instances reload.
+    /// Makes this the configuration of a member's cluster, and makes all instances reload.
     pub(crate) fn replace(&self, dir: &Path) -> Result<()> {
         let (values, shared) = (self.checked_values()?, SharedConfig::of(dir)?);
         if !shared.spans_machines() {
@@ -65,7 +67,7 @@ impl Declared {
         })
     }
 
-    /// Those of its settings that only a start applies.
+    /// Returns the names of the settings in this configuration that need a restart.
     pub(crate) fn start_settings(&self) -> Result<BTreeSet<String>> {
         let needs_start = |name: &String| {
             Parameter::by_name(name)
@@ -74,7 +76,8 @@ impl Declared {
         Ok(config::parse(&self.settings)?.into_iter().map(|line| line.name).filter(needs_start).collect())
     }
 
-    /// By key of the record. Sizes and paths are shared as ALTER SYSTEM shares them.
+    /// Validates the configuration and returns its values by record key. Sizes and paths are shared as if set by ALTER
+    /// SYSTEM.
     fn checked_values(&self) -> Result<BTreeMap<String, String>> {
         let scratch = tempfile::tempdir()?;
         let folder = format!("{}/", scratch.path().display());
@@ -91,7 +94,7 @@ impl Declared {
         Ok(values)
     }
 
-    /// As a start would, but for certificates, which only the instances have.
+    /// Loads the configuration in `dir` as a start would, except for the certificates, which only the instances have.
     fn load_in(&self, dir: &Path) -> Result<()> {
         for (name, text) in [(MAIN_FILE, &self.settings), (HBA_FILE, &self.rules), (IDENT_FILE, &self.maps)] {
             fs::write(dir.join(name), text)?;
@@ -103,7 +106,7 @@ impl Declared {
     }
 }
 
-/// Settings that are not among `values` are reset.
+/// Sets `values` in the record, and resets all other settings.
 fn assign(record: &mut Record, values: &BTreeMap<String, String>, author: Author) {
     let settings = record.0.keys().filter(|key| key.starts_with(MAIN_FILE) || key.starts_with(AUTO_FILE));
     for key in settings.chain(values.keys()).cloned().collect::<BTreeSet<_>>() {

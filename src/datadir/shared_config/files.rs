@@ -1,4 +1,5 @@
-//! The configuration files as keys of the record: `FILE/NAME` for a setting, `FILE` for the whole text of access rules.
+//! Maps the configuration files to record keys: `FILE/NAME` for a setting, and `FILE` for the whole text of a file of
+//! access rules.
 
 use crate::datadir::config::{self, AUTO_FILE, Assignment};
 use crate::datadir::directory;
@@ -13,7 +14,7 @@ pub(super) const MAIN_FILE: &str = "postgresql.conf";
 pub(super) const HBA_FILE: &str = "pg_hba.conf";
 pub(super) const IDENT_FILE: &str = "pg_ident.conf";
 
-/// Settings that are never shared.
+/// Per-instance settings, which are never shared.
 const OF_AN_INSTANCE: &[&str] = &[
     "ident_file",
     "listen_addresses",
@@ -23,7 +24,7 @@ const OF_AN_INSTANCE: &[&str] = &[
     "redoubt.writer_console_port",
     "unix_socket_directories",
 ];
-/// Sizes and paths: `postgresql.conf` sets them for its machine, ALTER SYSTEM for all.
+/// Sizes and paths. In `postgresql.conf` they apply only to that machine; with ALTER SYSTEM they apply to all.
 const OF_A_MACHINE: &[&str] = &[
     "effective_cache_size",
     "redoubt.column_cache_file_size",
@@ -43,20 +44,20 @@ const OF_A_MACHINE: &[&str] = &[
     "ssl_key_file",
 ];
 
-/// The key of a setting in a file, if it is shared.
+/// Returns the record key of a setting in a file, or `None` if the setting is not shared.
 pub(super) fn key_of(file: &str, name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase();
     let is_local = OF_AN_INSTANCE.contains(&&*name) || (file == MAIN_FILE && OF_A_MACHINE.contains(&&*name));
     (!is_local).then(|| format!("{file}/{name}"))
 }
 
-/// Access rules without their comment lines and spacing.
+/// Returns access rules without comment lines and with normalised whitespace.
 pub(super) fn rules_in(text: &str) -> String {
     let rules = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     rules.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect::<Vec<_>>().join("; ")
 }
 
-/// For the status and the log: cuts each rule off at the password for an LDAP server.
+/// Truncates each rule at its LDAP bind password, for display in the status and the log.
 pub(super) fn without_passwords(text: &str) -> String {
     const OPTION: &str = "ldapbindpasswd=";
     let cut =
@@ -64,7 +65,7 @@ pub(super) fn without_passwords(text: &str) -> String {
     text.replace("\\\n", "").split('\n').map(cut).collect::<Vec<_>>().join("\n")
 }
 
-/// One file, in memory.
+/// A shared configuration file, loaded into memory.
 pub(super) struct SharedFile {
     name: &'static str,
     path: PathBuf,
@@ -98,7 +99,8 @@ impl SharedFile {
         }
     }
 
-    /// Settings can only be judged together, so the caller says whether they load.
+    /// Returns whether the file is valid. Settings can only be validated all together, so the caller passes in whether
+    /// they load.
     pub(super) fn is_valid(&self, settings_load: bool) -> bool {
         match self.name {
             HBA_FILE => self
@@ -113,7 +115,7 @@ impl SharedFile {
         }
     }
 
-    /// What it says of shared keys.
+    /// Returns the file's values for the shared keys.
     pub(super) fn values(&self) -> BTreeMap<String, String> {
         if !self.has_settings() {
             return self.text.iter().map(|text| (self.name.into(), text.clone())).collect();
@@ -124,7 +126,7 @@ impl SharedFile {
             .collect()
     }
 
-    /// Changes a key that it owns. Other settings' lines and comments stay.
+    /// Sets or removes a key that belongs to this file. Other settings and comments are preserved.
     pub(super) fn set(&mut self, key: &str, value: Option<&str>) -> Result<()> {
         self.text = match key.split_once('/') {
             Some((_, name)) => {
@@ -135,7 +137,7 @@ impl SharedFile {
         Ok(())
     }
 
-    /// Copies the file as it is on the disk, and returns where to.
+    /// Makes a backup copy of the file on disk, and returns the copy's path.
     pub(super) fn back_up(&self) -> Result<PathBuf> {
         let copy = self.path.with_extension("conf.replaced");
         fs::copy(&self.path, &copy).context(copy.display())?;

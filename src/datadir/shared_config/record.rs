@@ -1,25 +1,27 @@
-//! The cluster's configuration as a map that merges, and a member's replica of it. No files, clocks or sockets.
+//! The cluster's configuration as a last-writer-wins map, and a member's replica of it. This module uses no files,
+//! clocks or sockets.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The stamp of a value that nobody has chosen.
+/// The timestamp of a default value.
 pub(super) const DEFAULT: u64 = 0;
-/// The stamp of a value that a directory had before it shared any. Every real change has a higher one.
+/// The timestamp of a value that a directory had before it began sharing its configuration. Every real change has a
+/// higher one.
 pub(super) const INHERITED: u64 = 1;
 
-/// Of two entries for one key the greater counts.
+/// A versioned value. Of two entries for the same key, the greater wins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Entry {
-    /// Microseconds since 1970, or one more than the stamp before if that is higher.
+    /// Microseconds since 1970, or the previous timestamp plus one if that is higher.
     pub(super) stamp: u64,
-    /// The member that made it.
+    /// The ID of the member that made the change.
     pub(super) by: u16,
-    /// A removed value keeps its entry, or an older copy would bring it back.
+    /// The value, or `None` as a tombstone, without which an older copy would bring a removed value back.
     pub(super) value: Option<String>,
 }
 
-/// Who makes a change, and when.
+/// The member that makes a change, and the time of the change.
 #[derive(Clone, Copy)]
 pub(super) struct Author {
     pub(super) id: u16,
@@ -48,7 +50,7 @@ impl Record {
         self.0.insert(key.into(), Entry { stamp, by: author.id, value: value.map(String::from) });
     }
 
-    /// Sets a key that has no entry of this stamp or a higher one.
+    /// Sets a key, unless it already has an entry with this timestamp or a higher one.
     pub(super) fn seed(&mut self, key: &str, value: &str, stamp: u64) {
         if self.0.get(key).is_none_or(|entry| entry.stamp < stamp) {
             self.0.insert(key.into(), Entry { stamp, by: 0, value: Some(value.into()) });
@@ -56,36 +58,38 @@ impl Record {
     }
 }
 
-/// What a directory knows of the record, and how its files stand to that.
+/// A directory's copy of the record, and the state of its files relative to that copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Replica {
     pub(super) record: Record,
-    /// The entries that the files last agreed with. Any other is news.
+    /// The entries that the files last matched. Any other entry is an incoming change.
     applied: Record,
-    /// What the files last said. Anything else is an edit.
+    /// The values last seen in the files. Any other value is a local edit.
     pub(super) seen: BTreeMap<String, String>,
-    /// The directory is older than the record. Only real changes replace what its files say.
+    /// Whether the directory predates the record. If so, only real changes replace the values in its files.
     pub(super) keeps_own: bool,
-    /// The archive's settings on this instance's command line.
+    /// The archive settings on this instance's command line.
     pub(super) arguments: BTreeMap<String, String>,
 }
 
-/// What is to be done about one key.
+/// The action that reconciles one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The file and the record say the same.
+    /// The file and the record have the same value.
     Agree,
-    /// They differ, and go on differing.
+    /// The values differ, and both are left as they are.
     Keep,
-    /// The file has an edit for the record.
+    /// The file has a local edit to publish to the record.
     Publish,
-    /// The record has news for the file, which may lose a value that the cluster never had.
+    /// The record has a change to write to the file. `overwrites_local` is whether the file thereby loses a value that
+    /// the cluster never had.
     Write { loses_own: bool },
 }
 
 impl Replica {
-    /// `local` is what the file says, and `edited_us` when it was written, if it is valid. Of an edit and news the later counts.
+    /// Decides how to reconcile a key. `local` is the file's value, and `edited_us` is the file's modification time if
+    /// the file is valid. Between a local edit and an incoming change, the later wins.
     pub(super) fn compare(&self, key: &str, local: Option<&str>, edited_us: Option<u64>) -> Step {
         if local == self.record.value(key) {
             return Step::Agree;
@@ -99,7 +103,7 @@ impl Replica {
         }
     }
 
-    /// The file says what the record says.
+    /// Records that the file now matches the record for this key.
     pub(super) fn agree(&mut self, key: &str) {
         self.applied.0.extend(self.record.0.get(key).map(|entry| (key.into(), entry.clone())));
         self.seen.remove(key);
@@ -123,7 +127,7 @@ mod tests {
         let mut new = old.clone();
         new.set("rules", Some("reject"), at(0));
         new.set("work_mem", None, at(100));
-        // The store has gone back to the old copy, and is changed there.
+        // The store has reverted to the old copy, which is then changed.
         old.set("timezone", Some("UTC"), at(900));
         new.merge(&old);
         old.merge(&new);

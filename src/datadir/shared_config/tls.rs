@@ -1,4 +1,4 @@
-//! Settings for TLS are shared, and certificates are not. An instance keeps the settings that it has until it could start
+//! TLS settings are shared, but certificates are not. An instance keeps its current TLS settings until it could start
 //! with the cluster's.
 
 use super::files::{MAIN_FILE, key_of};
@@ -15,7 +15,8 @@ pub(super) fn is_key(key: &str) -> bool {
     key.split_once('/').is_some_and(|(_, name)| NAMES.contains(&name))
 }
 
-/// Whether the certificates would load once the cluster's changes are in the files. Logs why not.
+/// Returns whether the certificates would load once the cluster's changes are written to the files. Logs the reason if
+/// not.
 pub(super) fn could_load(start: &Start, replica: &Replica) -> bool {
     with_changes(start, replica)
         .and_then(|changed| settings::load_tls(&start.directory, &changed))

@@ -1,7 +1,8 @@
-//! The folder `file_cache`, which one run of an instance leaves to the next.
+//! The `file_cache` directory, which survives a restart of the instance.
 //!
-//! A saved index counts for the writer that directly follows its own on the same volume, and for a reader of the same lineage.
-//! That one forgets the pages that the log has changed since the index was saved. At any doubt the cache starts empty.
+//! A saved index is valid for the writer that directly succeeds the one that saved it on the same volume, and for a
+//! reader of the same lineage. That instance drops the pages that the log has changed since the index was saved. If
+//! there is any doubt, the cache starts empty.
 
 use super::saved_index::SavedIndex;
 use super::{Changes, Sources, Upstream};
@@ -22,20 +23,21 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const FOLDER: &str = "file_cache";
-/// In the cluster's metadata: the token of the last writer that saved an index. It tells a volume from its copies.
+/// The metadata key for the token of the last writer that saved an index. It distinguishes a volume from its copies.
 const TOKEN_KEY: &str = "file-cache";
-/// Unless it is set, the file cache is no larger than this: its index takes 60 to 90 bytes of memory for each page.
+/// The cap on the file cache's default size. Its index takes 60 to 90 bytes of memory per page.
 const MAX_DEFAULT_BYTES: u64 = 16 << 30;
-/// A file cache of this size is taken to fit into memory.
+/// A file cache up to this size is assumed to fit in memory.
 const ALWAYS_CACHED_BYTES: u64 = 64 << 20;
-/// Between two saves is a second, and one more for so many pages. So saves write at most 240 kB a second.
+/// The interval between saves is one second, plus one second for each this many pages. Saves therefore write at most
+/// 240 kB per second.
 const PAGES_PER_SECOND: usize = 10_000;
-/// How often free blocks become holes, however large the cache is.
+/// How often holes are punched for free blocks, however large the cache is.
 const TICK: Duration = Duration::from_secs(1);
-/// How long a server that stops waits for the last save.
+/// How long a stopping server waits for the last save.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
 
-/// Has the index saved for the last time when it is dropped.
+/// A handle to the thread that saves the index. Dropping it triggers a final save.
 pub(super) struct Saving {
     pub(super) capacity_blocks: usize,
     stop: mpsc::Sender<mpsc::Sender<()>>,
@@ -49,7 +51,8 @@ impl Drop for Saving {
     }
 }
 
-/// Gives the pool its file cache, unless that is turned off. `verifying` is dropped once the saved pages are decided on.
+/// Attaches the file cache to the buffer pool, unless it is disabled. `verifying` is dropped once the saved pages have
+/// been validated.
 pub(super) fn start(
     pool: &BufferPool,
     sources: &Sources<'_>,
@@ -136,7 +139,8 @@ fn is_of_this_history(saved: &SavedIndex, sources: &Sources<'_>, vdl: Lsn) -> bo
     }
 }
 
-/// Whether the writer before this one saved it, and the volume has not gone back since, as a snapshot of its disk does.
+/// Returns whether the previous writer saved this index, and the volume has not been rolled back since, as by restoring
+/// a disk snapshot.
 fn is_predecessor(saved: &SavedIndex, volume: &Volume) -> bool {
     let log = volume.follow(0, || ());
     saved.epoch.checked_add(1) == Some(volume.volume_epoch().get())
@@ -149,7 +153,8 @@ fn is_predecessor(saved: &SavedIndex, volume: &Volume) -> bool {
             .is_some_and(|token| token.value == saved.token.to_string().as_bytes())
 }
 
-/// The last record of each page that has one above `after`; nothing if the nodes do not give them all.
+/// Returns the LSN of the last record of each page changed after `after`, or `None` if the storage nodes cannot supply
+/// all the records.
 pub(crate) fn changes_since(volume: &Volume, mut after: Lsn) -> Option<Changes> {
     let (log, mut changes) = (volume.follow(0, || ()), Changes::new());
     log.wait_for_appended().ok()?;
@@ -230,7 +235,8 @@ impl Saver {
         Ok(SavedIndex { key: self.key, token: self.token, epoch, lineage, lsn, pages }.write(&self.folder)?)
     }
 
-    /// The files exceed memory from half of what the kernel can cache, which others use too, until they are down to a quarter.
+    /// Updates whether the files count as exceeding memory. They do once they pass half of what the kernel can cache,
+    /// which other processes also use, and until they shrink to a quarter.
     fn compare_with_memory(&mut self, pool_pages: usize) {
         let bytes: u64 = self.files.iter().flat_map(File::metadata).map(|file| file.blocks() * 512).sum();
         let part = if self.exceeds_memory { 4 } else { 2 };
@@ -242,7 +248,7 @@ impl Saver {
         }
     }
 
-    /// Gives back the space of pages that were forgotten, such as those of a dropped table.
+    /// Frees the disk space of pages that were removed from the cache, such as those of a dropped table.
     fn punch_holes(&self) {
         for run in self.pool.take_free_file_blocks() {
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;

@@ -1,7 +1,8 @@
-//! The file cache's index on disk. Numbers are little-endian. With encryption, all of it is under the master key.
+//! The file cache's index on disk. Numbers are little-endian. With encryption, the whole file is encrypted with the
+//! master key.
 //!
 //! ```text
-//! "RdCache2", the key of the pages, then as u64: token, volume epoch, LSN, and slot, page and LSN of each page, perhaps the lineage; CRC-32C
+//! "RdCache2", the pages' key, then as u64: token, volume epoch, LSN, each page's slot, ID and LSN, optionally the lineage; CRC-32C
 //! ```
 
 use redoubt_buffer::{CacheSlot, CachedPage};
@@ -15,13 +16,14 @@ const FILE: &str = "index";
 
 pub(super) struct SavedIndex {
     pub(super) key: [u8; KEY_BYTES],
-    /// Random for each process. It names the file of pages, and the writer has put it into the cluster's metadata.
+    /// A random number for each process. It is part of the page files' names, and a writer also stores it in the
+    /// cluster's metadata.
     pub(super) token: u64,
-    /// Zero for a reader.
+    /// The volume epoch of the writer that saved the index, or zero for a reader.
     pub(super) epoch: u64,
     /// See [`super::Upstream::lineage`].
     pub(super) lineage: Option<u64>,
-    /// None of the pages lacks a record up to here.
+    /// Every cached page includes all its records up to this LSN.
     pub(super) lsn: Lsn,
     pub(super) pages: Vec<CachedPage>,
 }
@@ -31,7 +33,7 @@ impl SavedIndex {
         self.pages.iter().map(|page| page.lsn).fold(self.lsn, Lsn::max)
     }
 
-    /// Nothing if it is missing, damaged, or under another key.
+    /// Reads the index. Returns `None` if it is missing, damaged, or encrypted with another key.
     pub(super) fn read(folder: &Path) -> Option<Self> {
         let mut bytes = fs::read(folder.join(FILE)).ok()?;
         if redoubt_crypto::is_on() {
@@ -60,7 +62,7 @@ impl SavedIndex {
         })
     }
 
-    /// Nothing is flushed: an older index is as true as this one, and a torn one is none.
+    /// Writes the index without flushing it: an older index is equally valid, and a torn one is ignored.
     pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
         let pages = self.pages.iter().flat_map(|page| [page.slot.to_bits(), page.id.get(), page.lsn.get()]);
         let mut bytes = [MAGIC, &self.key].concat();

@@ -1,4 +1,4 @@
-//! The evidence about a page whose copies differ, and replacing all of them by the one that an operator has chosen.
+//! Reports on a page whose copies differ, and replaces all of its copies with the one that an operator has chosen.
 
 use super::{Copies, Findings, UncomparedNode, record};
 use crate::datadir::saved_pages::SavedPages;
@@ -9,16 +9,16 @@ use redoubt_protocol::{Difference, NodeId, PageCopy};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// How often a repair begins again because a session has changed the page.
+/// How many times a repair is attempted when sessions keep changing the page.
 const ATTEMPTS: usize = 5;
-/// Of an item in the evidence.
+/// The number of bytes of each item that a report shows.
 const SHOWN_BYTES: usize = 160;
 
-/// An entry of `redoubt ctl repair --json`.
+/// The report on one page's copies: an entry in the output of `redoubt ctl repair --json`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Evidence {
     pub(crate) page: u64,
-    /// Its block, relation and database. The command fills this in.
+    /// The block, relation and database that the page belongs to. The command fills this in.
     pub(crate) owner: Option<String>,
     pub(crate) verdict: Verdict,
     pub(crate) copies: Vec<CopyEvidence>,
@@ -36,23 +36,23 @@ pub(crate) enum Verdict {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CopyEvidence {
     pub(crate) node: u16,
-    /// Zero if the node lacks the page.
+    /// The LSN of this copy, or zero if the node lacks the page.
     pub(crate) lsn: u64,
     pub(crate) digest: u32,
     pub(crate) items: usize,
-    /// The record that the node cannot apply.
+    /// The LSN of the record that the node cannot apply.
     pub(crate) unapplied_lsn: Option<u64>,
-    /// The version of the page that this record was made for.
+    /// The page LSN that this record expects to be applied to.
     pub(crate) unapplied_follows: Option<u64>,
-    /// If they were asked for: the slot and first bytes of each item that another copy lacks.
+    /// If requested: the slot and first bytes of each item that another copy lacks.
     pub(crate) differing_items: Vec<(u16, String)>,
 }
 
-/// Which image a page is to get.
+/// The image to repair a page with.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Choice {
     Node(u16),
-    /// The node's, but only if the copies have not diverged and none is newer.
+    /// This node's copy, but only if the copies have not diverged and none is newer.
     NodeIfNewest(u16),
     /// The name of a file in `saved_pages`.
     Saved(String),
@@ -61,7 +61,7 @@ pub(crate) enum Choice {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Outcome {
     pub(crate) page: u64,
-    /// The files with the images that the nodes had.
+    /// The names of the files in which the nodes' previous images were saved.
     pub(crate) saved: Vec<String>,
     /// Why the page was not repaired.
     pub(crate) error: Option<String>,
@@ -107,7 +107,8 @@ impl Copies {
         outcomes
     }
 
-    /// Coalescing or catching up may overwrite one side of a difference before the operator has chosen.
+    /// Saves each distinct copy of `pages`, because coalescing or catch-up may overwrite one of them before the
+    /// operator has chosen.
     pub(super) fn save_distinct_copies(&self, pages: &[PageId], mut slow: Vec<NodeId>) -> Result<()> {
         if pages.is_empty() {
             return Ok(());
@@ -145,7 +146,7 @@ impl Copies {
             for (node, copy) in page.copies.iter().filter(|(_, copy)| copy.lsn > Lsn::ZERO) {
                 saved.push(folder.save(node.get(), image_of(copy)?)?);
             }
-            // A page that could not be read may have become readable, and been changed and evicted since.
+            // A page that could not be read may have become readable, and may since have been changed and evicted.
             let _pin = pin.clone().or_else(|| self.pool.pin(id).ok());
             if self.pool.replace_page(&image, at)? {
                 return Ok(saved);
@@ -154,7 +155,7 @@ impl Copies {
         Err("sessions keep changing it; stop the applications first".into())
     }
 
-    /// Adds the nodes that were waited for in vain to `slow`.
+    /// Reads all copies of a page. Adds the nodes that timed out to `slow`.
     fn read_copies(&self, page: PageId, slow: &mut Vec<NodeId>) -> Result<Comparison> {
         let comparison = self.volume.read_copies(page, slow)?;
         *slow = Findings::of(&comparison).slow_nodes().map(NodeId::new).collect();
@@ -203,7 +204,7 @@ fn describe(page: &ComparedPage, node: NodeId, copy: &PageCopy, with_items: bool
     }
 }
 
-/// Other bytes than printable ASCII become dots.
+/// Formats the start of an item as text. Bytes other than printable ASCII become dots.
 fn printable(item: &[u8]) -> String {
     let shown = item.iter().take(SHOWN_BYTES);
     shown.map(|byte| if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '.' }).collect()

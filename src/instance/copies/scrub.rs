@@ -1,4 +1,4 @@
-//! Compares all copies in the background, once in `redoubt.scrub_days`, with one small request at a time.
+//! Compares the copies of all pages in the background, once every `redoubt.scrub_days`, one small request at a time.
 
 use super::Copies;
 use crate::error::Result;
@@ -7,25 +7,27 @@ use std::sync::Weak;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-/// A new writer first fills its caches. This is also the wait after an error.
+/// The delay before the first step, so that a new writer can fill its caches first. It is also the delay after an
+/// error.
 const START_DELAY: Duration = Duration::from_secs(60);
-/// A small volume is compared sooner than the period demands.
+/// The longest pause between requests. A small volume is therefore compared faster than the period requires.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// A pause is at least so many times as long as the request before it, so busy nodes are asked less often.
+/// A pause lasts at least this many times as long as the preceding request, so busy nodes are queried less often.
 const PAUSE_FACTOR: u32 = 20;
-/// Takes the place of the period for a round that could not compare every copy.
+/// The period used instead after a round that could not compare every copy.
 const RETRY_PERIOD: Duration = Duration::from_secs(3600);
 
 struct Scrub {
     period: Duration,
-    /// Nothing before the first step.
+    /// The next page to compare, or `None` before the first step.
     next_page: Option<u64>,
-    /// When the round was at the volume's first page. The first round begins elsewhere.
+    /// When the current round started at the volume's first page. The first round starts elsewhere, and has no such
+    /// time.
     round_begun: Option<Instant>,
     is_round_complete: bool,
 }
 
-/// Returns when the sender of `stop` is dropped.
+/// Runs the scrub until the sender of `stop` is dropped.
 pub(super) fn run(copies: &Weak<Copies>, period: Duration, stop: &Receiver<()>) {
     let mut scrub = Scrub { period, next_page: None, round_begun: None, is_round_complete: true };
     let mut pause = START_DELAY;
@@ -39,10 +41,11 @@ pub(super) fn run(copies: &Weak<Copies>, period: Duration, stop: &Receiver<()>) 
 }
 
 impl Scrub {
-    /// Returns how long to wait before the next step.
+    /// Compares one batch of pages. Returns how long to wait before the next step.
     fn step(&mut self, copies: &Copies) -> Result<Duration> {
         let (begun, volume_pages) = (Instant::now(), copies.volume.page_count().max(1));
-        // The position is not stored. Each start begins somewhere else, so that short lives add up.
+        // The position is not stored. Each start picks a random one, so that short-lived writers together still cover
+        // the volume.
         let first = match self.next_page {
             Some(page) => page,
             None => getrandom::u64()? % volume_pages,
@@ -65,7 +68,8 @@ impl Scrub {
     }
 }
 
-/// Spreads the requests of a full volume over half of the period, unless that would keep the nodes busy.
+/// Returns the pause that spreads the requests for the whole volume over half of the period, or a longer one if that
+/// would keep the nodes busy.
 fn pause_after(took: Duration, period: Duration, volume_pages: u64) -> Duration {
     let requests = volume_pages.div_ceil(COMPARED_PAGES);
     period.div_f64(2.0 * requests as f64).min(MAX_PAUSE).max(took * PAUSE_FACTOR)

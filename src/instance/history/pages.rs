@@ -1,6 +1,8 @@
-//! The slots of the history or of the events: a relation that no catalog names, written outside transactions.
+//! Stores the slots of the history or of the event log in a relation that is not in any catalog, and is written outside
+//! transactions.
 //!
-//! Block 0 has the block of each slot, or 0, as a little-endian `u16`. A slot's content is its block's special area.
+//! Block 0 maps each slot to its block number, or to 0, as a little-endian `u16`. A slot's content is its block's
+//! special area.
 
 use redoubt_access::Engine;
 use redoubt_buffer::fields::u16_at;
@@ -19,7 +21,7 @@ impl VolumePages {
         Self(engine.clone(), RelKey::main(node))
     }
 
-    /// A reader's pages may be ahead of the length that it knows.
+    /// Returns the block of a slot, if it has one. On a reader, the map page may be ahead of the known relation length.
     fn block_of(&self, relation: &Relation, slot: u64) -> PgResult<Option<BlockNo>> {
         if relation.nblocks() == 0 {
             return Ok(None);
@@ -34,7 +36,7 @@ impl VolumePages {
     }
 
     fn change(&self, relation: &Relation, block: BlockNo, op: &Op<'_>, bytes: usize) -> PgResult<()> {
-        // The history is small, and must not queue behind bulk jobs.
+        // The history is small, and must not be throttled behind bulk jobs.
         let _unthrottled = redoubt_buffer::DeferredThrottle::begin();
         let pin = self.0.space().pin_for(relation, block, Access::Once)?;
         let mut mtr = self.0.pool().begin_mtr(1, 64 + bytes)?;

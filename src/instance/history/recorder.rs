@@ -1,4 +1,4 @@
-//! Makes a second of the history from each of the sampler's observations.
+//! Turns each of the sampler's observations into one second of history.
 
 use crate::datadir::topology::Topology;
 use redoubt_buffer::{BufferPool, PoolStats};
@@ -18,21 +18,21 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
-/// Observations that wait while the recorder does. Further ones are lost.
+/// The most observations that are queued while the recorder is blocked. Further ones are dropped.
 const MAX_QUEUED: usize = 120;
-/// A text in use is carried again after so long.
+/// The interval after which a text that is still in use is included in the history again.
 const TEXT_S: u64 = 60;
-/// A statement's plan is printed again after so long.
+/// The interval after which a statement's plan is printed again.
 const PLAN_S: u64 = 10;
 const MAX_PLANS_PER_S: usize = 8;
 
 type Measures = Vec<(Measure, u64)>;
 
-/// The instance's name in the history.
+/// Returns the instance's name in the history.
 pub(super) fn instance_name(instance: &Instance, directory: &Path) -> String {
     let settings = instance.settings();
     let name = match settings.text(Parameter::InstanceName) {
-        // Its volume has the history of the primary's instances.
+        // A standby's volume already contains the history of the primary's instances.
         _ if matches!(Topology::of(directory), Ok(Topology::Standby(..))) => "standby",
         "" => "writer",
         name => name,
@@ -40,7 +40,7 @@ pub(super) fn instance_name(instance: &Instance, directory: &Path) -> String {
     name.into()
 }
 
-/// Starts the recorder's thread, which ends when the result is dropped.
+/// Starts the recorder's thread, which exits when the result is dropped.
 pub(super) fn start(
     instance: &Arc<Instance>,
     pool: &BufferPool,
@@ -52,7 +52,7 @@ pub(super) fn start(
     let mut recorder =
         Recorder { source: (name.into(), now_s()), carried: BTreeMap::new(), plans: BTreeMap::new() };
     let run = move || {
-        // The first is taken before the instance has a role.
+        // Skip the first observation, which is taken before the instance has a role.
         for (at_s, observation, measures) in queued.into_iter().skip(1) {
             let Some(instance) = instance.upgrade() else { return };
             history.record(recorder.second(&instance, at_s, &observation, measures));
@@ -78,7 +78,7 @@ struct Meter {
     pool: BufferPool,
     directory: PathBuf,
     last: (Instant, PoolStats),
-    /// The throttle's totals at that time.
+    /// The write throttle's totals at the last reading.
     throttled_us: [u64; 4],
 }
 
@@ -136,9 +136,9 @@ fn resident_kb() -> Option<u64> {
 
 struct Recorder {
     source: Source,
-    /// When a second last carried each text.
+    /// When each text was last included in the history.
     carried: BTreeMap<TextKey, u64>,
-    /// When each statement's plan was last printed, and its hash unless that failed.
+    /// When each statement's plan was last printed, and the plan's hash unless printing failed.
     plans: BTreeMap<StatementKey, (u64, Option<u32>)>,
 }
 
@@ -159,7 +159,8 @@ impl Recorder {
         Second { at_s, source: self.source.clone(), summary, texts }
     }
 
-    /// Gives the statements their plans, heaviest first. Returns their texts and those of the plans just printed.
+    /// Attaches plans to the statements, most expensive first. Returns the statements' texts and the texts of the newly
+    /// printed plans.
     fn describe(
         &mut self,
         instance: &Arc<Instance>,
@@ -181,7 +182,7 @@ impl Recorder {
                 self.plans.insert(key, (at_s, hash));
                 texts.extend(text.map(|text| ((key, hash), text)));
             }
-            // The next call of a rare statement may come when its plan is forgotten.
+            // The next call of a rare statement may come after its plan has expired.
             if is_due || figures.calls <= 1 {
                 instance.ask_for_plan(&statement);
             }
@@ -209,7 +210,8 @@ fn summarize(seen: &Observation, instance: &str) -> Summary {
     summary
 }
 
-/// Nothing if the plan names an object that is dropped or not committed. A panic is in the log already.
+/// Returns a plan's hash and text, or `None` if the plan refers to a dropped or uncommitted object. A panic is caught
+/// here, and has already been logged.
 fn print(instance: &Arc<Instance>, statement: &Statement, plan: &ObservedPlan) -> Option<(u32, String)> {
     let (hash, mut text) =
         catch_unwind(AssertUnwindSafe(|| instance.print_plan(statement, plan))).ok()?.ok()??;

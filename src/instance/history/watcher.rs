@@ -1,4 +1,5 @@
-//! Turns changes of the writer's status into events. It has a thread of its own, since it must go on while writes wait.
+//! Turns changes in the writer's status into events. It has its own thread, because it must keep running while writes
+//! are blocked.
 
 use crate::instance::events;
 use crate::instance::reports::WriterStatus;
@@ -13,20 +14,20 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Throttling comes in bursts. It counts as over after so long without any.
+/// Throttling comes in bursts. It counts as over after this long without any.
 const THROTTLE_GAP_S: u64 = 10;
 
-/// A state whose beginning and end are events.
+/// A state whose start and end are both reported as events.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Condition {
     NodeDown(u16),
     NoWriteQuorum,
     DiskFull,
-    /// With the name of its cause.
+    /// Writes are throttled, for the named cause.
     Throttled(String),
 }
 
-/// The times of a condition, in seconds since the watcher began.
+/// One occurrence of a condition. Times are in seconds since the watcher started.
 struct Episode {
     first_s: u64,
     last_s: u64,
@@ -40,10 +41,10 @@ struct Watcher {
     damaged_reads: u64,
 }
 
-/// Kind, level, message and detail.
+/// An event's kind, level, message and detail.
 type Found = (EventKind, EventLevel, String, String);
 
-/// Watches from when there is a volume until the result is dropped.
+/// Starts the watcher thread. It watches once there is a volume, and runs until the result is dropped.
 pub(super) fn start(instance: Weak<Instance>, volume: Arc<OnceLock<Volume>>) -> io::Result<mpsc::Sender<()>> {
     let (stop, stopping) = mpsc::channel();
     let run = move || {
@@ -68,7 +69,8 @@ impl Watcher {
             let new = Episode { first_s: now_s, last_s: now_s, is_reported: false };
             let episode = self.episodes.entry(condition.clone()).or_insert(new);
             episode.last_s = now_s;
-            // A writer begins with a quorum of the nodes, and connects to the others a moment later.
+            // Wait one more tick, because a writer starts with a quorum of the nodes and connects to the others a
+            // moment later.
             let is_certain = condition.kind() == EventKind::Throttling || now_s > episode.first_s;
             if is_certain && !std::mem::replace(&mut episode.is_reported, true) {
                 let (level, message) = condition.beginning();

@@ -9,10 +9,10 @@ pub(crate) enum MetricType {
     Histogram,
 }
 
-/// A name, its type and its HELP text.
+/// A metric's name, type and HELP text.
 pub(crate) type Metric = (&'static str, MetricType, &'static str);
 
-/// Under their headings in the manual.
+/// All metrics, grouped under their headings in the manual.
 #[rustfmt::skip]
 pub(crate) const METRICS: &[(&str, &[Metric])] = &[
     ("Sessions and queries", &[
@@ -91,7 +91,7 @@ pub(crate) const METRICS: &[(&str, &[Metric])] = &[
     ]),
 ];
 
-/// Gives the texts to the recorder.
+/// Registers the HELP texts with the recorder.
 pub(super) fn describe() {
     for &(name, metric_type, help) in METRICS.iter().flat_map(|(_, metrics)| *metrics) {
         match metric_type {

@@ -1,4 +1,4 @@
-//! A child process that stays one when its parent starts again in place, which `std::process::Child` cannot.
+//! A handle to a child process that survives a re-exec of the parent, which `std::process::Child` does not.
 
 use crate::cluster::restart::{FileNumber, Files};
 use crate::error::Result;
@@ -30,7 +30,7 @@ impl Child {
         let _ended = kill_process(self.pid, signal);
     }
 
-    /// How it has ended, if it has. Its process id is free then.
+    /// Returns the child's exit status if it has exited. Its PID may be reused after that.
     pub(super) fn wait(&self, options: WaitOptions) -> Option<ExitStatus> {
         Some(ExitStatus::from_raw(waitpid(Some(self.pid), options).ok()??.1.as_raw()))
     }

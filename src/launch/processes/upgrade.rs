@@ -1,4 +1,4 @@
-//! A supervisor starts again from a new binary. Its members go on, and stay its children.
+//! Re-executes the supervisor from a new binary. Its members keep running, and remain its children.
 
 use super::child::KeptChild;
 use super::{Members, Owned};
@@ -13,7 +13,8 @@ use redoubt_session::settings::{Parameter, Settings, Source};
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
-/// The running instances rely on these, so they stay as they were whatever the files say now.
+/// The settings that the running instances depend on. They keep their values across the upgrade, whatever the files now
+/// contain.
 const KEPT_SETTINGS: [Parameter; 9] = [
     Parameter::ConsoleAddress,
     Parameter::DataApiPort,
@@ -26,7 +27,7 @@ const KEPT_SETTINGS: [Parameter; 9] = [
     Parameter::WriterLease,
 ];
 
-/// What the program before has left. A part of the instance protocol.
+/// The supervisor state that is passed across `exec`. It is part of the instance protocol.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Kept {
     running: Vec<(Owned, KeptChild)>,
@@ -47,7 +48,7 @@ impl Kept {
 }
 
 impl Members<'_> {
-    /// Starts this process again if that was asked for and its router is ready.
+    /// Re-executes this process if an upgrade was requested and its router is ready.
     pub(super) fn upgrade_when_due(&mut self) -> Result<()> {
         let is_asked = self.was_ready && Owner::take_upgrade();
         let (router, mut files) = match &mut self.router {
