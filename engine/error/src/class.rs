@@ -1,8 +1,8 @@
-//! Classes of errors, for code that goes on after some of them.
+//! SQLSTATE error classes, for code that catches some errors and continues.
 
 use crate::{PgError, PgResult, Severity, code};
 
-/// What the first two characters of a SQLSTATE stand for.
+/// The error class given by the first two characters of a SQLSTATE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorClass {
     /// `08`
@@ -35,12 +35,12 @@ pub enum ErrorClass {
     SnapshotFailure,
     /// `XX`
     InternalError,
-    /// One that no code asks for.
+    /// Any class that no caller needs to distinguish.
     Other,
 }
 
 impl PgError {
-    /// The class of its SQLSTATE.
+    /// Returns the class of the error's SQLSTATE.
     pub fn class(&self) -> ErrorClass {
         match &self.code().as_str()[..2] {
             "08" => ErrorClass::ConnectionException,
@@ -62,8 +62,8 @@ impl PgError {
         }
     }
 
-    /// Whether it comes from the circumstances and not from the input: a cancel, a timeout, a conflict, a shortage. The same
-    /// work may not meet it again, so it must be neither ignored nor put off.
+    /// Whether the error is caused by circumstances rather than by the input: a cancel, a timeout, a conflict or a
+    /// resource shortage. Repeating the work may succeed, so such an error must be neither ignored nor deferred.
     pub fn is_transient(&self) -> bool {
         use ErrorClass::*;
         self.fields().severity >= Severity::Fatal
@@ -80,10 +80,11 @@ impl PgError {
     }
 }
 
-/// Hands an error to the caller, to ignore it or to raise it later.
+/// Propagates transient errors, and returns any other result as a value so that the caller can ignore or defer its
+/// error.
 ///
 /// # Errors
-/// A [transient](PgError::is_transient) one.
+/// Fails if `result` is a [transient](PgError::is_transient) error.
 pub fn unless_transient<T>(result: PgResult<T>) -> PgResult<PgResult<T>> {
     match result {
         Err(error) if error.is_transient() => Err(error),

@@ -14,18 +14,18 @@ pub use sqlstate::{SqlState, code};
 use std::fmt;
 use std::panic::Location;
 
-/// How loud a report is. Errors abort the statement, `Fatal` ends the session.
+/// The severity level of a report. `Error` aborts the statement and `Fatal` ends the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// Developer detail, hidden by the default `client_min_messages`.
     Debug,
-    /// Something for the server's log.
+    /// A message for the server log.
     Log,
-    /// Information that is sent to the client whatever `client_min_messages` says.
+    /// Information that is sent to the client regardless of `client_min_messages`.
     Info,
-    /// Something worth knowing, such as a skipped `IF EXISTS`.
+    /// Helpful information, such as a skipped `IF EXISTS`.
     Notice,
-    /// A likely mistake that was carried out all the same.
+    /// A likely mistake. The statement is still executed.
     Warning,
     /// The statement failed; the transaction is aborted.
     Error,
@@ -60,7 +60,7 @@ pub struct PgError(Box<Report>);
 /// The fields of a report; see [`PgError`] for the builder methods that fill them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Loudness.
+    /// The severity level.
     pub severity: Severity,
     /// The five-character SQLSTATE.
     pub code: SqlState,
@@ -68,10 +68,9 @@ pub struct Report {
     pub message: String,
     /// Secondary message with more detail.
     pub detail: Option<String>,
-    /// Advice on what to do about it.
+    /// A suggestion for fixing the problem.
     pub hint: Option<String>,
-    /// Byte offset (0-based) into the statement's text; the wire turns it into a 1-based
-    /// character position.
+    /// Byte offset (0-based) into the statement's text. The wire layer converts it to a 1-based character position.
     pub position: Option<usize>,
     /// The call context, one line per level.
     pub context: Option<String>,
@@ -85,18 +84,18 @@ pub struct Report {
     pub data_type: Option<String>,
     /// Constraint concerned.
     pub constraint: Option<String>,
-    /// The statement of the server's own (a function's) that the report is about, and where in it, in bytes.
+    /// The internally generated query (such as one in a function) that the report refers to, and the byte offset in it.
     pub internal_query: Option<(String, Option<usize>)>,
-    /// It must end the statement even where bad input is tolerated.
+    /// Whether the error must end the statement even in contexts that tolerate invalid input (soft errors).
     pub is_hard: bool,
-    /// Stored data are damaged. The SQLSTATE alone does not show that: RAISE and remote servers can give any code, and
-    /// temporary files are not stored data.
+    /// Whether the error reports corruption of stored data. The SQLSTATE alone does not show that: RAISE and remote
+    /// servers can produce any code, and temporary files are not stored data.
     pub is_damage: bool,
-    /// Where in the server's source it was made.
+    /// The location in the server's source code that created the report.
     pub source: Source,
 }
 
-/// Where a report was made. Reports that say the same are equal, wherever they were made.
+/// The source code location that created a report. It is ignored when reports are compared for equality.
 #[derive(Clone, Copy, Debug, Eq)]
 pub struct Source {
     location: &'static Location<'static>,
@@ -115,12 +114,12 @@ impl Source {
         self.location.file()
     }
 
-    /// The line in it.
+    /// The line number in the source file.
     pub fn line(&self) -> u32 {
         self.location.line()
     }
 
-    /// The name given by [`PgError::routine`], or else the module's.
+    /// The routine name set by [`PgError::routine`], or the module name by default.
     pub fn routine(&self) -> &'static str {
         let name = self.file().rsplit('/').next().unwrap_or_default();
         self.routine.unwrap_or(name.trim_end_matches(".rs"))
@@ -157,19 +156,19 @@ impl PgError {
         }))
     }
 
-    /// `0A000`: a feature that is not built yet, named.
+    /// Creates a `0A000` error that names a feature that is not implemented yet.
     #[track_caller]
     pub fn unsupported(feature: impl fmt::Display) -> Self {
         Self::new(code::FEATURE_NOT_SUPPORTED, format!("{feature} is not supported yet"))
     }
 
-    /// `XX000`: something that should not be possible at run time but is not worth a crash.
+    /// Creates an `XX000` error, for a condition that should be impossible but does not justify a crash.
     #[track_caller]
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(code::INTERNAL_ERROR, message)
     }
 
-    /// `XX001` for stored data. The server's status reports it.
+    /// Creates an `XX001` error for corrupted stored data. The corruption is also shown in the server's status.
     #[track_caller]
     pub fn damaged_data(message: impl Into<String>) -> Self {
         let mut error = Self::new(code::DATA_CORRUPTED, message);
@@ -177,7 +176,7 @@ impl PgError {
         error
     }
 
-    /// `XX002` for a stored index. The server's status reports it.
+    /// Creates an `XX002` error for a corrupted stored index. The corruption is also shown in the server's status.
     #[track_caller]
     pub fn damaged_index(message: impl Into<String>) -> Self {
         let mut error = Self::new(code::INDEX_CORRUPTED, message);
@@ -185,7 +184,8 @@ impl PgError {
         error
     }
 
-    /// Names the routine of PostgreSQL's that reports the same, where drivers act on that name.
+    /// Sets the routine name to that of the PostgreSQL function that raises the same error, for drivers that depend on
+    /// the name.
     pub fn routine(mut self, name: &'static str) -> Self {
         self.0.source.routine = Some(name);
         self
@@ -221,64 +221,66 @@ impl PgError {
         self
     }
 
-    /// Names the table concerned, with its schema.
+    /// Sets the schema and table name fields.
     pub fn table(mut self, schema: impl Into<String>, table: impl Into<String>) -> Self {
         self.0.schema = Some(schema.into());
         self.0.table = Some(table.into());
         self
     }
 
-    /// Names a table without saying which schema it is in.
+    /// Sets the table name field without a schema name.
     pub fn table_alone(mut self, table: impl Into<String>) -> Self {
         self.0.table = Some(table.into());
         self
     }
 
-    /// Names a schema.
+    /// Sets only the schema name field.
     pub fn schema_alone(mut self, schema: impl Into<String>) -> Self {
         self.0.schema = Some(schema.into());
         self
     }
 
-    /// Names a data type without saying which schema it is in.
+    /// Sets the data type name field without a schema name.
     pub fn data_type_alone(mut self, data_type: impl Into<String>) -> Self {
         self.0.data_type = Some(data_type.into());
         self
     }
 
-    /// Names the data type concerned, with its schema.
+    /// Sets the schema and data type name fields.
     pub fn data_type(mut self, schema: impl Into<String>, data_type: impl Into<String>) -> Self {
         self.0.schema = Some(schema.into());
         self.0.data_type = Some(data_type.into());
         self
     }
 
-    /// The report is about a statement that the client has not sent: a position so far is one in it.
+    /// Attributes the report to an internally generated query. Any position set so far becomes a position in that
+    /// query.
     pub fn in_internal_query(mut self, query: impl Into<String>) -> Self {
         let position = self.0.position.take();
         self.0.internal_query.get_or_insert_with(|| (query.into(), position));
         self
     }
 
-    /// Moves the position by so many bytes, as when the text was cut out of another.
+    /// Advances the error position by `bytes`, for when the parsed text was a substring of a larger text.
     pub fn moved_by(mut self, bytes: usize) -> Self {
         self.0.position = self.0.position.map(|position| position + bytes);
         self
     }
 
-    /// Names the column concerned.
+    /// Sets the column name field.
     pub fn column(mut self, column: impl Into<String>) -> Self {
         self.0.column = Some(column.into());
         self
     }
 
-    /// Names the constraint concerned.
+    /// Sets the constraint name field.
     pub fn constraint(mut self, constraint: impl Into<String>) -> Self {
         self.0.constraint = Some(constraint.into());
         self
     }
 
-    /// Marks an error that arose while a value was read, and is no verdict on that value.
+    /// Marks the error as hard: it occurred while a value was being parsed, but does not mean that the value is
+    /// invalid.
     pub fn hard(mut self) -> Self {
         self.0.is_hard = true;
         self
@@ -320,5 +322,5 @@ impl fmt::Display for PgError {
 
 impl std::error::Error for PgError {}
 
-/// The result type of everything that can fail towards a client.
+/// The result type of every operation whose error can be sent to a client.
 pub type PgResult<T> = Result<T, PgError>;

@@ -7,14 +7,14 @@ use std::fmt;
 pub struct SqlState([u8; 5]);
 
 impl SqlState {
-    /// Makes a code from its five characters; panics at compile time on anything else.
+    /// Creates a code from five characters. Panics (at compile time in a constant) if the length is wrong.
     pub const fn new(code: &str) -> Self {
         let b = code.as_bytes();
         assert!(b.len() == 5);
         SqlState([b[0], b[1], b[2], b[3], b[4]])
     }
 
-    /// The five characters.
+    /// Returns the five-character code.
     pub fn as_str(&self) -> &str {
         // The constructors admit ASCII only.
         std::str::from_utf8(&self.0).expect("a SQLSTATE is ASCII")

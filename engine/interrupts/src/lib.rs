@@ -1,7 +1,7 @@
-//! What ends a statement from outside its own code: a cancel, or the server's memory limit.
+//! Interrupts that abort a running statement: a cancel request, or the server's memory limit.
 //!
-//! A session lends its interrupts and its [`memory::Account`] to a thread for as long as it runs there. So code that
-//! knows no session, such as the parser or a function of values, can call [`check`].
+//! While a session runs on a thread, its interrupt source and its [`memory::Account`] are installed in thread-local
+//! storage. Code without access to the session, such as the parser or a scalar function, can therefore call [`check`].
 
 pub mod memory;
 
@@ -15,16 +15,16 @@ use std::task::{Context, Poll};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// What may end a statement from outside.
+/// A source of interrupts for a running statement.
 pub trait Interruptible: Send + Sync {
-    /// Looks for an interrupt, and calls [`memory::check`].
+    /// Checks for a pending interrupt, and calls [`memory::check`].
     ///
     /// # Errors
-    /// The one that the statement is to end with.
+    /// Returns the error that must abort the statement.
     fn check(&self) -> PgResult<()>;
 }
 
-/// [`check_periodically`] makes a full check after so many calls.
+/// The number of calls to [`check_periodically`] between two full checks.
 const STEPS_PER_CHECK: u32 = 64;
 
 thread_local! {
@@ -32,12 +32,13 @@ thread_local! {
     static CURRENT: RefCell<Option<Arc<dyn Interruptible>>> = const { RefCell::new(None) };
 }
 
-/// Runs something whose long computations `source` may end.
+/// Runs a closure with `source` installed as this thread's interrupt source.
 pub fn heeding<T>(source: Arc<dyn Interruptible>, run: impl FnOnce() -> T) -> T {
     with_source(Some(source), run)
 }
 
-/// Runs a short attempt whose errors are ignored. An interrupt stays pending for the next check.
+/// Runs a closure with interrupts held off, for short attempts whose errors are ignored. An interrupt stays pending
+/// until the next check.
 pub fn deferring<T>(run: impl FnOnce() -> T) -> T {
     with_source(None, run)
 }
@@ -54,19 +55,20 @@ fn with_source<T>(source: Option<Arc<dyn Interruptible>>, run: impl FnOnce() -> 
     run()
 }
 
-/// For each round of a loop whose work or memory is not bounded by one pass over its input.
+/// Checks for interrupts, like `CHECK_FOR_INTERRUPTS`. Call it in each iteration of a loop whose time or memory is not
+/// bounded by one pass over its input.
 ///
 /// # Errors
-/// The one that the statement is to end with.
+/// Returns the error that must abort the statement.
 pub fn check() -> PgResult<()> {
     CURRENT.with_borrow(|source| source.as_ref().map_or(Ok(()), |source| source.check()))
 }
 
-/// For each step of a long series of short ones, such as the nodes of a query tree. It costs a few instructions, and makes the
-/// full check after some dozen calls, or sooner if the thread has allocated much.
+/// A cheap interrupt check for long sequences of short steps, such as visiting the nodes of a query tree. It costs a
+/// few instructions, and makes a full check every few dozen calls, or sooner if the thread has allocated a lot.
 ///
 /// # Errors
-/// As [`check`].
+/// Same as [`check`].
 #[inline]
 pub fn check_periodically() -> PgResult<()> {
     #[cold]
@@ -78,11 +80,11 @@ pub fn check_periodically() -> PgResult<()> {
     if steps.is_multiple_of(STEPS_PER_CHECK) || memory::is_sample_due() { check_now() } else { Ok(()) }
 }
 
-/// For each round of a loop that allocates little at a time, and only takes long if it allocates much. It costs a comparison, and
-/// does nothing in a statement that holds less than [`memory::STEP_BYTES`].
+/// A very cheap interrupt check for loops that allocate a little per iteration and only run long if they allocate a
+/// lot. It costs one comparison, and does nothing while the statement uses less than [`memory::STEP_BYTES`].
 ///
 /// # Errors
-/// As [`check`].
+/// Same as [`check`].
 #[inline]
 pub fn check_if_large() -> PgResult<()> {
     #[cold]
@@ -94,10 +96,10 @@ pub fn check_if_large() -> PgResult<()> {
     if memory::is_sample_due() { sample() } else { Ok(()) }
 }
 
-/// `Iterator::any` of a test that may take long.
+/// Like `Iterator::any`, but checks for interrupts before each item, for predicates that may be slow.
 ///
 /// # Errors
-/// Those of `test` and of [`check`].
+/// Fails if `test` or [`check`] fails.
 pub fn any<T>(items: &[T], mut test: impl FnMut(&T) -> PgResult<bool>) -> PgResult<bool> {
     for item in items {
         check()?;
@@ -108,15 +110,15 @@ pub fn any<T>(items: &[T], mut test: impl FnMut(&T) -> PgResult<bool>) -> PgResu
     Ok(false)
 }
 
-/// `Iterator::all` of a test that may take long.
+/// Like `Iterator::all`, but checks for interrupts before each item, for predicates that may be slow.
 ///
 /// # Errors
-/// As [`any`].
+/// Same as [`any`].
 pub fn all<T>(items: &[T], mut test: impl FnMut(&T) -> PgResult<bool>) -> PgResult<bool> {
     any(items, |item| test(item).map(|holds| !holds)).map(|fails| !fails)
 }
 
-/// A statement's interrupts and account, for another thread that works for it.
+/// A statement's interrupt source and memory account, for use by a worker thread that runs on its behalf.
 #[derive(Clone)]
 pub struct Delegation {
     source: Option<Arc<dyn Interruptible>>,
@@ -124,22 +126,23 @@ pub struct Delegation {
 }
 
 impl Delegation {
-    /// Those of this thread.
+    /// Captures the calling thread's interrupt source and memory account.
     pub fn inherit() -> Delegation {
         Delegation { source: CURRENT.with_borrow(Clone::clone), account: memory::current_account() }
     }
 
-    /// This thread's account, with other interrupts: reporting a session's own would use them up.
+    /// Uses the calling thread's memory account with a separate interrupt source, because reporting one of the
+    /// session's own interrupts would consume it.
     pub fn new(source: Arc<dyn Interruptible>) -> Delegation {
         Delegation { source: Some(source), account: memory::current_account() }
     }
 
-    /// This thread's account alone, for work in short pieces.
+    /// Uses the calling thread's memory account and no interrupt source, for work that is done in short pieces.
     pub fn without_interrupts() -> Delegation {
         Delegation { source: None, account: memory::current_account() }
     }
 
-    /// Runs something for the statement.
+    /// Runs a closure with the statement's interrupt source and memory account installed.
     pub fn run<T>(&self, run: impl FnOnce() -> T) -> T {
         let heeded = || match &self.source {
             Some(source) => heeding(source.clone(), run),
@@ -153,7 +156,7 @@ impl Delegation {
         result
     }
 
-    /// A task that is polled and dropped for the statement.
+    /// Wraps a future so that it is polled and dropped in this context.
     pub fn task<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         Task { delegation: self, future: Some(Box::pin(future)) }
     }
@@ -161,7 +164,7 @@ impl Delegation {
 
 struct Task<F> {
     delegation: Delegation,
-    /// Until it is dropped.
+    /// `Some` until the task is dropped.
     future: Option<Pin<Box<F>>>,
 }
 

@@ -1,12 +1,13 @@
-//! Counting each session's memory, and keeping the server within `redoubt.memory_limit` (decision 21).
+//! Per-session memory accounting, and enforcement of `redoubt.memory_limit` (decision 21).
 //!
-//! The allocator counts what each thread allocates and frees. While a thread works for a session, that goes to the
-//! session's [`Account`], at every [`check`] after a megabyte has moved. Whenever a statement has grown by four, the
-//! kernel is asked what the process has. Beyond the limit, sessions evict their caches (`caches.rs`), and then the
-//! statement that holds most fails (`budget.rs`).
+//! The allocator counts the bytes that each thread allocates and frees. While a thread works for a session, [`check`]
+//! charges the difference to the session's [`Account`] after each megabyte of allocator activity. Whenever a statement
+//! has grown by four megabytes, the process's resident size is read from the kernel. Above the limit, sessions first
+//! evict their caches (`caches.rs`), and then the statement that uses the most memory fails (`budget.rs`).
 //!
-//! Code has two duties. It calls [`claim`] before it fills much memory without a check for interrupts. And what it hands to
-//! a shared cache or to storage, or frees for those, it does [`uncharged`] or reports by [`adjust`].
+//! Calling code must follow two rules. It calls [`check_allocation`] before it fills a large amount of memory without
+//! checking for interrupts. Memory that it allocates or frees for a shared cache or for storage is handled inside
+//! [`uncharged`], or reported with [`adjust`].
 
 mod account;
 mod allocator;
@@ -28,23 +29,25 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// What a statement may grow by between two measurements of the process. One that takes less never fails.
+/// How much a statement may grow between two measurements of the process's memory. A statement that uses less never
+/// hits the limit.
 pub const STEP_BYTES: usize = 4 << 20;
-/// What a thread may allocate and free between two samples of its counters.
+/// The number of bytes that a thread may allocate and free between two samples of its counters.
 const SAMPLE_BYTES: u64 = 1 << 20;
-/// Allocated memory becomes resident as it is filled, which moves no counter. Near the limit, time decides too.
+/// The interval between measurements near the limit. Allocated memory only becomes resident when it is written to,
+/// which the allocator's counters do not show.
 const MEASURE_EVERY: Duration = Duration::from_millis(5);
-/// [`Meter::next_sample`] of a thread that is charged to nobody.
+/// The value of [`Meter::next_sample`] for a thread whose allocations are not charged to any account.
 const NEVER: u64 = u64::MAX;
 
-/// A thread's counters, and how far they have been charged.
+/// A thread's allocation counters, and how much of them has been charged to an account.
 struct Meter {
     counters: Cell<Counters>,
-    /// The [`Counters::moved_bytes`] at which [`check`] takes a sample.
+    /// The value of [`Counters::traffic_bytes`] at which [`check`] takes the next sample.
     next_sample: Cell<u64>,
-    /// The [`Counters::net_bytes`] that have been charged.
+    /// The value of [`Counters::net_bytes`] up to which allocations have been charged.
     charged_net: Cell<i64>,
-    /// Near the limit: when the process is measured next.
+    /// When to measure the process's memory next. Only set near the limit.
     next_measurement: Cell<Option<Instant>>,
 }
 
@@ -60,10 +63,10 @@ thread_local! {
     static ACCOUNT: RefCell<Option<Arc<Account>>> = const { RefCell::new(None) };
 }
 
-/// Part of every check for interrupts. It may wait while a larger statement fails.
+/// Enforces the memory limit, as part of every interrupt check. May block while a larger statement is aborted.
 ///
 /// # Errors
-/// `53200` when the process is beyond its limit and this statement holds most.
+/// Fails with `53200` if the process is over its limit and this statement uses the most memory.
 #[inline]
 pub fn check() -> PgResult<()> {
     if is_sample_due() { sample(0) } else { Ok(()) }
@@ -74,28 +77,28 @@ pub(crate) fn is_sample_due() -> bool {
     METER.with(|meter| meter.counters.get().moved_bytes() >= meter.next_sample.get())
 }
 
-/// Says that so many bytes are about to be filled.
+/// Checks that `bytes` more fit within the memory limit, before the caller allocates and fills them.
 ///
 /// # Errors
-/// As [`check`], with these bytes counted.
+/// Same as [`check`], with these bytes included.
 #[inline]
 pub fn claim(bytes: usize) -> PgResult<()> {
     if bytes < STEP_BYTES { check() } else { sample(bytes) }
 }
 
-/// Says that a value of this size is about to be copied or converted without a check (`headroom.rs`).
+/// Reserves headroom before a value of this size is copied or converted without an interrupt check (see `headroom.rs`).
 ///
 /// # Errors
-/// `53200` when the machine has no room for that, and a cancel while it waits for room.
+/// Fails with `53200` if the machine lacks the free memory, or if the statement is canceled while waiting for it.
 #[inline]
 pub fn reserve_copies(bytes: usize) -> PgResult<()> {
     if bytes < STEP_BYTES { Ok(()) } else { reserve(bytes.saturating_mul(headroom::COPIES)) }
 }
 
-/// The same for the one copy that a buffer of this size needs to grow.
+/// Reserves headroom for the single copy that is made when a buffer of this size is reallocated.
 ///
 /// # Errors
-/// As [`reserve_copies`].
+/// Same as [`reserve_for_copies`].
 #[inline]
 pub fn reserve_move(bytes: usize) -> PgResult<()> {
     if bytes < STEP_BYTES { Ok(()) } else { reserve(bytes) }
@@ -103,12 +106,13 @@ pub fn reserve_move(bytes: usize) -> PgResult<()> {
 
 #[cold]
 fn reserve(bytes: usize) -> PgResult<()> {
-    // In steps, so that a value that grows by little keeps its reservation.
+    // Round up, so that a value that grows slightly can keep its reservation.
     let bytes = bytes.next_multiple_of(STEP_BYTES);
     current_account().map_or(Ok(()), |account| uncharged(|| headroom::reserve(&account, bytes)))
 }
 
-/// Runs something whose memory is not the session's: it fills a shared cache, or talks to storage.
+/// Runs a closure without charging its allocations to the session, for filling a shared cache or communicating with
+/// storage.
 #[inline]
 pub fn uncharged<T>(run: impl FnOnce() -> T) -> T {
     let (owed, next_sample) = METER.with(|meter| (meter.uncharged_bytes(), meter.next_sample.replace(NEVER)));
@@ -120,16 +124,18 @@ pub fn uncharged<T>(run: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Says that the session has taken over so many bytes that others allocated or, if negative, has handed its own over.
+/// Charges the session for `bytes` that were allocated elsewhere and that it now owns. A negative value credits it for
+/// memory that it has given away.
 pub fn adjust(bytes: i64) {
     METER.with(|meter| meter.charged_net.update(|net| net.wrapping_sub(bytes)));
 }
 
-/// The error of a statement that was interrupted by [`Owner::interrupt`]. Others wait until it has let go of its memory.
+/// Returns the error for a statement that was interrupted by [`AccountOwner::interrupt`]. Other statements wait until
+/// it has freed its memory.
 #[cold]
 pub fn fail() -> redoubt_error::PgError {
     current_account().inspect(|account| account.note_failure());
-    // Its next check tells what is left.
+    // Force a sample at the next check, which shows how much memory remains.
     METER.with(|meter| meter.next_sample.update(|next| if next == NEVER { NEVER } else { 0 }));
     out_of_memory()
 }
@@ -139,7 +145,7 @@ pub(crate) fn current_account() -> Option<Arc<Account>> {
 }
 
 impl Account {
-    /// Runs something whose memory is this session's.
+    /// Runs a closure and charges its allocations to this account.
     #[inline]
     pub fn charge<T>(self: &Arc<Self>, run: impl FnOnce() -> T) -> T {
         struct Restore(Option<Option<Arc<Account>>>);
@@ -156,7 +162,8 @@ impl Account {
         run()
     }
 
-    /// The same for a client's statement or a job. Only such work can be told to fail for others.
+    /// Like [`Account::charge`], for a client's statement or a job. Only such work can be aborted to free memory for
+    /// other statements.
     #[inline]
     pub fn run_statement<T>(self: &Arc<Self>, run: impl FnOnce() -> T) -> T {
         struct End<'a>(Option<&'a Arc<Account>>);
@@ -194,7 +201,7 @@ impl Meter {
     }
 }
 
-/// Settles with the thread's account, and returns it.
+/// Charges outstanding bytes to the thread's current account, installs `next`, and returns the previous account.
 fn switch_account(next: Option<Arc<Account>>) -> Option<Arc<Account>> {
     let bytes = METER.with(|meter| {
         if meter.counters.get().is_none() {
@@ -211,13 +218,14 @@ fn switch_account(next: Option<Arc<Account>>) -> Option<Arc<Account>> {
     ACCOUNT.replace(next).inspect(|last| last.add(bytes))
 }
 
-/// Brings the thread's account up to date, and returns what it holds.
+/// Charges the thread's outstanding bytes to the account, and returns the account's retained bytes.
 fn settle(account: &Account) -> i64 {
     account.add(METER.with(Meter::take_uncharged_bytes));
     account.kept_bytes()
 }
 
-/// Brings the account up to date, and measures the process if that is due. A claim makes it due.
+/// Updates the account, and measures the process's memory if a measurement is due. A nonzero `claimed_bytes` forces a
+/// measurement.
 #[cold]
 fn sample(claimed_bytes: usize) -> PgResult<()> {
     METER.with(|meter| {
@@ -230,7 +238,7 @@ fn sample(claimed_bytes: usize) -> PgResult<()> {
             meter.next_measurement.set(None);
             // Measuring allocates too.
             let Some(is_near) = uncharged(|| budget::make_room(&account, claimed_bytes)) else {
-                // A cancel ends the wait for room too, and its error comes first.
+                // A cancel also ends the wait for memory, and its error takes precedence.
                 let error = fail();
                 return Err(uncharged(crate::check).err().unwrap_or(error));
             };
@@ -269,7 +277,7 @@ mod tests {
         black_box(vec![0; megabytes * MB])
     }
 
-    /// Held, of the running statement, and the peak, in whole megabytes.
+    /// Returns the session's, the running statement's and the peak usage, in whole megabytes.
     fn megabytes(account: &Account) -> [usize; 3] {
         let usage = account.usage();
         [usage.session_bytes, usage.statement_bytes, usage.peak_statement_bytes]

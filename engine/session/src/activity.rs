@@ -15,16 +15,16 @@ use std::sync::Arc;
 /// How much of a statement's text is shown (`track_activity_query_size`).
 pub(crate) const QUERY_BYTES: usize = 1023;
 
-/// A session's state, in the words of `pg_stat_activity.state`.
+/// A session's state, as shown in `pg_stat_activity.state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Doing {
-    /// Runs a statement.
+    /// Executing a statement.
     Active,
-    /// Waits for its client outside a transaction.
+    /// Waiting for the client outside a transaction.
     Idle,
-    /// Waits for its client inside one.
+    /// Waiting for the client inside a transaction.
     IdleInTransaction,
-    /// Waits for its client in a transaction that has failed.
+    /// Waiting for the client inside an aborted transaction.
     IdleInFailedTransaction,
 }
 
@@ -39,20 +39,20 @@ impl Doing {
     }
 }
 
-/// One session's row. Times are microseconds since 2000-01-01 UTC, 0 for none.
+/// One session's row of `pg_stat_activity`. Times are microseconds since 2000-01-01 UTC, or 0 if not set.
 #[derive(Clone)]
 pub(crate) struct Activity {
     pub database: Oid,
     pub user: Oid,
-    /// It is no client's, but looks after tables.
+    /// Whether this is a background worker, such as autovacuum, rather than a client session.
     pub automatic: bool,
-    /// It is a subscription's worker.
+    /// Whether this is a subscription's apply worker.
     pub applies: bool,
-    /// It is the console's.
+    /// Whether this is the console's monitoring session.
     pub is_observer: bool,
-    /// Its `track_activities`.
+    /// The session's `track_activities` setting.
     pub is_tracked: bool,
-    /// If it is a replication connection.
+    /// The WAL sender's progress, if this is a replication connection.
     pub sender: Option<crate::replication::Progress>,
     pub application_name: String,
     pub client_address: Option<(IpAddr, u16)>,
@@ -63,16 +63,16 @@ pub(crate) struct Activity {
     pub state_change_us: i64,
     pub doing: Doing,
     pub query: String,
-    /// If the query has several statements, the one that runs. Otherwise empty.
+    /// The running statement if the query string has several statements, otherwise empty.
     part: String,
     part_start_us: i64,
-    /// The plan that the query runs by.
+    /// The plan of the running query.
     pub plan: Option<Arc<Plan>>,
-    /// `wait_event_type` and `wait_event`; filled in when others look.
+    /// `wait_event_type` and `wait_event`. Filled in only when another session reads the row.
     pub wait: Option<(&'static str, &'static str)>,
 }
 
-/// What moves of an idle session's row.
+/// The fields of an idle session's row that are preserved when the session moves to another instance.
 #[derive(serde::Serialize, serde::Deserialize)]
 pub(crate) struct MovedActivity {
     session_start_us: i64,
@@ -88,19 +88,19 @@ impl Activity {
             query_start_us,
             state_change_us,
             query,
-            // These follow from the login and the settings.
+            // These fields are derived from the login and the settings.
             database: _,
             user: _,
             is_tracked: _,
             application_name: _,
             client_address: _,
             encryption: _,
-            // Sessions of these kinds do not move.
+            // Sessions of these kinds never move to another instance.
             automatic: _,
             applies: _,
             is_observer: _,
             sender: _,
-            // These end with a statement or a transaction.
+            // These fields only matter during a statement or a transaction.
             transaction_start_us: _,
             doing: _,
             part: _,
@@ -117,7 +117,7 @@ impl Activity {
         (self.state_change_us, self.query) = (state_change_us, query);
     }
 
-    /// The statement of the query that runs.
+    /// Returns the text of the running statement within the query string.
     pub(crate) fn statement(&self) -> &str {
         if self.part.is_empty() { &self.query } else { &self.part }
     }
@@ -126,7 +126,7 @@ impl Activity {
         if self.part.is_empty() { self.query_start_us } else { self.part_start_us }
     }
 
-    /// The row for `pg_stat_activity`, which shows no statement of a session that is not tracked.
+    /// Returns the row as `pg_stat_activity` shows it, without the query and its times if `track_activities` is off.
     pub(crate) fn shown(self) -> Activity {
         if self.is_tracked {
             return self;
@@ -140,7 +140,7 @@ impl Activity {
         }
     }
 
-    /// Counts the time in the state that ends now.
+    /// Switches to a new state, and adds the time spent in the previous state to the statistics.
     fn change_state(&mut self, doing: Doing, now_us: i64) {
         let spent_us = (now_us - self.state_change_us).max(0).cast_unsigned();
         Count::SessionUs.note(spent_us);
@@ -152,7 +152,8 @@ impl Activity {
         (self.doing, self.state_change_us) = (doing, now_us);
     }
 
-    /// The row for others. To its client, a statement runs until its answer has left.
+    /// Returns a copy of the row for other sessions, with the wait event filled in. A statement counts as active until
+    /// its response has been sent.
     pub(crate) fn seen(&self, wait: Option<Wait>, lock: Option<&'static str>) -> Activity {
         let doing = if wait.is_some() { Doing::Active } else { self.doing };
         let wait = wait.or((doing != Doing::Active).then_some(Wait::ClientRead)).map(wait_names);
@@ -160,7 +161,7 @@ impl Activity {
     }
 }
 
-/// `wait_event_type` and `wait_event`, as the cluster's version spells them.
+/// Returns `wait_event_type` and `wait_event`, spelled as in the cluster's PostgreSQL version.
 pub(crate) fn wait_names(wait: Wait) -> (&'static str, &'static str) {
     let (kind, name) = wait.names();
     let revised = match wait {
@@ -200,11 +201,11 @@ impl Default for Activity {
     }
 }
 
-/// A row that its session writes and others read.
+/// An activity row that its session writes and other sessions read.
 pub(crate) type SharedActivity = Arc<Mutex<Activity>>;
 
 impl Session {
-    /// The session exists.
+    /// Initializes the activity row when the session starts.
     pub(crate) fn report_start(&self, encryption: Option<EncryptionFacts>) {
         let mut row = self.registration.activity.lock();
         row.database = self.facts.database;
@@ -217,14 +218,14 @@ impl Session {
         row.application_name.push_str(&self.settings.text(Parameter::ApplicationName));
     }
 
-    /// It has moved here, and has its settings again.
+    /// Updates the activity row after the session has moved to this instance and its settings have been restored.
     pub(crate) fn report_resumed(&self) {
         let mut row = self.registration.activity.lock();
         row.is_tracked = self.settings.bool(Parameter::TrackActivities);
         row.application_name = self.settings.text(Parameter::ApplicationName).to_string();
     }
 
-    /// It runs a statement that has just arrived.
+    /// Marks the session as active with a newly received query string.
     pub(crate) fn report_running(&self, text: &str) {
         let mut end = text.len().min(QUERY_BYTES);
         while !text.is_char_boundary(end) {
@@ -250,7 +251,7 @@ impl Session {
             if self.txn.get().is_some() { self.facts.transaction_timestamp_us.get() } else { now };
     }
 
-    /// It goes on to one of the query's several statements.
+    /// Reports the start of one statement of a multi-statement query string.
     pub(crate) fn report_part(&self, text: &str) {
         let mut row = self.registration.activity.lock();
         text[..text.floor_char_boundary(QUERY_BYTES)].clone_into(&mut row.part);
@@ -259,7 +260,8 @@ impl Session {
         row.plan = None;
     }
 
-    /// EXECUTE runs this plan. That of a routine's EXECUTE is not the statement's.
+    /// Reports the plan run by a top-level EXECUTE. An EXECUTE inside a routine is ignored, since its plan is not that
+    /// of the client's statement.
     pub(crate) fn report_executed_plan(&self, plan: &Arc<Plan>) {
         let row = self.registration.activity.lock();
         let word = row.statement().trim_start().get(.."execute".len());
@@ -269,7 +271,8 @@ impl Session {
         }
     }
 
-    /// It runs this plan. That of a very long text may be very large, and is not kept.
+    /// Reports the plan of the running statement. Skipped if the query text is very long, because the plan may then be
+    /// very large.
     pub(crate) fn report_plan(&self, plan: &Arc<Plan>) {
         const LONGEST_BYTES: usize = 16 << 10;
         if self.long_text.borrow().len() <= LONGEST_BYTES {
@@ -277,12 +280,12 @@ impl Session {
         }
     }
 
-    /// Counts it as a client's session.
+    /// Counts a new client session in the statistics.
     pub fn report_connected(&self) {
         self.lifeline().attend(|| Count::Sessions.note(1));
     }
 
-    /// Counts the error that ends it.
+    /// Counts the fatal error that ends the session in the statistics.
     pub fn report_fatal(&self, error: &PgError) {
         let count = match error.code() {
             code::CONNECTION_FAILURE => Count::SessionsAbandoned,
@@ -296,7 +299,7 @@ impl Session {
         });
     }
 
-    /// It ends, and so does its transaction.
+    /// Updates the statistics when the session ends, counting an open transaction as rolled back.
     pub(crate) fn report_end(&self) {
         self.lifeline().attend(|| {
             Count::Rollbacks.note(self.txn.get().is_some().into());
@@ -305,13 +308,13 @@ impl Session {
         });
     }
 
-    /// What the client has sent last.
+    /// Returns the full text of the last query that the client sent.
     pub(crate) fn sent_text(&self) -> String {
         let long = self.long_text.borrow();
         if long.is_empty() { self.registration.activity.lock().query.clone() } else { long.clone() }
     }
 
-    /// It waits for its client.
+    /// Marks the session as idle, waiting for its client.
     pub(crate) fn report_waiting(&self) {
         let doing = match self.block.status() {
             b'T' => Doing::IdleInTransaction,

@@ -1,4 +1,4 @@
-//! Advisory locks: `pg_advisory_lock` and its kin (PostgreSQL's src/backend/utils/adt/lockfuncs.c).
+//! Advisory locks: `pg_advisory_lock` and related functions (PostgreSQL's src/backend/utils/adt/lockfuncs.c).
 
 mod freeze;
 
@@ -40,7 +40,7 @@ pub(crate) const BUILTINS: Family = session_functions! {
     "pg_advisory_unlock_all": unlock_all;
 };
 
-/// One key of 64 bits, or two of 32: they never meet.
+/// Builds the lock tag from one 64-bit key or two 32-bit keys. The two key spaces do not overlap.
 fn tag(env: &Env<'_>, args: &[Datum]) -> PgResult<LockTag> {
     let (key1, key2, kind) = match args {
         [key] => {
@@ -68,7 +68,8 @@ fn acquire(
         true => locks.acquire(backend, tag, mode, LockLife::Session, wait)?,
         false => env.tx.txn().lock(tag, mode, wait)?,
     };
-    // A request that was under way when a freeze began may have got the lock of a session that moves.
+    // A request that was in progress when a freeze began may have acquired a lock released by a session that is moving
+    // to another instance.
     let thawed = freeze.wait(backend);
     if thawed.is_err() && for_session && outcome != LockOutcome::NotAvailable {
         locks.release_one(backend, tag, mode);

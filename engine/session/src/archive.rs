@@ -1,43 +1,44 @@
-//! The archive, as far as sessions have to do with it. The server keeps it.
+//! The sessions' interface to the archiver, which runs in the server.
 
 use crate::instance::Instance;
 use redoubt_error::PgResult;
 use redoubt_page::Lsn;
 
-/// What SQL asks of the archiver.
+/// The archiver operations that SQL functions use.
 pub trait Archiving: Send + Sync {
-    /// Waits until all that was written so far can be restored, and returns that position. With a name it is a restore point.
+    /// Waits until everything written so far can be restored from the archive, and returns that LSN. If `point` is
+    /// given, also creates a restore point of that name.
     ///
     /// # Errors
-    /// When the archive's store fails, or `check` does, which is called now and then.
+    /// Fails if the archive's object store fails, or if `check`, which is called periodically, fails.
     fn archive_now(&self, point: Option<&str>, check: &dyn Fn() -> PgResult<()>) -> PgResult<Lsn>;
 
-    /// Keeps a position that [`Archiving::archive_now`] has returned as a snapshot.
+    /// Creates a named snapshot at an LSN returned by [`ArchiveControl::archive_now`].
     ///
     /// # Errors
-    /// When the name is taken or no name, or the store fails.
+    /// Fails if the name is invalid or already in use, or if the object store fails.
     fn create_snapshot(&self, name: &str, lsn: Lsn) -> PgResult<()>;
 
-    /// For `pg_stat_archiver`.
+    /// Returns the statistics for `pg_stat_archiver`.
     fn statistics(&self) -> ArchiverStatistics;
 }
 
 impl Instance {
-    /// From now on this server keeps an archive.
+    /// Registers the server's archiver. May be called only once.
     pub fn set_archiving(&self, archiving: Box<dyn Archiving>) {
         assert!(self.archiving.set(archiving).is_ok(), "a server has one archiver");
     }
 }
 
-/// What this writer's archiver has done. Times are in microseconds since 2000-01-01.
+/// Statistics of this writer's archiver. Times are in microseconds since 2000-01-01.
 #[derive(Debug, Default)]
 pub struct ArchiverStatistics {
-    /// Objects of the log.
+    /// The number of log objects archived.
     pub archived_count: u64,
-    /// The last one's name, and when it was written.
+    /// The name of the last archived object, and when it was written.
     pub last_archived: Option<(String, i64)>,
-    /// Attempts that failed.
+    /// The number of failed attempts.
     pub failed_count: u64,
-    /// When the last one did.
+    /// The time of the last failed attempt.
     pub last_failed_us: Option<i64>,
 }

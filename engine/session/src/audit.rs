@@ -1,4 +1,4 @@
-//! The session's part of `pgaudit`: the texts of clients' statements, and the extension's two event triggers.
+//! The session's part of `pgaudit`: the text of client statements, and the extension's two event triggers.
 
 use crate::functions::{Family, session_functions};
 use crate::session::Session;
@@ -19,7 +19,7 @@ pub(crate) const BUILTINS: Family = session_functions! {
 };
 
 impl Session {
-    /// A client's statement as audit entries show it.
+    /// Returns the text of a client's statement as it appears in audit entries.
     #[inline]
     pub(crate) fn audited_text<'t>(&self, text: &'t str) -> &'t str {
         if self.tx().is_audited() && Behavior::RevisedAuditEntries.is_on() {
@@ -29,7 +29,8 @@ impl Session {
         }
     }
 
-    /// Runs a part of CREATE SCHEMA. A GRANT is audited apart, since it is of another class.
+    /// Runs one subcommand of CREATE SCHEMA. A GRANT is audited separately, since it belongs to a different audit
+    /// class.
     pub(crate) fn run_schema_element(
         &self,
         element: &UtilityStatement,

@@ -1,6 +1,6 @@
-//! Autovacuum: a launcher queues the tables that have changed much, by PostgreSQL's thresholds, and workers take one
-//! each. The launcher also saves the counters that it goes by. A round looks only at the tables whose counters were touched
-//! since the last one, unless the thresholds have changed.
+//! Autovacuum. A launcher queues the tables whose changes exceed PostgreSQL's thresholds, and each worker processes one
+//! table at a time. The launcher also persists the table counters that it uses. A round only examines tables whose
+//! counters have changed since the previous round, unless the thresholds have changed.
 
 use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
@@ -21,15 +21,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// The user that automatic work is done as.
+/// The user that autovacuum runs as.
 pub(crate) const USER: &str = "postgres";
-/// Stack of the thread: as deep as sessions' are.
+/// The stack size of autovacuum threads, the same as that of sessions.
 const STACK_BYTES: usize = 16 << 20;
-/// One round in so many also looks at the tables that have not changed, to forget those that are gone.
+/// Every this many rounds, unchanged tables are examined too, to remove the counters of dropped tables.
 const ROUNDS_PER_SWEEP: u64 = 60;
-/// So many tables are looked at under one snapshot.
+/// The number of tables examined under one snapshot.
 const TABLES_PER_TRANSACTION: usize = 256;
-/// The settings that [`needs`] reads.
+/// The settings that [`needs_vacuum_or_analyze`] reads.
 const THRESHOLDS: [Parameter; 4] = [
     Parameter::AutovacuumVacuumThreshold,
     Parameter::AutovacuumVacuumMaxThreshold,
@@ -41,26 +41,26 @@ const SCALE_FACTORS: [Parameter; 3] = [
     Parameter::AutovacuumVacuumInsertScaleFactor,
     Parameter::AutovacuumAnalyzeScaleFactor,
 ];
-/// How long a stop waits for storage to take the counters.
+/// How long shutdown waits for the counters to be written to storage.
 const SAVE_PATIENCE: Duration = Duration::from_secs(2);
 
-/// What the launcher and the workers share.
+/// State shared by the launcher and the workers.
 #[derive(Default)]
 pub(crate) struct Autovacuum {
     stopping: Mutex<bool>,
     changed: Condvar,
     rounds: AtomicU64,
-    /// The settings under which the last round has looked at its tables; nothing if the next is to look at all.
+    /// The threshold settings used by the last round. `None` makes the next round examine all tables.
     last_settings: Mutex<Option<([i64; THRESHOLDS.len()], [u64; SCALE_FACTORS.len()])>>,
     queue: Mutex<Queue>,
-    /// On the writer.
+    /// The persisted table counters. Only set on the writer.
     saved: Mutex<Option<SavedCounters>>,
 }
 
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<TableKey>,
-    /// Those that wait, and those that a worker is at.
+    /// Tables that are queued or being processed by a worker.
     due: FxHashSet<TableKey>,
     workers: usize,
 }
@@ -75,7 +75,7 @@ impl Autovacuum {
         (touched, saved.as_mut().map_or(Ok(()), save))
     }
 
-    /// A worker's next table. Without one it no longer counts as a worker.
+    /// Returns a worker's next table. If there is none, the worker is removed from the worker count.
     fn next_table(&self) -> Option<TableKey> {
         let mut queue = self.queue.lock();
         let next = queue.waiting.pop_front().filter(|_| !*self.stopping.lock());
@@ -83,18 +83,18 @@ impl Autovacuum {
         next
     }
 
-    /// Has the next round look at all tables.
+    /// Makes the next round examine all tables.
     pub(crate) fn look_at_all(&self) {
         *self.last_settings.lock() = None;
     }
 
-    /// Ends the thread's sleep, for good.
+    /// Wakes the sleeping background threads and makes them exit.
     pub(crate) fn stop(&self) {
         *self.stopping.lock() = true;
         self.changed.notify_all();
     }
 
-    /// Waits for the next round; false when the server stops.
+    /// Waits for the next round. Returns false if the server is stopping.
     fn sleep(&self, naptime: Duration) -> bool {
         let mut stopping = self.stopping.lock();
         if !*stopping {
@@ -105,10 +105,11 @@ impl Autovacuum {
 }
 
 impl Instance {
-    /// Takes over the last writer's counters and starts the launcher, which does nothing while `autovacuum` is off.
+    /// Loads the counters saved by the previous writer and starts the launcher, which is idle while `autovacuum` is
+    /// off.
     ///
     /// # Errors
-    /// When there can be no thread.
+    /// Fails if the thread cannot be spawned.
     pub fn start_autovacuum(self: &Arc<Self>) -> std::io::Result<()> {
         match SavedCounters::load(self.shared.engine.space()) {
             Ok(saved) => {
@@ -127,7 +128,8 @@ impl Instance {
         })
     }
 
-    /// On a thread of its own, because a stop must not hang on storage that is full or gone.
+    /// Saves the table counters and sequence state at shutdown. This runs on a separate thread, because shutdown must
+    /// not hang on storage that is full or unavailable.
     pub(crate) fn save_at_stop(&self) {
         let (autovacuum, shared) = (self.autovacuum.clone(), self.shared.clone());
         let (done, saved) = std::sync::mpsc::channel();
@@ -142,7 +144,7 @@ impl Instance {
         }
     }
 
-    /// Starts a thread that works every `autovacuum_naptime`, until the server stops.
+    /// Starts a thread that calls `work` every `autovacuum_naptime` until the server stops.
     pub(crate) fn after_each_nap(self: &Arc<Self>, name: &str, work: fn(&Arc<Self>)) -> std::io::Result<()> {
         let signal = self.autovacuum.clone();
         let instance = Arc::downgrade(self);
@@ -160,7 +162,7 @@ impl Instance {
     }
 }
 
-/// Saves the counters, and hands the tables that need it to workers.
+/// Runs one launcher round: saves the counters, and queues the tables that need vacuuming or analyzing.
 fn round(instance: &Arc<Instance>) -> PgResult<()> {
     let (autovacuum, shared) = (&instance.autovacuum, &instance.shared);
     let settings = {
@@ -186,17 +188,19 @@ fn round(instance: &Arc<Instance>) -> PgResult<()> {
 
 fn look_at_database(instance: &Arc<Instance>, tables: &[TableKey]) -> PgResult<()> {
     let Shared { engine, counters, .. } = &*instance.shared;
-    // Snapshots must see what the commits that touched the counters have done to the catalogs.
+    // Snapshots must see the catalog changes of the commits that updated the counters.
     engine.pool().wait_durable(engine.txns().last_catalog_commit())?;
     let Some(mut session) = Session::start_worker(instance, USER, tables[0].0)? else {
-        // The database is gone, and its tables with it. Shared catalogs have none.
+        // The database and its tables have been dropped. Shared catalogs belong to no database, so their counters are
+        // kept.
         tables.iter().filter(|key| key.0 != 0).for_each(|key| counters.forget(*key));
         return Ok(());
     };
     tables.chunks(TABLES_PER_TRANSACTION).try_for_each(|tables| enqueue_needy(instance, &mut session, tables))
 }
 
-/// Reads only the tables' rows of `pg_class`, so that a sweep does not fill the caches with definitions that nobody uses.
+/// Queues those of `tables` that need vacuuming or analyzing. Reads only their `pg_class` rows, so that a sweep does
+/// not fill the caches with unused table definitions.
 fn enqueue_needy(instance: &Arc<Instance>, session: &mut Session, tables: &[TableKey]) -> PgResult<()> {
     let counters = &instance.shared.counters;
     session.tx().ensure_transaction()?;
@@ -213,7 +217,7 @@ fn enqueue_needy(instance: &Arc<Instance>, session: &mut Session, tables: &[Tabl
     session.commit().map(drop)
 }
 
-/// Nothing for a temporary table: only its own session looks after that.
+/// Looks up a table. Returns `None` for a temporary table, which only its own session can maintain.
 fn find_table(session: &mut Session, table: Oid) -> PgResult<Option<Arc<Relation>>> {
     session.tx().ensure_transaction()?;
     let relation = StatementScope::current(session.tx())?.catalog().relation_by_oid(table)?;
@@ -244,7 +248,7 @@ fn enqueue(instance: &Arc<Instance>, table: TableKey) {
 
 fn work(instance: &Arc<Instance>) {
     while let Some(table) = instance.autovacuum.next_table() {
-        // A panic is in the log already, and must not cost a worker for good.
+        // A panic has already been logged, and must not permanently use up a worker slot.
         if let Ok(Err(error)) = catch_unwind(AssertUnwindSafe(|| look_after(instance, table))) {
             crate::damage::note(&error, None);
             tracing::warn!(error = error.message(), "autovacuum passed over a table");
@@ -255,7 +259,7 @@ fn work(instance: &Arc<Instance>) {
     }
 }
 
-/// Vacuums and analyzes a table, if it still needs that.
+/// Vacuums and analyzes a table, if it still needs it.
 fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
     let Some(mut session) = Session::start_worker(instance, USER, table.0)? else { return Ok(()) };
     let Some(relation) = find_table(&mut session, table.1)? else { return Ok(()) };
@@ -300,19 +304,20 @@ fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
     Ok(())
 }
 
-/// Whether a table has changed enough to be vacuumed, and to be analyzed (PostgreSQL's `relation_needs_vacanalyze`).
+/// Returns whether a table has changed enough to need VACUUM, and to need ANALYZE (PostgreSQL's
+/// `relation_needs_vacanalyze`).
 fn needs(instance: &Instance, class: &PgClass, counted: &Counted) -> (bool, bool) {
     if class.option("autovacuum_enabled").and_then(redoubt_functions::parse_bool) == Some(false) {
         return (false, false);
     }
     let settings = instance.settings();
     let rows = f64::from(class.reltuples.max(0.0));
-    // A table's own storage parameters have the names of the settings that they replace.
+    // A table's storage parameters have the same names as the settings that they override.
     let own = |parameter: Parameter| class.option(parameter.definition().name)?.parse::<f64>().ok();
     let over = |count: u64, threshold: Parameter, scale: Parameter| {
         let threshold = own(threshold).unwrap_or_else(|| settings.int(threshold) as f64);
         let scale = own(scale).unwrap_or_else(|| settings.real(scale));
-        // Only `autovacuum_vacuum_insert_threshold` may be negative: then insertions do not count.
+        // Only `autovacuum_vacuum_insert_threshold` may be negative, which disables the insert check.
         threshold >= 0.0 && count as f64 > threshold + scale * rows
     };
     let cap = Parameter::AutovacuumVacuumMaxThreshold;
@@ -333,7 +338,7 @@ fn needs(instance: &Instance, class: &PgClass, counted: &Counted) -> (bool, bool
 }
 
 impl Session {
-    /// A session for automatic work in a database; `None` if there is no such database any more.
+    /// Starts a background worker's session in a database. Returns `None` if the database no longer exists.
     pub(crate) fn start_worker(
         instance: &Arc<Instance>,
         user: &str,

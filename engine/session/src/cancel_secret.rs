@@ -1,15 +1,16 @@
-//! What a cancel request must know of a session.
+//! The secret key that authorizes a cancel request for a session.
 
 use redoubt_error::{PgError, PgResult};
 use serde::{Deserialize, Serialize};
 
-/// The secret in `BackendKeyData`. Between members a short one is a plain number, as earlier releases send it.
+/// The secret key in `BackendKeyData`. Between cluster members a short key is serialized as a plain number, for
+/// compatibility with earlier releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum CancelSecret {
-    /// Of protocol 3.0.
+    /// The 4-byte key of protocol 3.0.
     Short(i32),
-    /// Of protocol 3.2.
+    /// The 32-byte key of protocol 3.2.
     Long([u8; 32]),
 }
 
@@ -22,13 +23,13 @@ impl CancelSecret {
         random().map(Self::Long)
     }
 
-    /// Nothing for a length that no session's secret has.
+    /// Parses a key. Returns `None` if the length is neither 4 nor 32 bytes.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let short = bytes.try_into().map(i32::from_be_bytes).map(Self::Short);
         short.or_else(|_| bytes.try_into().map(Self::Long)).ok()
     }
 
-    /// As the client gets it.
+    /// Returns the key as it is sent to the client.
     pub fn to_bytes(self) -> Vec<u8> {
         match self {
             Self::Short(number) => number.to_be_bytes().into(),
@@ -36,7 +37,7 @@ impl CancelSecret {
         }
     }
 
-    /// Compares in a time that does not tell where they differ.
+    /// Compares two keys in constant time.
     pub(crate) fn matches(self, other: Self) -> bool {
         let (own, other) = (self.to_bytes(), other.to_bytes());
         own.len() == other.len() && own.iter().zip(other).fold(0, |bits, (a, b)| bits | (a ^ b)) == 0

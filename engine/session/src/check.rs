@@ -1,4 +1,5 @@
-//! A run of `redoubt ctl check`: the sessions and transactions in which `redoubt_commands::check` goes through databases.
+//! Runs `redoubt ctl check`: sets up the sessions and transactions in which `redoubt_commands::check` verifies each
+//! database.
 
 use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// These override what has been set for the server, a database or the role.
+/// Settings of the check's sessions. They override those of the server, the database and the role.
 const SETTINGS: [(&str, &str); 5] = [
     ("application_name", "redoubt ctl check"),
     ("default_transaction_read_only", "on"),
@@ -28,59 +29,60 @@ const SETTINGS: [(&str, &str); 5] = [
 /// What to check.
 #[derive(Serialize, Deserialize)]
 pub struct Request {
-    /// Without one, all.
+    /// The database to check, or `None` for all databases.
     pub database: Option<String>,
-    /// Names as in SQL. Without any, all.
+    /// The tables to check, named as in SQL. Empty means all tables.
     pub tables: Vec<String>,
-    /// How long a lock is waited for; 0 is for ever.
+    /// How long to wait for a lock. 0 means no timeout.
     pub lock_timeout_s: u32,
 }
 
-/// The document of `redoubt ctl check --json`.
+/// The result of a check, as printed by `redoubt ctl check --json`.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Report {
-    /// What was checked to its end, whether sound or damaged.
+    /// The number of objects that were checked completely, whether valid or damaged.
     pub checked: Counts,
-    /// In the order in which it can be mended.
+    /// Damaged objects, in the order in which they should be repaired.
     pub damaged: Vec<Finding>,
-    /// What may be damaged or not.
+    /// Objects that could not be checked, and may or may not be damaged.
     pub unchecked: Vec<Finding>,
-    /// What promises nothing.
+    /// Objects that were skipped because they have no guarantee to verify, for example because they are not valid or
+    /// were dropped.
     pub skipped: Vec<Finding>,
-    /// Indexes that queries pass over.
+    /// Indexes that queries do not use.
     #[serde(default)]
     pub unused: Vec<Finding>,
 }
 
-/// See [`Report::checked`].
+/// The number of checked objects of each kind. See [`Report::checked`].
 #[derive(Default, Serialize, Deserialize)]
 pub struct Counts {
     /// Tables and materialized views.
     pub tables: u64,
-    /// Each with the constraint that it enforces.
+    /// Indexes, each including the constraint that it enforces.
     pub indexes: u64,
-    /// The others. A table's NOT NULL constraints count as one.
+    /// Constraints that no index enforces. A table's NOT NULL constraints count as one.
     pub constraints: u64,
 }
 
-/// Something that was not found sound.
+/// An object that is damaged or could not be verified.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Finding {
-    /// Its database.
+    /// The database that contains the object.
     pub database: String,
-    /// Its table as SQL names it, unless it is the whole database.
+    /// The table's name as written in SQL, or `None` if the finding concerns the whole database.
     pub table: Option<String>,
     /// `database`, `table`, `index`, or a kind of constraint.
     pub kind: String,
-    /// That of an index or a constraint.
+    /// The name of the index or constraint.
     pub name: Option<String>,
-    /// What is wrong, or why it was not checked.
+    /// What is wrong with the object, or why it was not checked.
     pub problem: String,
-    /// The SQL that mends it.
+    /// The SQL that repairs the object.
     pub repair: Option<String>,
 }
 
-/// A check as other threads see it.
+/// Lets other threads monitor and cancel a running check.
 #[derive(Default)]
 pub struct Handle {
     done_pages: AtomicU64,
@@ -91,27 +93,27 @@ pub struct Handle {
 }
 
 impl Handle {
-    /// How much of how much is done.
+    /// Returns the number of pages done and the total number of pages.
     pub fn progress(&self) -> (u64, u64) {
         (self.done_pages.load(Ordering::Relaxed), self.total_pages.load(Ordering::Relaxed))
     }
 
-    /// The database and name of each table that the check has begun, as in a [`Finding`].
+    /// Returns the database and name of each table that the check has started on, written as in a [`Finding`].
     pub fn visited_tables(&self) -> Vec<(String, String)> {
         self.visited.lock().clone()
     }
 
-    /// Ends the check.
+    /// Cancels the check.
     pub fn cancel(&self) {
         self.is_cancelled.store(true, Ordering::SeqCst);
         self.session.lock().iter().for_each(|session| session.raise(Interrupt::Terminate));
     }
 }
 
-/// Runs a check on the calling thread, which needs a session's stack.
+/// Runs a check on the calling thread, which needs a stack as large as a session's.
 ///
 /// # Errors
-/// When the request names what is not there. What goes wrong later is in the report.
+/// Fails if the request names a database or table that does not exist. Later errors are recorded in the report.
 pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgResult<Report> {
     let mut databases = login::read_shared(instance, |catalog| catalog.scan::<PgDatabase>())?;
     if let Some(name) = &request.database {
@@ -123,7 +125,8 @@ pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgRe
             ));
         }
     }
-    // Shared catalogs are checked with the first, which should be one where they can be mended.
+    // Shared catalogs are checked with the first database, which should be one that allows connections so that they can
+    // be repaired there.
     databases.sort_by_key(|row| (!row.datallowconn, row.oid));
     let (mut run, mut listed) = (Run { instance, request, handle, report: Report::default() }, Vec::new());
     for database in databases {
@@ -150,15 +153,16 @@ pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgRe
         });
         stop = stop.or(checked.err().and_then(|error| run.give_up(&database, error)));
     }
-    // Mending a foreign key may cascade, and cascades go through indexes.
+    // List indexes first: repairing a foreign key may cascade, and cascades use indexes.
     run.report.damaged.sort_by_key(|finding| finding.kind != "index");
     Ok(run.report)
 }
 
-/// Describes what each of the sorted `pages` belongs to. The calling thread needs a session's stack.
+/// Describes the object that each of the sorted `pages` belongs to. The calling thread needs a stack as large as a
+/// session's.
 ///
 /// # Errors
-/// When the catalogs cannot be read.
+/// Fails if the catalogs cannot be read.
 pub fn page_owners(instance: &Arc<Instance>, pages: &[PageId]) -> PgResult<Vec<Option<String>>> {
     let databases = login::read_shared(instance, |catalog| catalog.scan::<PgDatabase>())?;
     let Some(database) = databases.iter().min_by_key(|row| (!row.datallowconn, row.oid)) else {
@@ -200,11 +204,11 @@ impl Run<'_> {
         Ok(session)
     }
 
-    /// Reports a database that was not checked to its end. Gives the error back if it ends the whole check.
+    /// Records that a database was not checked completely. Returns the error if it must abort the whole check.
     fn give_up(&mut self, database: &PgDatabase, error: PgError) -> Option<PgError> {
         let about =
             Finding { database: database.datname.to_string(), kind: "database".into(), ..Finding::default() };
-        // A login waits for a DROP DATABASE that has ended the last session.
+        // Connecting waits for a concurrent DROP DATABASE that may have terminated the previous session.
         drop(self.connect(database.oid));
         if matches!(
             login::read_shared(self.instance, |catalog| catalog.database_by_oid(database.oid)),
@@ -217,8 +221,8 @@ impl Run<'_> {
         (error.code() == code::ADMIN_SHUTDOWN).then_some(error)
     }
 
-    /// Each table has a session of its own. So its owner's functions leave nothing behind for another's, and whoever copies
-    /// or drops the database waits for one table only.
+    /// Checks one table in a new session. That way its owner's functions cannot leave state behind for another owner's,
+    /// and a statement that copies or drops the database waits for only one table.
     fn check_table(
         &mut self,
         database: Oid,
@@ -252,7 +256,7 @@ impl Run<'_> {
             let about = Finding { kind: subject.kind.into(), name, ..about.clone() };
             let is_complete = checked.is_ok();
             if let Err(error) = checked {
-                // The rest would wait for the same lock.
+                // The table's remaining checks would wait for the same lock.
                 let is_locked = subject.kind == "table"
                     && [code::LOCK_NOT_AVAILABLE, code::QUERY_CANCELED].contains(&error.code());
                 self.note_error(about.clone(), error)?;
@@ -265,7 +269,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Passes on what ends the session. A table's own functions may raise any other error.
+    /// Records an error in the report, or returns it if it is fatal to the session. A table's own functions may raise
+    /// any non-fatal error.
     fn note_error(&mut self, about: Finding, error: PgError) -> PgResult<()> {
         if error.fields().severity == Severity::Fatal {
             return Err(error);
@@ -327,7 +332,7 @@ mod tests {
     use redoubt_functions::{PlainEnv, gist_class, io, types};
     use redoubt_statement::scope::StatementScope;
 
-    /// No SQL makes such entries, so they are put into the trees.
+    /// SQL cannot produce such index entries, so the test inserts them directly into the trees.
     #[test]
     fn stray_entries_are_found() -> PgResult<()> {
         let (engine, _volume) = Engine::in_memory()?;

@@ -1,4 +1,4 @@
-//! What sessions know of the other instances on their volume, and what they may not do on a reader.
+//! The sessions' view of the other instances on the same volume, and the restrictions that apply on a reader.
 
 mod cpu;
 
@@ -18,59 +18,60 @@ pub use cpu::cpu_percent;
 pub use redoubt_functions::timestamp::now_us;
 pub use redoubt_statement::executor::Readers;
 
-/// How long an interrupt may go unnoticed by a session that waits for another instance.
+/// How often a session that waits for another instance checks for interrupts.
 const LOOK: Duration = Duration::from_millis(20);
-/// News of a sound instance on another machine may be so old.
+/// The maximum expected age of the last heartbeat from a healthy instance on another machine.
 const NEWS_US: u64 = 2_000_000;
 
-/// What an instance does at a time.
+/// The current role of an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// It serves nobody yet.
+    /// The instance does not serve clients yet.
     #[default]
     Starting,
-    /// It follows the writer.
+    /// The instance replays the writer's log and serves read-only queries.
     Reader,
-    /// It has opened the volume.
+    /// The instance has opened the volume for writing.
     Writer,
 }
 
-/// An instance, as it last described itself. Times here are microseconds since 2000-01-01 UTC.
+/// An instance's state as of its last heartbeat. Times are microseconds since 2000-01-01 UTC.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Member {
-    /// The number in its name, which never changes.
+    /// The number in the instance's name. It never changes.
     pub id: u16,
-    /// Another number each time it starts.
+    /// An identifier that changes each time the instance starts.
     pub run: u64,
-    /// Its process.
+    /// The instance's process ID.
     pub pid: u32,
-    /// Its own port.
+    /// The instance's own port.
     pub port: u16,
-    /// Its role.
+    /// The instance's current role.
     pub role: Role,
-    /// What its snapshots see.
+    /// The LSN up to which commits are visible to the instance's snapshots.
     pub lsn: u64,
-    /// How long the writer's last frame took to become visible, or has been waiting to.
+    /// Replication lag: how long the writer's last frame took to become visible, or has been waiting so far.
     pub lag_us: u64,
-    /// Its sessions.
+    /// The number of sessions on the instance.
     pub connections: usize,
-    /// When a scheduled job needs a writer next.
+    /// The next time at which a scheduled job needs a writer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_job_us: Option<i64>,
-    /// See [`cpu_percent`]. Earlier releases do not report it.
+    /// CPU usage; see [`cpu_percent`]. Earlier releases do not report it.
     pub cpu_percent: Option<f32>,
-    /// When it said so.
+    /// When the instance reported this state.
     pub at_us: i64,
 }
 
 impl Member {
-    /// `instance-N`.
+    /// Returns the instance's name, `instance-N`.
     pub fn name(&self) -> String {
         format!("instance-{}", self.id)
     }
 
-    /// The lag that can be vouched for now. A reader that has fallen silent is not known to have applied anything since.
+    /// Returns the lag, plus the time since the last heartbeat if a reader's heartbeats have stopped. Such a reader is
+    /// not known to have applied anything since.
     pub fn checked_lag_us(&self) -> u64 {
         let silence_us = u64::try_from(now_us().saturating_sub(self.at_us)).unwrap_or(0);
         let is_silent = self.role == Role::Reader && self.at_us > 0 && silence_us > NEWS_US;
@@ -78,29 +79,29 @@ impl Member {
     }
 }
 
-/// The writer's end of a stream.
+/// The writer's state of the log stream to one reader.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sender {
-    /// When it began.
+    /// When the stream started.
     pub started_us: i64,
-    /// What the reader's snapshots see; 0 until it has reported.
+    /// The LSN visible to the reader's snapshots, or 0 before its first report.
     pub applied_lsn: u64,
-    /// What it holds vacuum at.
+    /// The reader's xmin, which holds back vacuum.
     pub xmin: u64,
-    /// When it last reported.
+    /// When the reader last reported.
     pub replied_us: i64,
 }
 
-/// A reader's end.
+/// A reader's state of the log stream from the writer.
 #[derive(Clone, Copy, Debug)]
 pub struct Receiver {
-    /// Where it began.
+    /// The LSN at which the stream started.
     pub start_lsn: u64,
-    /// The end of the last frame.
+    /// The end LSN of the last frame received.
     pub received_lsn: u64,
-    /// When that was sent.
+    /// When the last frame was sent.
     pub sent_us: i64,
-    /// When it arrived.
+    /// When the last frame arrived.
     pub received_us: i64,
 }
 
@@ -109,41 +110,41 @@ pub struct Receiver {
 pub struct ClusterStatus {
     /// This instance.
     pub own: Member,
-    /// All, as of their last heartbeats.
+    /// All instances, as of their last heartbeats.
     pub members: Vec<Member>,
-    /// On the writer: the streams, by their readers' runs.
+    /// On the writer: the log streams, keyed by each reader's [`Member::run`].
     pub senders: BTreeMap<u64, Sender>,
-    /// How far they go.
+    /// The LSN up to which the log has been sent to readers.
     pub sent_lsn: u64,
-    /// On a reader that has a writer.
+    /// The incoming log stream, on a reader that is connected to a writer.
     pub receiver: Option<Receiver>,
-    /// When the last transaction that it has replayed committed.
+    /// The commit time of the last transaction that this instance has replayed.
     pub last_commit_us: Option<i64>,
-    /// On a reader.
+    /// Whether replay is paused, on a reader.
     pub pause: Pause,
 }
 
-/// What has become of `pg_wal_replay_pause()`.
+/// The replay pause state, as controlled by `pg_wal_replay_pause()`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Pause {
-    /// Replay goes on.
+    /// Replay is not paused.
     #[default]
     Off,
-    /// It may still apply what it is at.
+    /// A pause was requested, but replay may still finish its current step.
     Requested,
-    /// It applies nothing.
+    /// Replay is paused.
     Paused,
 }
 
 impl Pause {
-    /// For who pauses or resumes.
+    /// Requests a pause if `is_wanted`, and otherwise resumes replay.
     pub fn wish(&mut self, is_wanted: bool) {
         if is_wanted == (*self == Self::Off) {
             *self = if is_wanted { Self::Requested } else { Self::Off };
         }
     }
 
-    /// For replay, between two steps. Returns whether it must wait.
+    /// Called by replay between two steps to apply a requested pause. Returns whether replay must wait.
     pub fn take_effect(&mut self) -> bool {
         if *self == Self::Requested {
             *self = Self::Paused;
@@ -152,38 +153,39 @@ impl Pause {
     }
 }
 
-/// What a session may wait for.
+/// A cluster condition that a session can wait for.
 #[derive(Clone, Copy, Debug)]
 pub enum Goal {
-    /// Snapshots here see this position.
+    /// This LSN is visible to snapshots on this instance.
     Visible(Lsn),
-    /// Those of every reader do.
+    /// This LSN is visible to snapshots on every reader.
     AppliedByReaders(Lsn),
-    /// See [`Cluster::ask_writer`].
+    /// The request with this number, made by [`Cluster::request_catch_up`], has been satisfied.
     Answered(u64),
     /// This instance is the writer.
     Promoted,
 }
 
-/// An instance's way to the others.
+/// An instance's interface to the other instances of the cluster.
 pub trait Cluster: Send + Sync {
-    /// Where everything stands.
+    /// Returns the current status of the cluster.
     fn status(&self) -> ClusterStatus;
     /// Begins a switchover to this instance.
     fn ask_for_promotion(&self);
     /// Passes a cancel request to all instances.
     fn forward_cancel(&self, pid: i32, secret: CancelSecret);
-    /// The goal is reached when snapshots here see every commit that was acknowledged before the call. A standby has
-    /// no way to ask.
+    /// Asks the writer for its latest commit. The returned condition is met once snapshots here see every commit that
+    /// was acknowledged before the call. Returns `None` on a standby, which cannot make this request.
     fn ask_writer(&self) -> Option<Goal>;
     /// Pauses or resumes replay.
     fn pause_replay(&self, is_wanted: bool);
-    /// Blocks. Returns whether the goal is reached.
+    /// Blocks until the condition is met or the timeout expires. Returns whether it was met.
     fn wait(&self, goal: Goal, patience: Duration) -> bool;
 }
 
 impl Session {
-    /// Whether this is a reader. The session learns of a promotion with its next message.
+    /// Whether this instance is a reader. After a promotion, the value changes when the session receives its next
+    /// message.
     pub(crate) fn in_recovery(&self) -> bool {
         self.settings.bool(Parameter::InHotStandby)
     }
@@ -196,7 +198,7 @@ impl Session {
         if self.in_recovery() { Err(refusal()) } else { Ok(()) }
     }
 
-    /// Refuses on a reader what a read-only transaction on the writer may do.
+    /// On a reader, rejects the utility statements that are only allowed in a read-only transaction on the writer.
     pub(crate) fn check_utility_in_recovery(&self, utility: &UtilityStatement) -> PgResult<()> {
         use UtilityStatement as U;
         match utility {
@@ -211,7 +213,8 @@ impl Session {
         }
     }
 
-    /// Fails if the transaction is to write, and is on a reader or has read as SERIALIZABLE READ ONLY.
+    /// Fails if the transaction is being made read-write, but runs on a reader or has already read data as SERIALIZABLE
+    /// READ ONLY.
     pub(crate) fn check_access_mode(&self, read_only: bool) -> PgResult<()> {
         if !read_only && self.txn.get().is_some_and(|txn| txn.is_bound_to_read_only()) {
             return Err(redoubt_statement::settings::too_late_for_read_write());
@@ -225,7 +228,7 @@ impl Session {
         Ok(())
     }
 
-    /// Returns whether the goal was reached within the limit.
+    /// Waits interruptibly for a condition. Returns whether it was met within `limit`.
     pub(crate) fn wait_for_goal(&self, goal: Goal, limit: Duration) -> PgResult<bool> {
         let begun = Instant::now();
         let look = |patience| match (self.instance.cluster(), goal) {
@@ -247,7 +250,7 @@ impl Session {
         })
     }
 
-    /// WAIT FOR LSN. A timeout of 0 is none.
+    /// Executes WAIT FOR LSN. A timeout of 0 means no timeout.
     pub(crate) fn wait_for_lsn(&self, text: &str, timeout_ms: u32) -> PgResult<()> {
         self.tx().ensure_transaction()?;
         let lsn = io::input(types::PG_LSN, -1, text, &StatementScope::current(self.tx())?.env())?;
@@ -259,7 +262,8 @@ impl Session {
         Err(PgError::new(code::QUERY_CANCELED, format!("timed out while waiting for LSN {text}")))
     }
 
-    /// `redoubt.read_consistency = session`: before a transaction on a reader, waits for all commits acknowledged so far.
+    /// Implements `redoubt.read_consistency = session`: before a transaction on a reader, waits until all commits
+    /// acknowledged so far are visible.
     pub(crate) fn catch_up(&self) -> PgResult<()> {
         let is_wanted = |_: &_| &*self.settings.text(Parameter::ReadConsistency) == "session";
         let Some(cluster) = self.instance.cluster().filter(is_wanted) else { return Ok(()) };
@@ -276,7 +280,8 @@ impl Session {
         ))
     }
 
-    /// `synchronous_commit = remote_apply`. The commit stands, however the wait ends.
+    /// Implements `synchronous_commit = remote_apply`: waits until all readers have applied the commit. The transaction
+    /// stays committed even if the wait is canceled.
     pub(crate) fn wait_for_readers(&self, commit: Lsn) {
         if self.instance.cluster().is_none() {
             return;

@@ -1,4 +1,4 @@
-//! A thread that brings the column cache up to date while no session works.
+//! A background thread that refreshes the column cache while no session is active.
 
 use crate::autovacuum::USER;
 use crate::instance::Instance;
@@ -11,14 +11,14 @@ use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::sync::Arc;
 
 impl Instance {
-    /// Starts the thread. It wakes as often as autovacuum, whose work changes blocks too.
+    /// Starts the refresh thread. It wakes as often as autovacuum, which also modifies blocks.
     ///
     /// # Errors
-    /// When there can be no thread.
+    /// Fails if the thread cannot be spawned.
     pub fn start_renewing_columns(self: &Arc<Self>) -> std::io::Result<()> {
         self.after_each_nap("column-cache", |instance| {
             for table in tables_in_use().into_iter().filter(|_| instance.is_idle()) {
-                // Whoever needs its lock or its database may end it.
+                // A session that needs the table's lock or the database may cancel the refresh, which is not a failure.
                 let is_failure =
                     |error: &PgError| ![code::ADMIN_SHUTDOWN, code::QUERY_CANCELED].contains(&error.code());
                 if let Some(error) = renew_table(instance, table).err().filter(is_failure) {
@@ -28,7 +28,8 @@ impl Instance {
         })
     }
 
-    /// A session that waits for a lock is active too, so the renewal gets out of its way.
+    /// Whether only background workers are active. A session that waits for a lock counts as active, so the refresh
+    /// yields to it.
     fn is_idle(&self) -> bool {
         self.running_activities().iter().all(|(_, seen)| seen.automatic)
     }
@@ -46,7 +47,7 @@ fn renew_table(instance: &Arc<Instance>, TableId { database, relation }: TableId
             return Ok(());
         }
         let scope = StatementScope::current(tx)?;
-        // Only its own session reads a temporary table.
+        // A temporary table can only be read by its own session.
         let Some(table) = scope.catalog().relation_by_oid(relation)?.filter(|table| table.persistence != 't')
         else {
             return Ok(());

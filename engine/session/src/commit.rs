@@ -1,7 +1,8 @@
-//! Commits, and what must be durable before a client hears of them.
+//! Transaction commit, and the LSN that must be durable before a client is told of a commit.
 //!
-//! Every transaction of a session commits in [`Session::end_transaction`], which raises the session's [`Hold`]. The
-//! front end reads the hold each time it writes, so the code that makes an answer knows nothing of durability.
+//! Every transaction of a session commits in [`Session::end_transaction`], which advances the session's
+//! [`DurabilityBarrier`]. The front end checks the barrier before each write to the client, so the code that builds
+//! responses need not consider durability.
 
 use crate::session::Session;
 use redoubt_commands::ddl;
@@ -14,36 +15,39 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-/// How long all commits are synchronous after a statement had to wait for another session's asynchronous one.
+/// How long all commits are made synchronous after a statement has had to wait for another session's asynchronous
+/// commit.
 const SYNCHRONOUS_FOR_US: i64 = 1_000_000;
-/// After so many commits of temporary tables the log is sent.
+/// The log is flushed after this many commits that only changed temporary tables.
 const TEMPORARY_COMMITS_TOGETHER: u8 = 64;
 
-/// How far the log must be durable before a session's output may leave.
+/// The LSN up to which the log must be durable before a session's output may be sent.
 pub struct Hold(Arc<Backend>);
 
 impl Hold {
-    /// Covers the session's own commits and those of others that it has observed.
+    /// Returns the LSN that covers the session's own commits and the commits of other sessions that it has observed.
     #[inline]
     pub fn position(&self) -> Lsn {
         self.0.acknowledged().max(self.0.observed())
     }
 
-    /// Leaves out the commits that had no bearing on how many rows were changed.
+    /// Returns the LSN that command tags must wait for. It excludes the commits that did not affect the number of rows
+    /// changed.
     #[inline]
     pub fn position_of_tags(&self) -> Lsn {
         self.0.acknowledged().max(self.0.revealed())
     }
 
-    /// Whether the session may have rows locked, so that others wait as long as it does.
+    /// Whether the session may hold row locks, in which case delaying it also delays other sessions.
     #[inline]
     pub fn is_urgent(&self) -> bool {
         self.0.top_xid().is_some()
     }
 }
 
-/// Commits under `synchronous_commit = off`. A statement that begins after one was answered must see it, and snapshots
-/// see only what is durable, so the statement waits. On a busy server it is cheaper that the committers wait.
+/// Tracks commits made under `synchronous_commit = off`. A statement that starts after such a commit was acknowledged
+/// must see it, but snapshots only see durable commits, so the statement has to wait. On a busy server it is cheaper to
+/// make the committers wait instead.
 #[derive(Default)]
 pub(crate) struct AsynchronousCommits {
     last: AtomicU64,
@@ -57,13 +61,13 @@ impl AsynchronousCommits {
 }
 
 impl crate::Instance {
-    /// The last commit that was answered without waiting for it to be durable.
+    /// Returns the LSN of the last commit that was acknowledged without waiting for durability.
     pub fn last_asynchronous_commit(&self) -> Lsn {
         Lsn::new(self.asynchronous_commits.last.load(Ordering::Acquire))
     }
 }
 
-/// The values of `synchronous_commit` that differ here.
+/// The values of `synchronous_commit` that behave differently in Redoubt.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SynchronousCommit {
     Off,
@@ -72,16 +76,16 @@ enum SynchronousCommit {
 }
 
 impl Session {
-    /// What the front end waits for before each write to the client.
+    /// Returns the barrier that the front end waits for before each write to the client.
     pub fn hold(&self) -> Hold {
         Hold(self.facts.backend.clone())
     }
 
-    /// Commits the transaction, if one runs. Returns the commit's place in the log.
+    /// Commits the current transaction, if there is one, and returns the commit's LSN.
     pub(crate) fn commit(&mut self) -> PgResult<Option<Lsn>> {
         self.portals.clear();
         if self.txn.get().is_none() {
-            // A SET needs no transaction; a later failure must not take it back.
+            // A SET can run without a transaction. Commit it, so that a later failure does not roll it back.
             self.end_settings_level(u32::from(self.block.state() != State::Idle), true);
             return Ok(None);
         }
@@ -93,7 +97,7 @@ impl Session {
         committed.map(Some)
     }
 
-    /// Commits the transaction, and leaves it there, ended.
+    /// Commits the transaction, but leaves the ended transaction in `self.txn`.
     pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
         let ready = self.finish_deferred_work().and_then(|()| {
             let has_actions = !self.state.temporary.on_commit.borrow().is_empty();
@@ -119,7 +123,7 @@ impl Session {
         let _freeing = frees_space.then(redoubt_buffer::FreeingSpace::begin);
         let pending = self.catalog.begin_commit();
         let changed_catalogs = pending.is_some();
-        // After deferred triggers, which may set it, and before SET LOCAL ends.
+        // Read the setting after deferred triggers, which may change it, and before SET LOCAL values are reverted.
         let synchronous = self.synchronous_commit(changed_catalogs);
         let has_written = self.facts.backend.top_xid().is_some();
         if let Some(sequence) =
@@ -127,7 +131,7 @@ impl Session {
         {
             let _commits_go_on_waiting = self.instance.logged_ahead.add(self.txns().space(), sequence);
         }
-        // Notifications arrive in the order of their commits.
+        // Notifications must be delivered in commit order.
         let instance = self.has_notified().then(|| self.instance.clone());
         let order = instance.as_ref().map(|instance| instance.notifications.lock_commit_order());
         let admitted = if order.is_some() { self.instance.check_accepts_notifications() } else { Ok(()) };
@@ -171,14 +175,16 @@ impl Session {
         }
     }
 
-    /// A query or a rollback waits only for a moment, because it must end also while the log stands still.
+    /// Applies write throttling at the end of a transaction. After a read-only transaction or a rollback the wait is
+    /// brief, because these must finish even while the log is stalled.
     #[inline]
     pub(crate) fn throttle_after_transaction(&self, has_committed_writes: bool) {
         let gives_up = || !has_committed_writes || self.facts.backend.interrupts().is_pending();
         self.txns().space().pool().throttle_after_transaction(gives_up);
     }
 
-    /// Nobody waits for such commits, but the row versions that they leave behind are pruned only once they are durable.
+    /// Counts a commit of temporary tables, and periodically flushes the log. No session waits for such commits, but
+    /// their dead row versions can only be pruned once they are durable.
     fn count_temporary_commit(&self) {
         let unsent = (self.unsent_temporary_commits.get() + 1) % TEMPORARY_COMMITS_TOGETHER;
         self.unsent_temporary_commits.set(unsent);
@@ -187,7 +193,7 @@ impl Session {
         }
     }
 
-    /// Makes the next snapshot include every commit that has been answered.
+    /// Ensures that the next snapshot includes every commit that has been acknowledged to a client.
     pub(crate) fn observe_asynchronous_commits(&self) {
         let commits = &self.instance.asynchronous_commits;
         let last = self.instance.last_asynchronous_commit();
@@ -198,7 +204,8 @@ impl Session {
         }
     }
 
-    /// A change of a cached catalog is always synchronous: logins and background workers must see it too.
+    /// Returns the effective `synchronous_commit` mode. A commit that changes a cached catalog is always synchronous,
+    /// because logins and background workers must see it too.
     fn synchronous_commit(&self, changes_catalogs: bool) -> SynchronousCommit {
         let suspended_until_us = &self.instance.asynchronous_commits.suspended_until_us;
         let is_suspended = || self.facts.statement_timestamp_us < suspended_until_us.load(Ordering::Relaxed);

@@ -1,5 +1,5 @@
-//! What the files of the server's configuration say now: `pg_hba_file_rules` and `pg_file_settings`. Whoever runs the
-//! server knows how to read them.
+//! The current contents of the server's configuration files, for `pg_hba_file_rules` and `pg_file_settings`. The
+//! program that hosts the instance supplies the parser.
 
 use crate::functions::{SetFamily, all_rows, columns, declared_rows, record, row, session_sets};
 use crate::session::Session;
@@ -11,12 +11,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Where a line of `pg_hba.conf` or `pg_ident.conf` stands.
+/// The location of a line of `pg_hba.conf` or `pg_ident.conf`.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// Its file, unless that is the main one.
+    /// The path of the included file, or `None` for the main file.
     pub included: Option<PathBuf>,
-    /// From 1.
+    /// The 1-based line number.
     pub line: i32,
 }
 
@@ -30,52 +30,52 @@ impl fmt::Display for Place {
 /// One rule of `pg_hba.conf`.
 #[derive(Clone, Debug, Default)]
 pub struct AccessRule {
-    /// `local`, `host` and so on.
+    /// The connection type: `local`, `host` and so on.
     pub kind: &'static str,
-    /// For which databases.
+    /// The databases that the rule applies to.
     pub databases: Vec<String>,
-    /// For which users.
+    /// The users that the rule applies to.
     pub users: Vec<String>,
-    /// From where; none for a local rule.
+    /// The client address, or `None` for a local rule.
     pub address: Option<String>,
-    /// Which part of the address counts.
+    /// The network mask of the client address.
     pub netmask: Option<String>,
-    /// How to authenticate.
+    /// The authentication method.
     pub method: &'static str,
-    /// The words after it.
+    /// The options that follow the method.
     pub options: Vec<String>,
 }
 
 /// One assignment of `postgresql.conf`.
 #[derive(Clone, Debug)]
 pub struct FileSetting {
-    /// Its line, from 1.
+    /// The 1-based line number.
     pub line: i32,
-    /// The parameter.
+    /// The parameter name.
     pub name: String,
     /// The value.
     pub value: String,
-    /// Why it cannot be taken.
+    /// Why the setting cannot be applied, if it cannot.
     pub error: Option<String>,
 }
 
-/// A line that cannot be read, and why.
+/// A line that cannot be parsed.
 #[derive(Clone, Debug)]
 pub struct Unreadable {
-    /// Its line, from 1.
+    /// The 1-based line number.
     pub line: i32,
-    /// What is wrong with it.
+    /// The error message.
     pub error: String,
 }
 
-/// The files, line by line.
+/// The parsed lines of the configuration files.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigurationFiles {
     /// Settings in order, each with its file's path.
     pub settings: Vec<(String, Result<FileSetting, Unreadable>)>,
-    /// Who may connect, in order.
+    /// The rules of `pg_hba.conf`, in order.
     pub rules: Vec<(Place, Result<AccessRule, String>)>,
-    /// `pg_ident.conf`: the line, then map, outside name and role.
+    /// The entries of `pg_ident.conf`: the location, then the map name, system user name and role.
     pub mappings: Vec<(Place, Result<[String; 3], String>)>,
 }
 
@@ -148,7 +148,7 @@ fn mappings(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows>
     declared_rows(env, context, rows.collect())
 }
 
-/// Of several settings of one parameter the last counts.
+/// Returns the rows of `pg_file_settings`. If a parameter is set more than once, the last entry is applied.
 fn settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&[
         ("sourcefile", types::TEXT),

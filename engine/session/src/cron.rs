@@ -1,4 +1,4 @@
-//! `pg_cron`: a thread on the writer that starts jobs when they are due. All that it must remember is in tables
+//! `pg_cron`: a thread on the writer that starts jobs when they are due. All of its persistent state is in tables
 //! (`docs/decisions/0053-scheduled-jobs.md`).
 
 pub(crate) mod functions;
@@ -19,14 +19,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tables::Job;
 
-/// As deep as sessions' stacks are.
+/// The stack size of scheduler and job threads, the same as that of sessions.
 const STACK_BYTES: usize = 16 << 20;
-/// How often the clock, the configuration and changing transactions are looked at. No table is read for that.
+/// How often the scheduler checks the clock, the configuration, and transactions that have changed jobs. This check
+/// reads no tables.
 const TICK_US: i64 = 200_000;
 /// How long to wait after the tables could not be read or written.
 const RETRY_US: i64 = 5_000_000;
 
-/// What the scheduler, its jobs and sessions share.
+/// State shared by the scheduler, its jobs and sessions.
 #[derive(Default)]
 pub(crate) struct Scheduler {
     state: Mutex<State>,
@@ -38,14 +39,14 @@ struct State {
     /// When to read the tables next.
     next_us: Option<i64>,
     not_before_us: i64,
-    /// The clock at the last tick.
+    /// The wall-clock time at the last tick.
     clock_us: i64,
     is_reading: bool,
-    /// Whether this writer has read the tables since its start, and since the clock last leapt ahead.
+    /// Whether this writer has read the tables since it started, and since the clock last jumped forward.
     has_read: bool,
     /// Transactions that have changed `cron.job` and are not known to have ended.
     changers: BTreeSet<Xid>,
-    /// Jobs, with the process ids of their sessions.
+    /// The running jobs, with the process IDs of their sessions.
     running: BTreeMap<i64, Option<i32>>,
     seen_reloads: u32,
 }
@@ -55,7 +56,7 @@ impl State {
         self.next_us = self.next_us.into_iter().chain(at_us).min();
     }
 
-    /// What was worked out before a jump of the clock does not hold after it.
+    /// Detects a jump of the wall clock, which invalidates the due times computed before it.
     fn watch_clock(&mut self, now_us: i64) {
         let passed_us = now_us - std::mem::replace(&mut self.clock_us, now_us);
         if !(0..CronSchedule::CLOCK_CORRECTION_US).contains(&passed_us) {
@@ -70,10 +71,10 @@ impl State {
 }
 
 impl Instance {
-    /// Starts the scheduler, if `shared_preload_libraries` names it. Only a writer has one.
+    /// Starts the scheduler if `shared_preload_libraries` includes `pg_cron`. Only a writer has a scheduler.
     ///
     /// # Errors
-    /// When there can be no thread.
+    /// Fails if the thread cannot be spawned.
     pub fn start_cron(self: &Arc<Self>) -> std::io::Result<()> {
         if !self.settings().preloads("pg_cron") {
             return Ok(());
@@ -90,7 +91,8 @@ impl Instance {
         std::thread::Builder::new().name("cron".into()).stack_size(STACK_BYTES).spawn(body).map(drop)
     }
 
-    /// When a job needs this instance next. It is in the past while one runs, and while that is not known.
+    /// Returns the next time at which a job needs this instance. Returns a time in the past while a job is running or
+    /// the next time is unknown.
     pub fn next_job_us(&self) -> Option<i64> {
         let state = self.cron.state.lock();
         let is_idle = !state.is_reading && state.changers.is_empty() && state.running.is_empty();
@@ -127,7 +129,8 @@ impl Instance {
         }
     }
 
-    /// Returns when the next of the others is due. A job that ends has this called again.
+    /// Starts the jobs that are due, and returns when the next remaining job is due. It is called again whenever a job
+    /// ends.
     fn launch_due_jobs(self: &Arc<Self>, running: &BTreeMap<i64, Option<i32>>) -> PgResult<Option<i64>> {
         let settings = self.settings();
         let launches = settings.bool(Parameter::CronLaunchActiveJobs);
@@ -191,7 +194,8 @@ impl Instance {
     }
 }
 
-/// A panic is in the log already, and must not stop jobs for good.
+/// Converts a panic into an error. The panic has already been logged, and must not stop the scheduling of jobs
+/// permanently.
 fn without_panic<T>(work: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(PgError::internal("an invariant was broken")))
 }

@@ -1,8 +1,8 @@
-//! Cursors: DECLARE, FETCH, MOVE and CLOSE, and the protocol's named portals of queries.
+//! Cursors: DECLARE, FETCH, MOVE and CLOSE, and the protocol's named portals for queries.
 //!
-//! Executions run forward only. A cursor that may go back either keeps its rows (SCROLL, and WITH HOLD
-//! after its transaction), or is run again from the start under its own snapshot, where PostgreSQL would
-//! run its plan backward: the rows and their order are the same then.
+//! The executor only runs forward. A scrollable cursor either stores its rows (SCROLL, and WITH HOLD after its
+//! transaction), or is re-executed from the start under its own snapshot. Re-execution is used where PostgreSQL would
+//! run the plan backward, and gives the same rows in the same order.
 
 pub(crate) mod current_of;
 mod declaration;
@@ -32,51 +32,53 @@ use redoubt_txn::Snapshot;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// How a cursor goes back.
+/// How a cursor scrolls backward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scroll {
-    /// It does not.
+    /// The cursor cannot scroll backward.
     Never,
-    /// By running again from the start.
+    /// The query is re-executed from the start.
     Again,
-    /// Over rows that are kept.
+    /// The rows are stored and read back.
     Kept,
 }
 
 /// A declared cursor.
 pub(crate) struct Cursor {
     query: CursorQuery,
-    /// Its columns in text format.
+    /// The cursor's columns, in text format.
     text_columns: Arc<[OutputColumn]>,
     params: Vec<Datum>,
-    /// The text of the message that declared it.
+    /// The query string that declared the cursor.
     pub(crate) text: Arc<str>,
     declared_us: i64,
     binary: bool,
     pub(crate) columns: Arc<[OutputColumn]>,
     scroll: Scroll,
     hold: bool,
-    /// An error has ended a FETCH: what has been read and what not is lost.
+    /// Whether a FETCH has failed, after which the cursor's position is unknown.
     failed: bool,
-    /// How many savepoints there were when it was declared: rolling one of them back takes it along.
+    /// The savepoint depth at which the cursor was declared. Rolling back to one of those savepoints closes the cursor.
     level: usize,
-    /// What it sees; nothing once all rows are kept.
+    /// The cursor's snapshot, or `None` once all of its rows are stored.
     snapshot: Option<Snapshot>,
-    /// A query is started when the cursor is opened, and a change at the first fetch.
+    /// The running statement. A query starts when the cursor is opened, and a data-modifying statement at the first
+    /// fetch.
     statement: Option<RunningStatement>,
-    /// The tables of a change that has not been started, as they were when the cursor was opened.
+    /// For a data-modifying statement that has not started yet: the definitions of its tables when the cursor was
+    /// opened.
     definitions: Option<TableDefinitions>,
-    /// Rows that the statement has delivered.
+    /// The number of rows that the statement has returned.
     delivered: u64,
     rows: KeptRows,
-    /// The row that it stands on, from 1; 0 before the first, one more than there are after the last.
+    /// The current row number, starting at 1. It is 0 before the first row, and the row count plus one after the last.
     at: u64,
-    /// How many rows there are, once that is known.
+    /// The total number of rows, once it is known.
     count: Option<u64>,
 }
 
 impl Session {
-    /// DECLARE.
+    /// Executes DECLARE.
     pub(crate) fn declare_cursor(
         &self,
         declare: &DeclareCursor,
@@ -176,7 +178,8 @@ impl Session {
         })
     }
 
-    /// Does something with a cursor, which is nobody else's meanwhile.
+    /// Runs `f` on a cursor, which is removed from the session's table during the call. An error marks the cursor as
+    /// failed.
     fn with_cursor<T>(&self, name: &str, f: impl FnOnce(&mut Cursor) -> PgResult<T>) -> PgResult<T> {
         let found = self.cursors.borrow_mut().remove(name);
         let mut cursor = found.ok_or_else(|| no_cursor(name))?;
@@ -189,12 +192,13 @@ impl Session {
         result
     }
 
-    /// Returns a cursor that was taken out to run. If its functions have opened another of its name, that one is closed.
+    /// Puts back a cursor that was removed while it ran. If functions in its query have opened another cursor of the
+    /// same name, that one is closed.
     fn put_back(&self, name: String, cursor: Cursor) {
         self.cursors.borrow_mut().insert(name, cursor).into_iter().for_each(Cursor::close);
     }
 
-    /// FETCH and MOVE; gives the command tag.
+    /// Executes FETCH or MOVE, and returns the command tag.
     pub(crate) fn fetch_cursor(&self, fetch: &Fetch, client: &mut dyn Client) -> PgResult<String> {
         let name = fetch.cursor.as_str();
         self.tx().ensure_transaction()?;
@@ -223,7 +227,8 @@ impl Session {
         cursor.go(self, direction, &mut |row, env| client.data_row(columns, row, env))
     }
 
-    /// Bind of a query to a name. `columns` have the formats that Execute sends.
+    /// Handles Bind of a query to a named portal, which becomes a cursor. `columns` have the formats in which Execute
+    /// sends rows.
     pub(crate) fn bind_cursor(
         &self,
         name: &str,
@@ -240,7 +245,7 @@ impl Session {
         Ok(())
     }
 
-    /// Execute of a cursor: sends up to `limit` rows and says how many.
+    /// Handles Execute on a cursor: sends up to `limit` rows and returns how many were sent.
     pub(crate) fn execute_cursor(&self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<u64> {
         let direction = FetchDirection::Forward(limit.try_into().unwrap_or(i64::MAX));
         self.with_cursor(name, |cursor| {
@@ -260,21 +265,21 @@ impl Session {
             .map(|cursor| cursor.text_columns.clone())
     }
 
-    /// CLOSE; without a name, of all.
+    /// Executes CLOSE, or CLOSE ALL if `name` is `None`.
     pub(crate) fn close_cursor(&self, name: Option<&str>) -> PgResult<()> {
         let Some(name) = name else {
             self.portals.clear();
             self.close_cursors(|_| true);
             return Ok(());
         };
-        // A routine's cursor variable may be empty, but it never means the unnamed portal.
+        // A routine's cursor variable may hold an empty name, but that never refers to the unnamed portal.
         if name.is_empty() {
             return self.cursors.borrow_mut().remove(name).map(Cursor::close).ok_or_else(|| no_cursor(name));
         }
         if self.close_portal(name) { Ok(()) } else { Err(no_cursor(name)) }
     }
 
-    /// Closes the portal or cursor of a name, and says whether there was one.
+    /// Closes the portal or cursor with this name, and returns whether it existed.
     pub(crate) fn close_portal(&self, name: &str) -> bool {
         self.failed_portals.borrow_mut().retain(|failed| failed != name);
         self.portals.close(name) || self.cursors.borrow_mut().remove(name).map(Cursor::close).is_some()
@@ -299,7 +304,7 @@ impl Session {
         self.cursors.borrow().values().any(|cursor| cursor.hold && cursor.snapshot.is_some())
     }
 
-    /// Before a commit: cursors WITH HOLD read what they have not read yet, the others are closed.
+    /// Prepares the cursors for commit: WITH HOLD cursors store their remaining rows, and all others are closed.
     pub(crate) fn keep_held_cursors(&self) -> PgResult<()> {
         if self.cursors.borrow().is_empty() {
             return Ok(());
@@ -309,17 +314,19 @@ impl Session {
         for cursor in cursors.values_mut().filter(|cursor| cursor.snapshot.is_some()) {
             result = result.and_then(|()| cursor.keep_all(self));
         }
-        // Their queries' functions may have opened others. If one failed, the rollback closes this transaction's.
+        // Close any cursors that functions in these queries have opened. If a query failed, the rollback closes this
+        // transaction's cursors.
         self.cursors.replace(cursors).into_values().for_each(Cursor::close);
         result
     }
 
-    /// The transaction, or its part above this many savepoints, is undone: so are its cursors.
+    /// Closes the cursors declared at savepoint depth `above` or deeper, when that part of the transaction is rolled
+    /// back.
     pub(crate) fn drop_cursors(&self, above: usize) {
         self.close_cursors(|cursor| cursor.snapshot.is_some() && cursor.level >= above);
     }
 
-    /// Savepoints are released down to this many: their cursors belong to the one below.
+    /// Reassigns the cursors of released savepoints to the enclosing level, `savepoints`.
     pub(crate) fn release_cursors(&self, savepoints: usize) {
         for cursor in self.cursors.borrow_mut().values_mut() {
             cursor.level = cursor.level.min(savepoints);
@@ -340,7 +347,7 @@ fn forward_only() -> PgError {
         .hint("Declare it with SCROLL option to enable backward scan.")
 }
 
-/// Delivers kept rows, the last first, and says how many.
+/// Sends a range of stored rows to `sink` in reverse order, and returns how many were sent.
 fn pass_backward(
     session: &Session,
     kept: &mut KeptRows,
@@ -356,22 +363,24 @@ fn pass_backward(
 }
 
 impl Cursor {
-    /// The plan that it is running.
+    /// Returns the plan that the cursor is running.
     fn plan(&self) -> Option<&Arc<Plan>> {
         self.statement.as_ref().map(RunningStatement::plan)
     }
 
-    /// Ends its statement. A change has been completed by the first fetch, or was never started.
+    /// Closes the cursor's statement. A data-modifying statement has either been completed by the first fetch or never
+    /// started.
     fn close(self) {
         self.statement.into_iter().for_each(RunningStatement::close);
     }
 
-    /// The columns of a FETCH. BINARY counts in the simple protocol; in the extended one the FETCH's Bind decides.
+    /// Returns the columns for a FETCH. BINARY applies in the simple protocol; in the extended protocol, the FETCH's
+    /// Bind message sets the formats.
     fn fetched_columns(&self, session: &Session) -> &Arc<[OutputColumn]> {
         if self.binary && session.portal_formats.is_none() { &self.columns } else { &self.text_columns }
     }
 
-    /// Moves, delivering the rows passed to FETCH's rules; says how many.
+    /// Moves the cursor in a FETCH direction and sends the selected rows to `sink`. Returns the number of rows.
     fn go(&mut self, session: &Session, direction: FetchDirection, sink: Sink<'_>) -> PgResult<u64> {
         use FetchDirection as D;
         self.run_change(session)?;
@@ -399,14 +408,15 @@ impl Cursor {
         if self.scroll == Scroll::Never { Err(forward_only()) } else { Ok(()) }
     }
 
-    /// To where so many rows had been delivered; to the start, if the plan does not keep them.
+    /// Rewinds the statement to the point where `delivered` rows had been returned, or to the start if the plan does
+    /// not store its rows.
     fn go_back(&mut self, delivered: u64) {
         if let Some(statement) = &mut self.statement {
             self.delivered = statement.go_back(delivered, &self.params);
         }
     }
 
-    /// The row that it stands on, again.
+    /// Fetches the current row again.
     fn same(&mut self, session: &Session, sink: Sink<'_>) -> PgResult<u64> {
         if self.at == 0 || self.count.is_some_and(|count| self.at > count) {
             return Ok(0);
@@ -422,7 +432,7 @@ impl Cursor {
         Ok(passed)
     }
 
-    /// Goes back without reading anything, and says how many rows it has passed.
+    /// Moves backward without reading any rows, and returns the number of rows skipped.
     fn step_back(&mut self, count: u64) -> PgResult<u64> {
         self.check_backward()?;
         let passed = count.min(self.at.saturating_sub(1));
@@ -444,7 +454,7 @@ impl Cursor {
         pass_backward(session, &mut KeptRows::of(read.store), 1..=count, sink).map(|_| high - low + 1)
     }
 
-    /// Goes to one row, which is delivered if there is one.
+    /// Moves to the given row, and sends it to `sink` if it exists.
     fn to(&mut self, session: &Session, row: u64, sink: Sink<'_>) -> PgResult<u64> {
         if row <= self.at && self.at > 0 {
             self.check_backward()?;
@@ -469,7 +479,7 @@ impl Cursor {
         self.count.ok_or_else(|| PgError::internal("a cursor has an end"))
     }
 
-    /// Delivers the rows from `first` to `last`, as far as there are any, and says how many.
+    /// Sends those of the rows from `first` to `last` that exist to `sink`, and returns how many were sent.
     fn pass(&mut self, session: &Session, first: u64, last: u64, sink: Sink<'_>) -> PgResult<u64> {
         self.run_utility(session)?;
         let scope = match &self.snapshot {
@@ -499,7 +509,7 @@ impl Cursor {
         Ok(passed)
     }
 
-    /// Delivers the statement's next rows in one run of it, and says how many.
+    /// Sends the statement's next rows to `sink` in a single executor run, and returns how many were sent.
     fn stream(
         &mut self,
         scope: &StatementScope<'_>,
@@ -516,7 +526,7 @@ impl Cursor {
         Ok(rows)
     }
 
-    /// Runs the statement until it has delivered a row; false at the end.
+    /// Runs the statement until it has returned row number `row`. Returns false if it ends first.
     fn step_to(&mut self, scope: &StatementScope<'_>, row: u64) -> PgResult<bool> {
         let Some(statement) = &mut self.statement else { return Ok(false) };
         let work = (self.scroll == Scroll::Kept).then(|| scope.tx.work());
@@ -533,16 +543,16 @@ impl Cursor {
         Ok(true)
     }
 
-    /// Reads all rows that may be asked for later, so that the transaction is needed no more.
+    /// Reads and stores all rows that may be fetched later, so that the cursor no longer needs its transaction.
     fn keep_all(&mut self, session: &Session) -> PgResult<()> {
         if self.failed {
-            // It has no statement left, and no FETCH will ask for its rows.
+            // A failed cursor has no statement left, and its rows will never be fetched.
             self.snapshot = None;
             return Ok(());
         }
         match self.scroll {
             Scroll::Kept => {}
-            // A utility statement has no `statement`, and keeps all its rows when it runs.
+            // A utility statement has no `statement`, and stores all of its rows when it runs.
             Scroll::Never if self.statement.is_none() => {}
             Scroll::Never => self.rows = KeptRows::after(self.delivered),
             Scroll::Again => self.go_back(0),

@@ -1,22 +1,22 @@
-//! Tells the server of errors that mean that stored data are damaged.
+//! Reports errors that indicate corrupted stored data to the server.
 //!
-//! Those are the errors of [`PgError::damaged_data`] and [`PgError::damaged_index`]. Pages that storage cannot deliver are
-//! noticed where they are read.
+//! These are the errors created by [`PgError::data_corrupted`] and [`PgError::index_corrupted`]. Pages that storage
+//! cannot deliver are detected where they are read.
 
 use redoubt_error::PgError;
 use std::sync::OnceLock;
 
-/// Gets the error, and the database if that is known.
+/// A callback that receives the error, and the database name if it is known.
 pub type Observer = fn(&PgError, Option<&str>);
 
 static OBSERVER: OnceLock<Observer> = OnceLock::new();
 
-/// Sets the process's observer. Later calls change nothing.
+/// Sets the process-wide observer. Later calls have no effect.
 pub fn observe(observer: Observer) {
     OBSERVER.get_or_init(|| observer);
 }
 
-/// For an error that has ended a statement or a background task.
+/// Passes an error that ended a statement or a background task to the observer, if it indicates corruption.
 pub(crate) fn note(error: &PgError, database: Option<&str>) {
     if error.fields().is_damage
         && let Some(observer) = OBSERVER.get()

@@ -1,4 +1,4 @@
-//! Utility statements between their event triggers.
+//! Runs utility statements, firing event triggers before and after them.
 
 use crate::session::Session;
 use crate::utility::defines_nothing;
@@ -9,10 +9,10 @@ use redoubt_statement::client::Client;
 use redoubt_statement::run::Bound;
 
 impl Session {
-    /// Fires the database's login triggers for a new client, in a transaction of their own.
+    /// Fires the database's login triggers for a new client, in a separate transaction.
     ///
     /// # Errors
-    /// Those of the triggers. The client must be turned away then.
+    /// Fails if a trigger fails. The connection must then be rejected.
     pub fn fire_login_triggers(&mut self) -> PgResult<()> {
         if !self.may_have_login_triggers {
             return Ok(());
@@ -26,7 +26,7 @@ impl Session {
         result.map(drop)
     }
 
-    /// Runs a utility statement inside the transaction that is open.
+    /// Runs a utility statement inside the current transaction.
     pub(crate) fn run_bound_utility(
         &self,
         utility: &UtilityStatement,
@@ -49,7 +49,7 @@ impl Session {
         Watch::end(watch, self.tx(), utility, result)
     }
 
-    /// Runs one that commits on its way.
+    /// Runs a utility statement that commits internally, with its event triggers.
     pub(crate) fn run_in_steps(
         &mut self,
         utility: &UtilityStatement,
@@ -61,7 +61,8 @@ impl Session {
     }
 }
 
-/// What a statement does to the session that its later statements would meet, in the words of the refusal.
+/// For a statement that changes session state visible to later statements, returns its description for the error raised
+/// in a security-restricted operation.
 fn lasting_action(utility: &UtilityStatement) -> Option<&'static str> {
     Some(match utility {
         UtilityStatement::Prepare { .. } => "execute PREPARE",
@@ -74,7 +75,7 @@ fn lasting_action(utility: &UtilityStatement) -> Option<&'static str> {
     })
 }
 
-/// Whether a statement is one that has to work on a full disk.
+/// Whether the statement frees space, and so must work on a full disk.
 fn frees_space(utility: &UtilityStatement) -> bool {
     use UtilityStatement::{Drop, DropDatabase, DropOwned, Truncate};
     matches!(utility, Drop(_) | DropDatabase { .. } | DropOwned { .. } | Truncate { .. })

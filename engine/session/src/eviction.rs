@@ -1,7 +1,7 @@
-//! Dropping what a session can rebuild, when memory is short (decision 89).
+//! Evicts the caches that a session can rebuild, when memory is short (decision 89).
 //!
-//! An evicted prepared statement keeps its text and what its client was told of it, and shares those with other sessions. Its next
-//! use parses, analyzes and plans it again.
+//! An evicted prepared statement keeps its text and the description sent to its client, and shares those with other
+//! sessions. Its next use parses, analyzes and plans it again.
 
 use crate::extended::Prepared;
 use crate::session::Session;
@@ -18,13 +18,13 @@ use std::sync::{Arc, OnceLock};
 static TEXTS: Interner<str> = Interner::empty();
 static COLUMNS: Interner<[OutputColumn]> = Interner::empty();
 
-/// The syntax tree of a prepared statement that is planned.
+/// The syntax tree of a plannable (non-utility) prepared statement.
 pub(crate) struct SyntaxTree {
-    /// Empty after an eviction.
+    /// The tree. Empty after an eviction.
     tree: OnceLock<DmlStatement>,
-    /// SELECT, VALUES or TABLE.
+    /// Whether the statement is SELECT, VALUES or TABLE.
     pub(crate) is_query: bool,
-    /// Whether parsing the statement's text gives this tree.
+    /// Whether the tree can be rebuilt by parsing the statement's text.
     is_evictable: bool,
 }
 
@@ -35,7 +35,8 @@ impl SyntaxTree {
 }
 
 impl Session {
-    /// Evicts the session's caches if the server has asked for that. No statement may be running; a transaction may be open.
+    /// Evicts the session's caches if the server has requested it. No statement may be running, but a transaction may
+    /// be open.
     #[inline]
     pub fn evict_caches_if_asked(&mut self) {
         self.registration.lifeline.memory().evict_if_asked(|| {
@@ -56,7 +57,7 @@ impl Session {
 }
 
 impl Prepared {
-    /// The syntax tree of a statement that is planned.
+    /// Returns the syntax tree of a plannable statement, parsing the text again if it was evicted.
     pub(crate) fn syntax_tree(&self) -> PgResult<&DmlStatement> {
         let dml = self.dml.as_ref().expect("only planned statements are asked");
         if let Some(tree) = dml.tree.get() {
@@ -68,7 +69,7 @@ impl Prepared {
         Ok(dml.tree.get_or_init(|| tree))
     }
 
-    /// Brings back the plan that was evicted, unless it would be out of date by now.
+    /// Rebuilds the evicted plan, unless it would be out of date by now.
     #[cold]
     pub(crate) fn rebuild_plan(&self, scope: &StatementScope<'_>) -> PgResult<()> {
         self.has_evicted_plan.store(false, Ordering::Relaxed);
@@ -83,7 +84,7 @@ impl Prepared {
         Ok(())
     }
 
-    /// Drops all that can be rebuilt.
+    /// Drops everything that can be rebuilt.
     pub(crate) fn evict(&mut self) {
         if let Some(cached) = self.planned.get_mut().take_if(|cached| cached.is_evictable()) {
             *self.evicted_plan.get_mut() = Some(cached.evict());
@@ -100,7 +101,8 @@ impl Prepared {
     }
 }
 
-/// Parses a prepared statement's text, and finds the statement at `range`. With `from_sql` it is a part of a PREPARE.
+/// Parses a prepared statement's text, and returns the statement at `range`. If `from_sql` is set, the statement is
+/// nested in a PREPARE.
 pub(crate) fn find_statement(
     text: &str,
     range: Option<&Range<usize>>,

@@ -17,19 +17,20 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_version::Leniency;
 
 impl Session {
-    /// Execute: up to `limit` rows of a portal, all if it is 0.
+    /// Handles an Execute message: sends up to `limit` rows of a portal, or all rows if `limit` is 0.
     ///
     /// # Errors
-    /// As [`Session::parse`].
+    /// Same as [`Session::parse`].
     pub fn execute(&mut self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
         self.execute_portal(name, limit, false, client)
     }
 
-    /// Execute of the unnamed portal, which has arrived together with its Bind and so begins no new statement.
+    /// Handles an Execute of the unnamed portal that arrived together with its Bind, and so does not start a new
+    /// statement.
     ///
     /// # Errors
-    /// As [`Session::parse`].
+    /// Same as [`Session::parse`].
     pub fn execute_just_bound(&mut self, limit: u64, client: &mut dyn Client) -> PgResult<()> {
         self.observe_asynchronous_commits();
         self.execute_portal("", limit, true, client)
@@ -68,7 +69,8 @@ impl Session {
         });
         self.stop_statement_timer();
         if let Some(mut portal) = portal {
-            // A failed transaction block refuses a portal without running it.
+            // In an already failed transaction block the portal is rejected without being run, so it is not marked as
+            // failed.
             if result.is_err() && !had_failed {
                 portal.fail();
             }
@@ -197,8 +199,8 @@ impl Session {
         Ok(())
     }
 
-    /// The scope of a portal's first Execute, if other statements have come since its Bind. A query keeps its snapshot,
-    /// unless they have changed its tables.
+    /// Returns the scope for a portal's first Execute when other statements have run since its Bind. A query keeps its
+    /// snapshot, unless those statements have altered its tables.
     #[cold]
     fn scope_after_other_statements(
         &self,
@@ -222,7 +224,7 @@ impl Session {
                 portal.close();
                 portal.planned = new;
                 if portal.planned.as_ref().is_some_and(|planned| !changes_rows(&planned.plan)) {
-                    // A rollback of the DDL would take the new plan's indexes from under the suspended query.
+                    // A rollback of the DDL would drop indexes that the suspended query's new plan is still using.
                     portal.level = self.block.depth();
                 }
                 StatementScope::current(tx)
@@ -260,7 +262,8 @@ impl Session {
     }
 }
 
-/// A statement that returns no rows runs only once. One that does returns none after its end.
+/// Whether a portal can be executed. A statement that returns no rows runs only once. A statement that returns rows can
+/// be executed again after it has finished, and then returns none.
 fn may_run(portal: &Portal) -> bool {
     match portal.state {
         PortalState::Bound | PortalState::Suspended => true,

@@ -1,4 +1,4 @@
-//! EXPLAIN: a statement's plan, and with ANALYZE what running it took.
+//! EXPLAIN: shows a statement's plan and, with ANALYZE, its run-time statistics.
 
 use crate::session::Session;
 use redoubt_analyze::Params;
@@ -23,7 +23,7 @@ use redoubt_version::Behavior;
 
 use std::time::Instant;
 
-/// EXPLAIN's options, checked.
+/// The validated options of EXPLAIN.
 struct Options {
     shown: ExplainOptions,
     analyze: bool,
@@ -34,7 +34,7 @@ struct Options {
 }
 
 impl Session {
-    /// EXPLAIN. The client has been told the columns.
+    /// Executes EXPLAIN. The row description has already been sent to the client.
     pub(crate) fn explain(
         &self,
         statement: &Explain,
@@ -62,10 +62,11 @@ impl Session {
         let memory = options.memory.then(|| PlanningMemory::of(&planned.plan));
         let planning_ms = milliseconds(started);
         let planning = redoubt_exec::shown_usage(Usage::so_far() - used);
-        // Filling a new relation audits its own plan.
+        // CREATE TABLE AS audits its own plan when it fills the new relation.
         let is_audited = creates.is_none() || !options.analyze;
         let _audit = is_audited.then(|| self.tx().audit_plan(&planned.plan, None, bound)).transpose()?;
-        // A new relation is filled by another plan, and a generic plan has no values.
+        // Skipped for CREATE TABLE AS, which executes a different plan, and for a generic plan, which has no parameter
+        // values.
         let mut removed = Vec::new();
         if is_audited && !options.generic {
             let scope = StatementScope::current(self.tx())?;
@@ -99,7 +100,7 @@ impl Session {
             query_text: None,
             query_id: self.explained_query_id(&statement.statement, text).filter(|_| options.shown.verbose),
         };
-        // All formats are text already.
+        // Every output format is already rendered as text.
         let columns = [OutputColumn { type_oid: types::TEXT, ..columns(statement)[0].clone() }];
         for line in explain(&planned.plan, &options.shown, &report, &context)? {
             client.data_row(&columns, &[Datum::text(line)], &env)?;
@@ -107,7 +108,7 @@ impl Session {
         Ok(())
     }
 
-    /// The plan of what is explained, and the values of its parameters.
+    /// Returns the plan of the explained statement, and the values of its parameters.
     fn explained_plan(
         &self,
         statement: &StatementKind,
@@ -137,7 +138,7 @@ impl Session {
                 .as_dml()
                 .ok_or_else(|| PgError::internal("a statement is either planned or a utility"))?,
         };
-        // This plan takes the locks and asks for the privileges.
+        // Planning this version acquires the locks and checks the privileges.
         let planned = self.tx().plan(&dml, &params)?;
         if generic || bound.values.is_empty() {
             return Ok((planned, Vec::new()));
@@ -145,7 +146,7 @@ impl Session {
         Ok((self.plan_with_values(&dml, bound)?, bound.values.to_vec()))
     }
 
-    /// Makes the relation. `planned` becomes the plan that has filled it.
+    /// Executes and measures CREATE TABLE AS. `planned` is replaced by the plan that filled the relation.
     fn measure_creation(
         &self,
         create: &CreateTableAs,
@@ -159,7 +160,7 @@ impl Session {
         })?;
         self.tx().txn().advance_command()?;
         let (plan, measured) = explained.measured.unwrap_or_else(|| {
-            // WITH NO DATA has run nothing.
+            // With WITH NO DATA, no plan was executed.
             let mut unused = self.tx().start_measured(&planned.plan, &params, Owner::Inner, timing);
             let measured = unused.measurements();
             unused.abort();
@@ -169,7 +170,7 @@ impl Session {
         Ok(Measurements { execution_ms: milliseconds(started), ..measured })
     }
 
-    /// Runs the plan and throws its rows away.
+    /// Executes and measures the plan, discarding its rows.
     fn measure(&self, planned: &Planned, params: &[Datum], options: &mut Options) -> PgResult<Measurements> {
         let scope = StatementScope::current(self.tx())?;
         let mut statement =
@@ -186,7 +187,7 @@ impl Session {
                 {
                     write(value, column.type_oid, &env, &mut bytes)?;
                 }
-                // A DataRow has the number of its values, and the length of each.
+                // A DataRow message also contains the number of values and the length of each.
                 output.bytes += (2 + 4 * planned.columns.len() + bytes.len()) as u64;
                 output.spent_ms += started.map_or(0.0, milliseconds);
                 used += Usage::so_far() - before;
@@ -202,12 +203,12 @@ impl Session {
     }
 }
 
-/// Whether the statement that is explained is run.
+/// Whether EXPLAIN executes the statement (ANALYZE).
 pub(crate) fn runs(statement: &Explain) -> bool {
     options(&statement.options).is_ok_and(|options| options.analyze)
 }
 
-/// Whether the parameters in it are its own, and take no values.
+/// Whether GENERIC_PLAN is set, so that the parameters belong to the explained statement and take no values.
 pub(crate) fn is_generic(statement: &Explain) -> bool {
     options(&statement.options).is_ok_and(|options| options.generic)
 }
@@ -216,7 +217,7 @@ fn milliseconds(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1000.0
 }
 
-/// The one column of the answer.
+/// Returns the single result column of EXPLAIN.
 pub(crate) fn columns(statement: &Explain) -> [OutputColumn; 1] {
     let type_oid = match options(&statement.options).map(|options| options.shown.format) {
         Ok(ExplainFormat::Json) => types::JSON,

@@ -22,38 +22,40 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 /// A prepared statement.
 pub(crate) struct Prepared {
     pub(crate) text: Arc<str>,
-    /// Where in the text the statement is; `None` for an empty text.
+    /// The statement's byte range in `text`, or `None` for an empty query.
     pub(crate) range: Option<Range<usize>>,
-    /// The statement, if it is not planned.
+    /// The statement, if it is a utility statement.
     pub(crate) utility: Option<Box<Statement>>,
-    /// The statement, if it is planned.
+    /// The statement, if it is plannable.
     pub(crate) dml: Option<SyntaxTree>,
-    /// Types that the client declared; 0 leaves one to be found out.
+    /// The parameter types that the client declared. 0 means that the type is to be inferred.
     pub(crate) declared: Vec<Oid>,
-    /// The plan, and when it is good.
+    /// The cached plan, with the conditions under which it stays valid.
     pub(crate) planned: parking_lot::Mutex<Option<Box<CachedPlan>>>,
     pub(crate) evicted_plan: parking_lot::Mutex<Option<EvictedPlan>>,
-    /// Saves each Bind that lock.
+    /// Whether `evicted_plan` is set. It lets Bind skip taking that lock.
     pub(crate) has_evicted_plan: AtomicBool,
-    /// What Describe tells: fixed when the statement is prepared.
+    /// The parameter types and result columns that Describe reports. They are fixed when the statement is prepared.
     pub(crate) param_types: Arc<[Oid]>,
     pub(crate) columns: Arc<[OutputColumn]>,
-    /// The same in the formats that a Bind has asked for last.
+    /// The result columns in the formats requested by the latest Bind.
     pub(crate) formatted: parking_lot::Mutex<Option<Arc<[OutputColumn]>>>,
-    /// When it was prepared, microseconds since 2000-01-01 UTC.
+    /// When the statement was prepared, in microseconds since 2000-01-01 UTC.
     pub(crate) prepared_us: i64,
-    /// None for the unnamed statement, which is parsed anew for each run as a rule.
+    /// The cached result of analysis. `None` for the unnamed statement, which is usually parsed again for each
+    /// execution.
     pub(crate) analysis: Option<KeptAnalysis>,
-    /// By PREPARE, not by a Parse message.
+    /// Whether the statement was created by PREPARE rather than by a Parse message.
     pub(crate) from_sql: bool,
-    /// How often its kept plan has been used.
+    /// How many times the cached generic plan has been used.
     pub(crate) generic_plans: AtomicU64,
-    /// How often it has been planned for its values.
+    /// How many times a custom plan has been made for specific parameter values.
     pub(crate) custom_plans: AtomicU64,
 }
 
 impl Prepared {
-    /// A statement that has not been described or planned yet. `is_in_text`: whether parsing `text` gives it again.
+    /// Creates a statement that has not been described or planned yet. `is_in_text` is whether parsing `text`
+    /// reproduces it.
     pub(crate) fn new(name: &str, text: &str, statement: Option<Statement>, is_in_text: bool) -> Prepared {
         let dml = statement.as_ref().and_then(|statement| statement.kind.as_dml());
         Prepared {
@@ -86,7 +88,7 @@ impl Prepared {
         }
     }
 
-    /// Whether the client was told of these columns.
+    /// Whether `columns` match the result columns that were described to the client.
     pub(crate) fn has_columns(&self, columns: &[OutputColumn]) -> bool {
         columns.len() == self.columns.len()
             && columns.iter().zip(&*self.columns).all(|(now, told)| {
@@ -95,14 +97,14 @@ impl Prepared {
     }
 }
 
-/// The values of a Bind's parameters, as the client has sent them.
+/// The parameter values of a Bind message, as sent by the client.
 pub type BindValues<'a, 'v> = &'a mut dyn ExactSizeIterator<Item = Option<&'v [u8]>>;
 
 impl Session {
-    /// Parse: prepares a statement under a name; the unnamed one is replaced.
+    /// Handles a Parse message: prepares a statement under a name. The unnamed statement is replaced.
     ///
     /// # Errors
-    /// After any error the client has been told, and the connection skips to Sync.
+    /// Any error returned has already been sent to the client, and the connection must skip to Sync.
     pub fn parse(&mut self, name: &str, text: &str, types: &[Oid], client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
         let text = &*match self.standard_text(text) {
@@ -142,7 +144,7 @@ impl Session {
         self.keep_prepared(name, text, statement, types, false)?;
         if name.is_empty() && !has_notices && !self.tx().uses_hint_table() {
             let prepared = self.find_prepared(name)?;
-            // Without a plan, nothing would tell when the parameters' types are out of date.
+            // Without a plan, there is no way to detect that the parameter types are out of date.
             if prepared.dml.is_some() || prepared.param_types.is_empty() {
                 self.unnamed.borrow_mut().insert(text.to_string(), prepared);
             }
@@ -150,8 +152,9 @@ impl Session {
         Ok(())
     }
 
-    /// Makes the unnamed statement what it was when the same text came last. Drivers that do not name their statements
-    /// send each time the text. `false` if that will not do: the types are others, or the plan is no longer good.
+    /// Reuses the unnamed statement that was last prepared from the same text. Drivers that do not name their
+    /// statements send the text every time. Returns `false` if it cannot be reused, because the types differ or the
+    /// plan is no longer valid.
     fn prepare_as_before(&self, text: &str, types: &[Oid]) -> PgResult<bool> {
         let known = self.unnamed.borrow_mut().get_mut(text).cloned();
         let Some(known) = known.filter(|known| known.declared == types) else { return Ok(false) };
@@ -160,7 +163,7 @@ impl Session {
             self.tx().ensure_transaction()?;
             let is_good = match &*known.planned.lock() {
                 Some(cached) if cached.planned.dated_us.is_some() => false,
-                // Bind locks the partitions that its values choose.
+                // Bind locks the partitions that its parameter values select.
                 Some(cached) if cached.planned.reads_many_partitions() => {
                     cached.is_good(&StatementScope::current(self.tx())?)
                 }
@@ -175,10 +178,10 @@ impl Session {
         Ok(true)
     }
 
-    /// Prepares a statement under a name.
+    /// Prepares a statement and stores it under a name.
     ///
     /// # Errors
-    /// `42P05` when there is one of this name, and what is wrong with the statement.
+    /// Fails with `42P05` if the name is already in use, or if the statement is invalid.
     pub(crate) fn keep_prepared(
         &self,
         name: &str,
@@ -191,7 +194,7 @@ impl Session {
             let message = format!("prepared statement \"{name}\" already exists");
             return Err(PgError::new(code::DUPLICATE_PSTATEMENT, message));
         }
-        // A routine's PREPARE may come with another text than the one that was parsed.
+        // For a PREPARE inside a routine, `text` may differ from the text that was parsed.
         let is_in_text = self.state.call_depth.get() == 0;
         let mut prepared = Prepared {
             declared: types.to_vec(),
@@ -209,7 +212,7 @@ impl Session {
                         prepared.planned = parking_lot::Mutex::new(cached.map(Box::new));
                         (planned.param_types, planned.columns)
                     }
-                    // These are errors of running it.
+                    // These errors belong at execution time, not at prepare time.
                     Err(error)
                         if [
                             code::INSUFFICIENT_PRIVILEGE,
@@ -235,11 +238,11 @@ impl Session {
         Ok(())
     }
 
-    /// The plan to run a statement by: the one made before, if the catalogs are as they were then. The types of
-    /// its parameters stay what the client was told.
+    /// Returns the statement's cached plan if the catalogs have not changed since it was made, and otherwise replans.
+    /// The parameter types stay as they were described to the client.
     ///
     /// # Errors
-    /// `0A000` when its columns are no longer those that the client was told.
+    /// Fails with `0A000` if the result columns differ from those described to the client.
     pub(crate) fn planned_again<'s>(
         &'s self,
         scope: &mut StatementScope<'s>,
@@ -250,7 +253,7 @@ impl Session {
         {
             return Ok(cached.planned.clone());
         }
-        // When the text is parsed again, its parameters may get other types.
+        // When the text is parsed again, its parameters may get different types.
         self.unnamed.borrow_mut().forget(&prepared.text);
         let params = Params::fixed(prepared.param_types.to_vec());
         let (planned, cached) = self.tx().plan_to_keep(|| self.plan_prepared(prepared, &params, &[]))?;
@@ -259,14 +262,14 @@ impl Session {
         Ok(planned)
     }
 
-    /// Tells a simple query's client the columns of the rows to follow; gives them as the client wants them
-    /// sent. In the extended protocol Describe has told them, and Bind has said in which formats.
+    /// Sends a RowDescription in the simple protocol, and returns the columns in the formats in which rows must be
+    /// sent. In the extended protocol, Describe has already sent the description and Bind has set the formats.
     pub(crate) fn announce(
         &self,
         columns: &Arc<[OutputColumn]>,
         client: &mut dyn Client,
     ) -> PgResult<Arc<[OutputColumn]>> {
-        // The portal's formats are not for the statements of a routine that it calls.
+        // The portal's formats do not apply to the statements of a routine that it calls.
         match self.portal_formats.as_ref().filter(|_| self.state.call_depth.get() == 0) {
             Some(formats) => with_formats(columns, formats),
             None => {
@@ -276,10 +279,10 @@ impl Session {
         }
     }
 
-    /// Bind: gives a statement its parameters, as a portal.
+    /// Handles a Bind message: creates a portal from a statement and parameter values.
     ///
     /// # Errors
-    /// As [`Session::parse`].
+    /// Same as [`Session::parse`].
     pub fn bind(
         &mut self,
         portal: &str,
@@ -291,7 +294,7 @@ impl Session {
     ) -> PgResult<()> {
         let known = self.prepared.get_mut().get(statement).cloned();
         let text = known.as_ref().map_or("", |prepared| &prepared.text);
-        // The transaction may begin here, and its time with it.
+        // The transaction may begin here, so update the timestamp.
         self.begin_message();
         self.report_running(text);
         let result = self.start_statement_timer().and_then(|()| {
@@ -365,10 +368,10 @@ impl Session {
         Ok(())
     }
 
-    /// Describe of a statement.
+    /// Handles a Describe message for a prepared statement.
     ///
     /// # Errors
-    /// As [`Session::parse`].
+    /// Same as [`Session::parse`].
     pub fn describe_statement(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
         let described = self.find_prepared(name).and_then(|prepared| {
             let columns = self.columns_of(&prepared)?;
@@ -383,10 +386,10 @@ impl Session {
         self.settle_extended(described, "", client)
     }
 
-    /// Describe of a portal.
+    /// Handles a Describe message for a portal.
     ///
     /// # Errors
-    /// As [`Session::parse`].
+    /// Same as [`Session::parse`].
     pub fn describe_portal(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
         let utility = match self.portals.get(name) {
             Some(portal) if portal.planned.is_some() => {
@@ -408,10 +411,10 @@ impl Session {
         self.settle_extended(described, "", client)
     }
 
-    /// Close of a statement or portal; one that does not exist is no error.
+    /// Handles a Close message for a statement or portal. Closing one that does not exist is not an error.
     ///
     /// # Errors
-    /// None.
+    /// Never fails.
     pub fn close(&mut self, statement: bool, name: &str, client: &mut dyn Client) -> PgResult<()> {
         if statement {
             self.prepared.borrow_mut().remove(name);
@@ -422,10 +425,10 @@ impl Session {
         Ok(())
     }
 
-    /// Sync: the end of a batch, and of its transaction outside a block.
+    /// Handles a Sync message: ends the batch and, outside a transaction block, its transaction.
     ///
     /// # Errors
-    /// Fatal ones only.
+    /// Returns only fatal errors.
     pub fn sync(&mut self, client: &mut dyn Client) -> PgResult<()> {
         self.stop_statement_timer();
         let result = self.finish_implicit();
@@ -434,7 +437,7 @@ impl Session {
         settled
     }
 
-    /// As [`Session::settle`], but an error comes back, so that the connection skips to Sync.
+    /// Like [`Session::finish_command`], but also returns the error, so that the connection skips to Sync.
     #[inline]
     pub(crate) fn settle_extended(
         &mut self,
@@ -455,7 +458,7 @@ impl Session {
         self.prepared.borrow().get(name).cloned().ok_or_else(|| crate::prepared::missing(name))
     }
 
-    /// Whether a failed block's end is all that is left.
+    /// Whether the transaction block has failed, so that only statements that end it are accepted.
     pub fn is_failed(&self) -> bool {
         self.block.state() == State::Failed
     }

@@ -1,5 +1,5 @@
-//! The protocol's FunctionCall message, by which libpq and JDBC reach large objects. The call is planned as a query, so
-//! privileges and strictness are as in any other.
+//! The protocol's FunctionCall message, which libpq and JDBC use to access large objects. The call is planned as a
+//! query, so privileges and strictness work as in any other query.
 
 use crate::portal::{pick, read_format};
 use crate::session::Session;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// A FunctionCall message.
 pub struct FunctionCall<'a> {
-    /// The function.
+    /// The OID of the function to call.
     pub function: Oid,
     /// Format codes of the arguments: none, one for all, or one each.
     pub formats: Vec<i16>,
@@ -25,10 +25,10 @@ pub struct FunctionCall<'a> {
 }
 
 impl Session {
-    /// Calls a function and gives its result, which may be NULL; nothing if the client was told of an error.
+    /// Calls a function and returns its result, which may be NULL. Returns `None` if an error was sent to the client.
     ///
     /// # Errors
-    /// Only those that end the connection.
+    /// Returns only errors that end the connection.
     pub fn function_call(
         &mut self,
         call: &FunctionCall<'_>,

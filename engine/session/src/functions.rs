@@ -1,6 +1,6 @@
-//! Functions that need the session: who and where one is, settings, names of types.
+//! Built-in functions that need the session: the current user and database, settings, type names.
 //!
-//! They are registered by C symbol like all built-ins, and reach their session through
+//! Like all built-ins they are registered by C symbol. They reach their session through
 //! [`Env::as_any`](redoubt_functions::Env::as_any).
 
 use redoubt_error::{PgError, PgResult};
@@ -51,7 +51,7 @@ mod xml_mapping;
 pub(crate) use activity::{check_may_signal, may_see};
 pub(crate) use replication::record;
 
-/// Turns functions of the session into entries of the table of built-ins.
+/// Wraps session functions as entries of the table of built-ins.
 macro_rules! session_functions {
     ($($symbol:literal: $function:expr;)*) => {
         &[$((
@@ -65,7 +65,7 @@ macro_rules! session_functions {
 }
 pub(crate) use session_functions;
 
-/// As [`session_functions`], for set-returning ones.
+/// Like [`session_functions`], for set-returning functions.
 macro_rules! session_sets {
     ($($symbol:literal: $function:expr;)*) => {
         &[$((
@@ -79,17 +79,17 @@ macro_rules! session_sets {
 }
 pub(crate) use session_sets;
 
-/// One family's functions.
+/// A table of related scalar functions, each with its C symbol.
 pub(crate) type Family = &'static [(&'static str, ScalarFn)];
-/// One family's set-returning functions.
+/// A table of related set-returning functions, each with its C symbol.
 pub(crate) type SetFamily = &'static [(&'static str, SrfFn)];
 
-/// The columns of a set-returning function's rows.
+/// Builds the tuple descriptor of a set-returning function's rows.
 pub(crate) fn columns(names_and_types: &[(&str, Oid)]) -> TupleDesc {
     TupleDesc::new(names_and_types.iter().map(|(name, oid)| Attribute::new(*name, *oid)).collect::<Vec<_>>())
 }
 
-/// One row of a set-returning function.
+/// Builds one row of a set-returning function.
 pub(crate) fn row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
     assert_eq!(desc.len(), fields.len(), "a row has a value for each column");
     Datum::Record(Arc::new(RecordValue {
@@ -99,7 +99,8 @@ pub(crate) fn row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
     }))
 }
 
-/// Cuts records that have the columns of all versions down to those that `pg_proc` declares for the called function.
+/// Projects records that have the columns of all PostgreSQL versions onto the output columns that `pg_proc` declares
+/// for the called function.
 pub(crate) fn declared_rows(
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
@@ -120,22 +121,22 @@ pub(crate) fn declared_rows(
     })))
 }
 
-/// [`declared_rows`] for one record.
+/// Like [`project_declared_rows`], for one record.
 pub(crate) fn declared(env: &StatementEnv<'_>, context: &CallContext<'_>, record: Datum) -> PgResult<Datum> {
     declared_rows(env, context, vec![record])?.next().unwrap_or(Ok(Datum::Null))
 }
 
-/// Rows that are all there.
+/// Returns an iterator over rows that have already been computed.
 pub(crate) fn all_rows(rows: Vec<Datum>) -> Rows {
     Box::new(rows.into_iter().map(Ok))
 }
 
-/// A text, or NULL.
+/// Converts an optional string to a text value or NULL.
 fn text_or_null(text: Option<impl Into<Arc<str>>>) -> Datum {
     text.map_or(Datum::Null, Datum::text)
 }
 
-/// Every family of the session's functions.
+/// All tables of scalar session functions.
 static FAMILIES: &[Family] = &[
     SESSION_FUNCTIONS,
     activity::BUILTINS,
@@ -220,12 +221,12 @@ static BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =
 static SETS_BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
     LazyLock::new(|| SET_FAMILIES.iter().copied().flatten().copied().collect());
 
-/// A built-in function of any crate, by C symbol.
+/// Looks up a built-in function of any crate by its C symbol.
 pub(crate) fn find(source: &str) -> Option<ScalarFn> {
     BY_NAME.get(source).copied().or_else(|| builtin(source))
 }
 
-/// A built-in set-returning function of any crate, by C symbol.
+/// Looks up a built-in set-returning function of any crate by its C symbol.
 pub(crate) fn find_set(source: &str) -> Option<SrfFn> {
     SETS_BY_NAME.get(source).copied().or_else(|| set_returning(source))
 }

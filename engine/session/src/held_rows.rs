@@ -1,4 +1,5 @@
-//! Execute with a row limit, of a utility statement: it runs to its end at once, and its portal holds the rows.
+//! Handles Execute with a row limit for a utility statement. The statement runs to completion immediately, and its
+//! portal buffers the rows.
 
 use crate::session::Session;
 use redoubt_error::PgResult;
@@ -10,7 +11,7 @@ use redoubt_statement::scope::StatementScope;
 pub(crate) struct HeldRows {
     columns: Vec<OutputColumn>,
     rows: TupleStore,
-    /// How many of them have been sent.
+    /// The number of rows already sent.
     sent: usize,
     tag: String,
 }
@@ -20,7 +21,7 @@ impl HeldRows {
         Self { rows: captured.take_rows(), columns: captured.columns, sent: 0, tag }
     }
 
-    /// Sends up to `limit` rows. A count in the command tag is of this call's rows alone.
+    /// Sends up to `limit` rows. A count in the command tag covers only the rows of this call.
     pub(crate) fn send(
         &mut self,
         session: &mut Session,

@@ -1,4 +1,4 @@
-//! The history of active sessions: a sample of each, once a second, and the plans that they were seen to run.
+//! Active session history: a sample of every active session once a second, and the plans that they were running.
 
 pub(crate) mod calls;
 mod latencies;
@@ -35,22 +35,22 @@ pub(crate) const SETS: SetFamily = session_sets! {
 
 #[derive(Default)]
 pub(crate) struct History {
-    /// Oldest first.
+    /// The samples, oldest first.
     samples: VecDeque<Sample>,
-    /// Each text once, with the number of its samples.
+    /// The text of each statement, with the number of samples that refer to it.
     texts: FxHashMap<Statement, (Arc<str>, usize)>,
-    /// Least recently seen first.
+    /// The sampled plans, least recently seen first.
     plans: VecDeque<(Statement, Arc<Plan>)>,
 }
 
-/// What is counted as one statement.
+/// The key under which executions are counted as the same statement.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Statement {
-    /// Where it runs.
+    /// The database in which the statement runs.
     pub database: Oid,
-    /// The role that has logged in.
+    /// The login role.
     pub user: Oid,
-    /// Its query id.
+    /// The query ID.
     pub id: i64,
 }
 
@@ -85,16 +85,17 @@ impl History {
 }
 
 impl Instance {
-    /// Takes samples for as long as the instance lives. Statements are counted only for an observer.
+    /// Starts the sampler thread, which runs as long as the instance exists. Statement calls are only counted if there
+    /// is an observer.
     ///
     /// # Errors
-    /// When there can be no thread.
+    /// Fails if the thread cannot be spawned.
     pub fn start_sampling(self: &Arc<Self>, mut observer: Option<Observer>) -> std::io::Result<()> {
         self.calls.is_on.store(observer.is_some(), Ordering::Relaxed);
         let instance = Arc::downgrade(self);
         let body = move || {
             while instance.upgrade().map(|instance| instance.sample(observer.as_mut())).is_some() {
-                // In the middle of the clock's next second, so that each has one sample.
+                // Wake in the middle of the next wall-clock second, so that each second gets exactly one sample.
                 let rest_us = INTERVAL_US * 3 / 2 - timestamp::now_us().rem_euclid(INTERVAL_US);
                 let due = Instant::now() + Duration::from_micros(rest_us.cast_unsigned());
                 while let Some(rest) = due.checked_duration_since(Instant::now()) {
@@ -102,7 +103,7 @@ impl Instance {
                 }
             }
         };
-        // It may be the last to hold a deep plan.
+        // The thread needs a large stack, because it may drop the last reference to a deeply nested plan.
         std::thread::Builder::new().name("redoubt-sampler".into()).stack_size(16 << 20).spawn(body).map(drop)
     }
 
@@ -111,7 +112,7 @@ impl Instance {
         let (all, now_us) =
             (if most > 0 { self.running_activities() } else { Vec::new() }, timestamp::now_us());
         let (mut history, mut observation) = (self.history.lock(), Observation::default());
-        // Thousands of sessions may wait in the same few statements.
+        // Normalize each text only once, because thousands of sessions may be waiting in the same few statements.
         let mut normalized = FxHashMap::default();
         for (pid, seen) in &all {
             let (id, text) = normalized.entry(seen.statement()).or_insert_with(|| {
@@ -128,7 +129,7 @@ impl Instance {
         drop(history);
         let Some(observe) = observer else { return };
         self.calls.is_on.store(most > 0, Ordering::Relaxed);
-        // Taking the totals publishes each session's calls.
+        // Collecting the totals also publishes each session's call counts.
         let mut totals = self.totals();
         observation.commits = std::mem::take(&mut totals.unobserved_commits);
         observation.latencies = std::mem::take(&mut totals.unobserved_latencies);
@@ -177,7 +178,8 @@ fn samples(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult
     })))
 }
 
-/// The plan is printed, not made again: planning another role's text would run its functions as the reader.
+/// `redoubt_sampled_plan`. It prints the stored plan rather than replanning, because planning another role's text would
+/// run that role's functions with the caller's privileges.
 fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let wanted = Statement { database: env.facts.database, user: args[0].as_oid()?, id: args[1].as_int8()? };
     let found =
@@ -188,7 +190,7 @@ fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> 
     Ok(all_rows(plan_lines(env, &plan)?.into_iter().map(Datum::text).collect()))
 }
 
-/// As EXPLAIN prints them, but without constants.
+/// Returns a plan's lines as EXPLAIN prints them, with constants redacted.
 fn plan_lines(env: &StatementEnv<'_>, plan: &Plan) -> PgResult<Vec<String>> {
     let context = ExplainContext { catalog: env.catalog, env, path: &env.scope.path };
     let report = Report {

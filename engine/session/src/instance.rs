@@ -1,4 +1,4 @@
-//! What the sessions of one server share.
+//! The state shared by all sessions of one server.
 
 mod major_upgrade;
 mod migration;
@@ -31,24 +31,25 @@ use std::time::{Duration, Instant};
 mod member;
 pub(crate) mod statistics;
 
-/// Process ids stay below this. Linux's have at most seven digits, and monitors such as pganalyze's collector rely on that.
+/// The exclusive upper bound of process IDs. Linux PIDs have at most seven digits, and monitoring tools such as
+/// pganalyze's collector rely on that.
 const PROCESS_IDS: u32 = 10_000_000;
 
-/// The durable end of the log, waited for without blocking a thread.
+/// Access to the log's durable LSN, with asynchronous waits for it to advance.
 pub trait Durability: Send + Sync {
-    /// The durable end now.
+    /// Returns the current volume durable LSN (VDL).
     fn vdl(&self) -> Lsn;
-    /// Whether answers may leave now; if not, `wait` completes when they may.
+    /// Whether responses may be sent to clients now. If not, `wait` completes when they may.
     fn may_answer(&self) -> bool {
         true
     }
-    /// Has the log sent up to `lsn` now, where `wait` would let a group of commits gather.
+    /// Starts sending the log up to `lsn` immediately, whereas `wait` would delay it for group commit.
     fn hasten(&self, _lsn: Lsn) {}
-    /// Completes when the durable end has reached `lsn`, or fails when this writer is over.
+    /// Completes when the durable LSN reaches `lsn`. Fails if this instance stops being the writer.
     fn wait(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = PgResult<()>> + Send + '_>>;
 }
 
-/// One server: engine, catalogs, settings, sessions.
+/// One server's engine, catalogs, settings and sessions.
 pub struct Instance {
     /// The counters of `pg_stat_statements`, if it is loaded.
     pub(crate) statement_statistics: Option<redoubt_extensions::StatementStatistics>,
@@ -57,7 +58,7 @@ pub struct Instance {
     cluster: std::sync::OnceLock<Arc<dyn crate::cluster::Cluster>>,
     settings: RwLock<Arc<Settings>>,
     sessions: Mutex<FxHashMap<i32, Registered>>,
-    /// Some session has left the register.
+    /// Signaled when a session is removed from the registry.
     session_left: Condvar,
     on_session_left: OnceLock<Box<dyn Fn() + Send + Sync>>,
     next_process_id: AtomicU32,
@@ -75,31 +76,31 @@ pub struct Instance {
     pub(crate) history: Mutex<crate::history::History>,
     pub(crate) calls: crate::history::calls::Calls,
     totals: Mutex<statistics::Totals>,
-    /// Makes up the salts of users that there are not.
+    /// The key from which fake SCRAM salts are derived for users that do not exist.
     pub(crate) mock_key: [u8; 32],
-    /// How often the configuration has been read again: sessions that have seen fewer adopt it.
+    /// The number of configuration reloads. A session that has seen fewer applies the new settings.
     reloads: AtomicU32,
     reload: Mutex<Option<Reload>>,
     read_files: Mutex<Option<ReadFiles>>,
     pub(crate) archiving: OnceLock<Box<dyn Archiving>>,
     keep_settings: Mutex<Option<KeepSettings>>,
-    /// Parameters that the files have other values for than the running server.
+    /// The parameters whose values in the configuration files only take effect after a restart.
     pending_restart: Mutex<Vec<&'static str>>,
 }
 
-/// Makes a change of ALTER SYSTEM's durable.
+/// A callback that durably stores a change made by ALTER SYSTEM.
 type KeepSettings = Box<dyn Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync>;
 
-/// Reads the files of the configuration as they are now.
+/// A callback that reads the current contents of the configuration files.
 type ReadFiles = Box<dyn Fn() -> ConfigurationFiles + Send + Sync>;
 
-/// Reads the configuration again and puts it into effect; the server's log says how it went.
+/// A callback that reloads and applies the configuration, and reports the outcome in the server log.
 type Reload = Box<dyn Fn(&Instance) + Send + Sync>;
 
-/// What to call when a session is interrupted while it waits for its client, once there is something.
+/// The callback that wakes a session that is waiting for its client when it is interrupted. `None` until one is set.
 pub(crate) type SharedWaker = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
 
-/// A session as others see it.
+/// A session's entry in the registry, through which other sessions access it.
 struct Registered {
     is_worker: bool,
     secret: CancelSecret,
@@ -108,7 +109,7 @@ struct Registered {
     activity: SharedActivity,
 }
 
-/// A session's entry in the register of sessions, which goes when this is dropped.
+/// A session's own reference to its entry in the session registry. Dropping it removes the entry.
 pub(crate) struct Registration {
     instance: Arc<Instance>,
     pub process_id: i32,
@@ -126,12 +127,12 @@ impl Registration {
         }
     }
 
-    /// What to call when the session is interrupted while it waits for its client.
+    /// Sets the callback that wakes the session when it is interrupted while waiting for its client.
     pub(crate) fn set_waker(&self, wake: impl Fn() + Send + Sync + 'static) {
         *self.waker.lock() = Some(Box::new(wake));
     }
 
-    /// What interrupts the session from another thread, also while it waits for its client.
+    /// Returns a closure that interrupts the session from another thread, even while it waits for its client.
     pub(crate) fn interrupter(&self, interrupt: Interrupt) -> impl FnOnce() + Send + use<> {
         let (lifeline, waker) = (self.lifeline.clone(), self.waker.clone());
         move || {
@@ -152,7 +153,7 @@ impl Drop for Registration {
 }
 
 impl Instance {
-    /// A server over an open engine. `settings` are what new sessions start with.
+    /// Creates an instance on an open engine. New sessions start with `settings`.
     pub fn new(
         engine: Arc<Engine>,
         catalog: Arc<Catalog>,
@@ -206,30 +207,31 @@ impl Instance {
         self.settings.read().clone()
     }
 
-    /// What `pg_reload_conf` does.
+    /// Sets the callback that `pg_reload_conf` runs.
     pub fn on_reload(&self, reload: impl Fn(&Instance) + Send + Sync + 'static) {
         *self.reload.lock() = Some(Box::new(reload));
     }
 
-    /// Reads the configuration again, if there is one to read.
+    /// Reloads the configuration, if a reload callback is set.
     pub fn reload(&self) {
         if let Some(reload) = &*self.reload.lock() {
             reload(self);
         }
     }
 
-    /// How the files of the configuration are read for those who ask what is in them.
+    /// Sets the callback that reads the configuration files for `pg_file_settings` and similar views.
     pub fn on_files_asked(&self, read: impl Fn() -> ConfigurationFiles + Send + Sync + 'static) {
         *self.read_files.lock() = Some(Box::new(read));
     }
 
-    /// What the files of the configuration say now; a server without any has nothing in them.
+    /// Returns the current contents of the configuration files. The result is empty for a server without configuration
+    /// files.
     pub(crate) fn configuration_files(&self) -> ConfigurationFiles {
         self.read_files.lock().as_ref().map_or_else(ConfigurationFiles::default, |read| read())
     }
 
-    /// Puts settings read again into effect: for new sessions, and for the others before their next statement.
-    /// Gives the names of those that keep their values until the server starts again.
+    /// Applies reloaded settings, immediately for new sessions and before the next statement for existing ones. Returns
+    /// the names of the settings that only change at the next restart.
     pub fn adopt_settings(&self, new: &Settings) -> Vec<&'static str> {
         let mut settings = self.settings.write();
         let mut adopted = (**settings).clone();
@@ -242,8 +244,8 @@ impl Instance {
         refused
     }
 
-    /// Takes over parameters that otherwise wait for a restart, for a part of the server that starts only now. Sessions that
-    /// run already go on showing the old values.
+    /// Applies parameters that normally need a restart, for a server component that is only starting now. Existing
+    /// sessions keep showing the old values.
     pub fn adopt_start_settings(&self, new: &Settings, parameters: &[Parameter]) {
         let mut settings = self.settings.write();
         for parameter in parameters {
@@ -256,7 +258,7 @@ impl Instance {
         self.pending_restart.lock().contains(&parameter)
     }
 
-    /// Where ALTER SYSTEM's changes go; one at a time.
+    /// Sets the callback that stores the changes of ALTER SYSTEM. Calls to it are serialized.
     pub fn on_alter_system(
         &self,
         keep: impl Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync + 'static,
@@ -271,7 +273,7 @@ impl Instance {
         }
     }
 
-    /// How often the configuration has been read again.
+    /// Returns the number of configuration reloads so far.
     pub(crate) fn reloads(&self) -> u32 {
         self.reloads.load(Ordering::Acquire)
     }
@@ -284,14 +286,16 @@ impl Instance {
     /// Waits until the volume is durable up to `lsn`.
     ///
     /// # Errors
-    /// When this writer is fenced or failed; what was to be told is then in doubt.
+    /// Fails if this writer is fenced or has failed. The outcome that was to be reported to the client is then in
+    /// doubt.
     pub async fn wait_durable(&self, lsn: Lsn, session: &Lifeline) -> PgResult<()> {
         if self.may_answer_up_to(lsn) {
             return Ok(());
         }
         let _shown = session.wait_sign().show(crate::Wait::QuorumCommit);
         let began = Instant::now();
-        // A lone client's thread does storage's work here.
+        // With a single client, this thread does the storage client's work here, which must not be charged to the
+        // session.
         let mut durable = memory::uncharged(|| self.durability.wait(lsn));
         let result = poll_fn(|context| memory::uncharged(|| durable.as_mut().poll(context))).await;
         memory::uncharged(|| drop(durable));
@@ -303,28 +307,28 @@ impl Instance {
         result
     }
 
-    /// See [`Durability::hasten`].
+    /// See [`Durability::request_flush`].
     pub fn hasten(&self, lsn: Lsn) {
         memory::uncharged(|| self.durability.hasten(lsn));
     }
 
-    /// Whether [`Instance::wait_durable`] would return at once.
+    /// Whether [`Instance::wait_durable`] would return immediately.
     #[inline]
     pub fn may_answer_up_to(&self, lsn: Lsn) -> bool {
         self.durability.vdl() >= lsn && self.durability.may_answer()
     }
 
-    /// How many sessions wait for locks in queues that move.
+    /// Returns the number of sessions that are waiting in lock queues that are making progress.
     pub fn short_lock_waits(&self) -> usize {
         self.shared.engine.txns().locks().short_waits()
     }
 
-    /// The type and the name of what a session waits for, as in `pg_stat_activity`.
+    /// Returns the type and name of a session's wait event, as in `pg_stat_activity`.
     pub fn wait_event(&self, process_id: i32) -> Option<(&'static str, &'static str)> {
         self.activities().into_iter().find(|(pid, _)| *pid == process_id)?.1.wait
     }
 
-    /// How far the log is durable.
+    /// Returns the LSN up to which the log is durable.
     pub fn durable_end(&self) -> Lsn {
         self.durability.vdl()
     }
@@ -334,17 +338,19 @@ impl Instance {
         self.started_us
     }
 
-    /// Cancels the statement that a session runs, if the secret is the session's own.
+    /// Cancels a session's running statement, if `secret` matches the session's cancel key.
     pub fn cancel(&self, process_id: i32, secret: CancelSecret) {
         if !self.interrupt(process_id, Interrupt::Cancel, Some(secret))
             && let Some(cluster) = self.cluster()
         {
-            // At the reader address the request and its session may have gone to different instances.
+            // Behind the reader endpoint, the cancel request and its session may have been routed to different
+            // instances.
             cluster.forward_cancel(process_id, secret);
         }
     }
 
-    /// Raises an interrupt; says whether there is such a session (with this secret, if one is asked for).
+    /// Raises an interrupt in a session. Returns false if there is no such session, or if `secret` is given and does
+    /// not match.
     pub(crate) fn interrupt(
         &self,
         process_id: i32,
@@ -360,7 +366,7 @@ impl Instance {
         true
     }
 
-    /// Makes a session that waits for its client look at what there is for it.
+    /// Wakes a session that is waiting for its client, so that it checks for pending work.
     pub(crate) fn wake(&self, process_id: i32) {
         if let Some(session) = self.sessions.lock().get(&process_id)
             && let Some(wake) = session.waker.lock().as_ref()
@@ -373,7 +379,7 @@ impl Instance {
         self.stopping.load(Ordering::SeqCst)
     }
 
-    /// Ends all sessions and admits no more.
+    /// Terminates all sessions and rejects new ones.
     pub fn shut_down(&self) {
         self.stopping.store(true, Ordering::SeqCst);
         self.autovacuum.stop();
@@ -384,11 +390,12 @@ impl Instance {
         self.save_at_stop();
     }
 
-    /// Waits until no session but `own` is in a database, `patience` at most; automatic work there is told to end.
-    /// Returns how many sessions have stayed. No other may come: the database's lock is held.
+    /// Waits up to `timeout` until no session other than `own` is connected to a database, terminating background
+    /// workers in it. Returns how many sessions remain. The caller holds the database's lock, so no new session can
+    /// connect.
     ///
     /// # Errors
-    /// Those of `check_for_interrupts`.
+    /// Fails if `check_for_interrupts` fails.
     pub(crate) fn wait_until_left(
         &self,
         database: Oid,
@@ -396,7 +403,7 @@ impl Instance {
         patience: Duration,
         check_for_interrupts: &mut dyn FnMut() -> PgResult<()>,
     ) -> PgResult<usize> {
-        /// How long an interrupt may go unnoticed.
+        /// How often to check for interrupts.
         const LOOK: Duration = Duration::from_millis(20);
         let deadline = Instant::now() + patience;
         loop {
@@ -421,7 +428,7 @@ impl Instance {
         }
     }
 
-    /// How many sessions of clients are in a database, and how many are a role's.
+    /// Returns the number of client sessions in a database, and the number that belong to a role.
     pub(crate) fn count_sessions(&self, database: Oid, user: Oid) -> (usize, usize) {
         let sessions = self.sessions.lock();
         let mut counts = (0, 0);
@@ -444,12 +451,12 @@ impl Instance {
         sessions.iter().map(usage).collect()
     }
 
-    /// How many sessions there are.
+    /// Returns the number of sessions.
     pub fn session_count(&self) -> usize {
         self.sessions.lock().len()
     }
 
-    /// How many more clients may connect after this session; `None` for a worker.
+    /// Returns how many more clients may connect after this session, or `None` if it is a worker.
     pub(crate) fn free_connections(&self, process_id: i32) -> Option<i64> {
         let sessions = self.sessions.lock();
         sessions.get(&process_id).filter(|session| !session.is_worker)?;
@@ -457,12 +464,12 @@ impl Instance {
         Some(self.settings.read().int(Parameter::MaxConnections) - clients as i64)
     }
 
-    /// The next process id in turn, which a session may still have.
+    /// Returns the next process ID in sequence. It may still be in use by a session.
     pub(crate) fn draw_process_id(&self) -> i32 {
         (self.next_process_id.fetch_add(1, Ordering::Relaxed) % PROCESS_IDS).max(1).cast_signed()
     }
 
-    /// Enters a session into the register, within the limits on connections. Workers have limits of their own.
+    /// Adds a session to the registry, enforcing the connection limits. Workers have separate limits.
     pub(crate) fn register(
         self: &Arc<Self>,
         is_worker: bool,

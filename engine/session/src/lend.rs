@@ -1,4 +1,4 @@
-//! What the session lends to the crates below it, and its answers to their upward calls.
+//! The session state that lower-level crates borrow, and the session's implementation of their callback traits.
 
 use crate::functions::{self, check_may_signal};
 use crate::session::Session;
@@ -25,23 +25,23 @@ use std::any::Any;
 use std::time::Duration;
 
 impl Session {
-    /// The transaction, for a statement.
+    /// Returns the transaction context in which statements run.
     pub(crate) fn tx(&self) -> Transaction<'_> {
         let Session { facts, settings, catalog, txn, block, state, .. } = self;
         Transaction { facts, settings, catalog, txn, block, state, host: self }
     }
 
-    /// The session that has lent a transaction, for system functions.
+    /// Returns the session that owns a transaction context, for system functions.
     pub(crate) fn of(tx: Transaction<'_>) -> &Session {
         (tx.host as &dyn Any).downcast_ref().expect("only sessions lend transactions")
     }
 
-    /// What a routine runs with.
+    /// Returns the context in which routines run.
     pub(crate) fn caller(&self) -> Caller<'_> {
         Caller { tx: self.tx(), routines: &self.routines, host: self }
     }
 
-    /// A series of transactions, for a command of a client's or of the server's own.
+    /// Returns an interface for running a series of transactions, for a client's command or an internal one.
     pub(crate) fn steps(&mut self) -> impl Steps + '_ {
         SessionSteps { session: self }
     }
@@ -233,7 +233,7 @@ impl OtherSessions for Session {
         let scope = StatementScope::current(self.tx())?;
         let mut others = self.instance.activities();
         others.retain(|(pid, activity)| activity.database == database && *pid != self.process_id());
-        // Automatic work is ended without FORCE, too.
+        // Background workers need no privilege check, because they are terminated even without FORCE.
         for (_, activity) in others.iter().filter(|(_, activity)| !activity.automatic) {
             check_may_signal(&scope.env(), activity.user, Interrupt::Terminate)?;
         }

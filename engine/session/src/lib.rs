@@ -1,8 +1,9 @@
-//! One connection's state: protocol, portals, prepared statements, login, dispatch, system functions.
+//! The state of one connection: protocol handling, portals, prepared statements, login, statement dispatch and system
+//! functions.
 //!
-//! The wire front end makes an [`Instance`] once and a [`Session`] per connection, calls the session
-//! with each message, and receives the answers through its [`Client`]. A session is synchronous; see
-//! ARCHITECTURE.md, "How a session runs".
+//! The wire front end creates one [`Instance`], and a [`Session`] per connection. It calls the session with each
+//! message, and receives the responses through its [`Client`]. A session is synchronous; see ARCHITECTURE.md, "How a
+//! session runs".
 
 mod activity;
 mod advisory;

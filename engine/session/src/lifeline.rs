@@ -1,4 +1,5 @@
-//! What a connection and its session know of each other's end while a statement runs.
+//! The thread-safe state that a session shares with its connection while a statement runs: interrupts, termination,
+//! wait events and resource usage.
 
 use crate::history::calls::SessionCalls;
 use crate::instance::SharedWaker;
@@ -19,7 +20,7 @@ pub struct Lifeline(Arc<Shared>);
 
 struct Shared {
     interrupts: Arc<Interrupts>,
-    /// `client_connection_check_interval`; zero is never.
+    /// `client_connection_check_interval`. Zero disables the check.
     check_after: Mutex<Duration>,
     terminated: AtomicBool,
     wait: WaitSign,
@@ -30,7 +31,7 @@ struct Shared {
     memory: Arc<Account>,
 }
 
-/// How the memory limit reaches a session.
+/// The interface through which the memory limit interrupts or wakes a session.
 struct MemoryOwner {
     interrupts: Arc<Interrupts>,
     waker: SharedWaker,
@@ -99,7 +100,8 @@ impl Lifeline {
         self.0.interrupts.raise(interrupt);
     }
 
-    /// Runs a piece of the session's work, so that its interrupts reach into functions and its memory and writes are counted.
+    /// Runs a closure as the session's work: the session's interrupts are visible to the functions that it calls, and
+    /// its memory and writes are charged to the session.
     pub fn attend<T>(self, run: impl FnOnce() -> T) -> T {
         let before = Usage::so_far();
         let heeded = || redoubt_functions::interrupts::heeding(self.0.clone(), run);
@@ -108,23 +110,23 @@ impl Lifeline {
         result
     }
 
-    /// What the session's memory is charged to.
+    /// Returns the session's memory account.
     #[inline]
     pub fn memory(&self) -> &Arc<Account> {
         &self.0.memory
     }
 
-    /// Where the session shows what it waits for.
+    /// Returns the cell in which the session publishes its current wait event.
     pub fn wait_sign(&self) -> &WaitSign {
         &self.0.wait
     }
 
-    /// What has been counted in [`Lifeline::attend`] since the last call.
+    /// Returns and resets the usage accumulated by [`SessionHandle::run_in_session`].
     pub(crate) fn take_usage(&self) -> Usage {
         std::mem::take(&mut self.0.used.lock())
     }
 
-    /// What has been collected of this session alone.
+    /// Returns this session's own cumulative statistics.
     pub(crate) fn total(&self) -> &Mutex<Total> {
         &self.0.total
     }
@@ -133,7 +135,8 @@ impl Lifeline {
         &self.0.calls
     }
 
-    /// The client has closed its connection under a statement that has run for so long.
+    /// Reports that the client closed its connection during a statement that has run for `running_for`. Interrupts the
+    /// statement once the check interval has passed.
     pub fn client_has_gone(&self, running_for: Duration) {
         let check_after = self.0.check_after.lock();
         if !check_after.is_zero() && running_for >= *check_after {
@@ -141,18 +144,19 @@ impl Lifeline {
         }
     }
 
-    /// Fails the statement for the sake of its thread, if it waits for a lock or sleeps. Says whether it does.
+    /// Aborts the statement to free its thread, if it is waiting for a lock or sleeping. Returns whether it was.
     pub fn reclaim_waiting_thread(&self) -> bool {
         self.0.interrupts.raise_if_waiting(Interrupt::OutOfThreads)
     }
 
-    /// The same whatever it does. One whose client does not read can only end with its session.
+    /// Aborts the statement to free its thread, whatever it is doing. If it is blocked on a client that does not read,
+    /// the session is terminated.
     pub fn reclaim_thread(&self) {
         let is_stuck = self.0.wait.get() == Some(Wait::ClientWrite);
         self.raise(if is_stuck { Interrupt::Terminate } else { Interrupt::OutOfThreads });
     }
 
-    /// Whether the session has been told to end, so that a client that does not read is not waited for.
+    /// Whether the session has been told to terminate, in which case a client that does not read is not waited for.
     pub fn is_terminated(&self) -> bool {
         self.0.terminated.load(Ordering::SeqCst)
     }

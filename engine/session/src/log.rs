@@ -1,5 +1,5 @@
-//! The server's log: what sessions report, in PostgreSQL's formats and under its `log_*` settings. The server's own events
-//! go to standard error through `tracing`, and are copied to the log files.
+//! The server log: sessions' reports, in PostgreSQL's formats and controlled by its `log_*` settings. The server's own
+//! events go to standard error through `tracing`, and are copied to the log files.
 
 mod entry;
 pub(crate) mod files;
@@ -19,7 +19,7 @@ use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
-/// The session that entries are about.
+/// The information about a session that its log entries need.
 #[derive(Default)]
 pub(crate) struct Subject {
     backend: Weak<Backend>,
@@ -29,9 +29,9 @@ pub(crate) struct Subject {
     numbers: LineNumbers,
     statements: statements::State,
     logs_lock_waits: AtomicBool,
-    /// With `log_lock_waits`, the client's text if the activity has only its beginning.
+    /// With `log_lock_waits`, the full query text if the activity row only has a truncated copy.
     long_text: Mutex<String>,
-    /// What is shown in place of the statement's command tag for the moment.
+    /// A label that temporarily replaces the statement's command tag in log entries.
     phase: Mutex<Option<&'static str>>,
 }
 
@@ -60,17 +60,17 @@ fn host_and_port(peer: Option<(IpAddr, u16)>) -> String {
 }
 
 impl Subject {
-    /// The number of the last line.
+    /// Returns the last log line number, which the session continues from after a move.
     pub(crate) fn describe_for_move(&self) -> u64 {
         let Subject {
             numbers,
-            // These follow from the login and the settings.
+            // These fields are derived from the login and the settings.
             backend: _,
             activity: _,
             user: _,
             database: _,
             logs_lock_waits: _,
-            // These end with a statement or a transaction.
+            // These fields only matter during a statement or a transaction.
             statements: _,
             long_text: _,
             phase: _,
@@ -91,7 +91,8 @@ impl Subject {
         Arc::new(Subject { backend: Arc::downgrade(backend), activity, user, database, ..Subject::default() })
     }
 
-    /// Writes a report, if the settings ask for it, with the statement that it is about, if that is not empty.
+    /// Writes a report to the log if the settings require it. `statement` is the related statement, or empty if there
+    /// is none.
     fn write(&self, settings: &Settings, report: &PgError, statement: &str) {
         if let Some(entry) = Entry::new(settings, report, statement, &self.numbers, || self.origin()) {
             entry.write();
@@ -153,14 +154,15 @@ impl Instance {
             ..Origin::default()
         };
         let (settings, numbers) = (self.settings(), LineNumbers::new());
-        // An error follows the entry about the arrival, if there was one.
+        // An error's line number follows that of the "connection received" entry, if there was one.
         numbers.continue_from((logged_id.is_some() && report.fields().severity > Severity::Log).into());
         if let Some(entry) = Entry::new(&settings, report, "", &numbers, origin) {
             entry.write();
         }
     }
 
-    /// A client has connected. If that is logged, its session is to have this process id, by which tools join its entries.
+    /// Logs a new connection if `log_connections` requires it. In that case returns the process ID that the session
+    /// must use, because tools correlate its entries by that ID.
     pub fn log_arrival(&self, peer: Option<(IpAddr, u16)>) -> Option<i32> {
         let logged_id =
             self.settings().lists(Parameter::LogConnections, "receipt").then(|| self.draw_process_id())?;
@@ -175,7 +177,7 @@ impl Session {
         self.subject.write(&self.settings.borrow(), report, statement);
     }
 
-    /// The client has been let in.
+    /// Logs that the connection has been authorized.
     pub fn log_connection(&self) {
         if self.settings.borrow().lists(Parameter::LogConnections, "authorization") {
             let Subject { user, database, .. } = &*self.subject;
@@ -189,7 +191,7 @@ impl Session {
         }
     }
 
-    /// The connection ends.
+    /// Logs the end of the connection.
     pub fn log_disconnection(&self) {
         if self.settings.bool(Parameter::LogDisconnections) {
             let Subject { user, database, activity, .. } = &*self.subject;
@@ -204,7 +206,7 @@ impl Session {
         }
     }
 
-    /// Brings the parts of the server that cannot read the session's settings up to them.
+    /// Propagates the session's logging settings to the components that cannot read them directly.
     pub(crate) fn apply_log_settings(&self) {
         self.apply_log_lock_waits();
         self.apply_statement_logging();

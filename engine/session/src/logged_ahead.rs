@@ -1,7 +1,8 @@
-//! Sequences that are logged ahead, so that a transaction which only takes values seldom waits for the log (decision 16).
+//! Pre-logs sequence values, so that a transaction that only calls `nextval` rarely waits for the log (decision 16).
 //!
-//! Every `nextval` changes the sequence's row. For a sequence that is listed in the volume, the row also reserves the next
-//! `log_cnt` values: the next writer skips them. So an answer waits only for the first record of its reservation.
+//! Every `nextval` changes the sequence's row. If the sequence is in the volume's list of pre-logged sequences, the row
+//! also reserves the next `log_cnt` values, which the next writer skips. A response then only waits for the first log
+//! record of its reservation.
 
 use parking_lot::Mutex;
 use redoubt_access::sequence_list::{self, ENTRIES, Sequence};
@@ -13,19 +14,21 @@ use redoubt_page::Lsn;
 use rustc_hash::FxHashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// So many of a session's commits wait before it lists a sequence. Occasional use then leaves no gap after a crash.
+/// The number of a session's commits that wait for the log before it adds a sequence to the list. Occasional use
+/// therefore leaves no gap after a crash.
 const WAITS_BEFORE_LISTING: u8 = 2;
 
-/// The sequences that a session may ask to have listed.
+/// Tracks a session's use of sequences that are not pre-logged, to decide when to add one to the list.
 #[derive(Default)]
 pub(crate) struct Unlisted {
-    /// The last one that it has taken a value of, and the `local_xid` of that transaction.
+    /// The last such sequence that the session took a value from, and the `local_xid` of that transaction.
     pub(crate) last: Option<(Sequence, u32)>,
     waits: u8,
 }
 
 impl Unlisted {
-    /// At a commit: which sequence to list. One that has written waits for the log anyway.
+    /// Called at commit. Returns the sequence to add to the list, if any. A transaction that has written data is
+    /// ignored, since it waits for the log anyway.
     pub(crate) fn take(&mut self, local_xid: u32, has_written: bool) -> Option<Sequence> {
         let (sequence, _) =
             self.last.take().filter(|(_, taken_in)| *taken_in == local_xid && !has_written)?;
@@ -34,13 +37,14 @@ impl Unlisted {
     }
 }
 
-/// The writer's list.
+/// The writer's list of pre-logged sequences.
 #[derive(Default)]
 pub(crate) struct LoggedAhead {
     is_recovered: AtomicBool,
-    /// Held while the list in the volume changes.
+    /// Locked while the list in the volume is changed.
     list: Mutex<List>,
-    /// Taken under page latches. A sequence comes here after its entry is in the log, and leaves before that is overwritten.
+    /// Locked while page latches are held. A sequence is added after its list entry is in the log, and removed before
+    /// that entry is overwritten.
     reservations: Mutex<Reservations>,
 }
 
@@ -59,12 +63,13 @@ struct Reservations {
 struct Reservation {
     entry: usize,
     number: u64,
-    /// A record that makes it.
+    /// The LSN of a log record that establishes the reservation.
     lsn: Option<Lsn>,
 }
 
 impl LoggedAhead {
-    /// Skips the values that the last writer may have handed out, unless that is done. A reader leaves it for its promotion.
+    /// Skips the values that the previous writer may have handed out, unless that has already been done. A reader
+    /// defers this until its promotion.
     pub(crate) fn recover(&self, engine: &Engine) -> PgResult<()> {
         if self.is_recovered.load(Ordering::Acquire) || engine.pool().is_replaying() {
             return Ok(());
@@ -87,7 +92,8 @@ impl LoggedAhead {
         Ok(())
     }
 
-    /// Lists a sequence, unless another session is busy with the list. In a full list it takes the place of the oldest.
+    /// Adds a sequence to the list, unless another session is changing the list. If the list is full, the oldest entry
+    /// is replaced.
     pub(crate) fn add(&self, space: &Space, sequence: Sequence) -> PgResult<()> {
         let Some(mut list) = self.list.try_lock() else { return Ok(()) };
         if list.is_closed
@@ -106,8 +112,8 @@ impl LoggedAhead {
         Ok(())
     }
 
-    /// Under the row's latch: the number of the reservation that a change belongs to, if the sequence is listed.
-    /// `taken_from` is the old row, unless the new one was set.
+    /// Returns the number of the reservation that a change belongs to, if the sequence is in the list. Called with the
+    /// row's page latched. `taken_from` is the old row, or `None` if the new row was set explicitly.
     pub(crate) fn reserve(
         &self,
         sequence: Sequence,
@@ -126,7 +132,8 @@ impl LoggedAhead {
         Some(reservation.number)
     }
 
-    /// How far the log must be durable for that change, which is at `lsn`.
+    /// Returns the LSN that must be durable before the change at `lsn`, which belongs to reservation `number`, can be
+    /// reported.
     pub(crate) fn position_of(&self, node: RelNode, number: u64, lsn: Lsn) -> Lsn {
         match self.reservations.lock().current.get_mut(&node) {
             Some(reservation) if reservation.number == number => *reservation.lsn.get_or_insert(lsn),
@@ -134,7 +141,7 @@ impl LoggedAhead {
         }
     }
 
-    /// Empties the list for good, so that a clean stop leaves no gaps.
+    /// Empties the list permanently, so that a clean shutdown leaves no gaps.
     pub(crate) fn close(&self, space: &Space) -> PgResult<()> {
         let mut list = self.list.lock();
         list.is_closed = true;
@@ -147,16 +154,17 @@ impl LoggedAhead {
 }
 
 impl crate::Instance {
-    /// For a new writer: skips the values of sequences that the last one may have handed out.
+    /// On a new writer, skips the sequence values that the previous writer may have handed out.
     ///
     /// # Errors
-    /// Those of reading and writing pages. Each `nextval` then tries again.
+    /// Fails if a page cannot be read or written. Each `nextval` then retries the recovery.
     pub fn recover_sequences(&self) -> PgResult<()> {
         self.logged_ahead.recover(&self.shared.engine)
     }
 }
 
-/// `log_cnt` counts no value beyond the sequence's bounds, so the sum fits even if the product does not.
+/// Returns the last value reserved by a row. `log_cnt` includes no value beyond the sequence's bounds, so the sum fits
+/// even if the product overflows.
 fn last_reserved(sequence: Sequence, row: SequenceRow) -> i64 {
     row.last_value.wrapping_add(row.log_cnt.wrapping_mul(sequence.increment))
 }

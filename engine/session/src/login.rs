@@ -1,4 +1,4 @@
-//! Who connects, and to what: looked up before there is a session.
+//! Looks up the connecting user and the database, before the session exists.
 
 use crate::instance::{Instance, Registration};
 use crate::login_settings::LoginRoles;
@@ -13,10 +13,10 @@ use redoubt_statement::settings::{Context, Parameter, Settings, Source};
 use redoubt_txn::{Backend, Isolation, LockMode, LockWait, Txn};
 use std::sync::Arc;
 
-/// A database that the shared catalogs can be read through before the session's own is known.
+/// A database through which the shared catalogs can be read before the session's own database is known.
 const TEMPLATE1: Oid = 1;
 
-/// What was found.
+/// The user and database information found at login.
 pub(crate) struct Found {
     pub database: Oid,
     pub user: Oid,
@@ -25,19 +25,20 @@ pub(crate) struct Found {
     pub may_have_login_triggers: bool,
     /// The database's LC_COLLATE and LC_CTYPE, and its default collation.
     locale: (String, String, redoubt_functions::collation::Collation),
-    /// What ALTER DATABASE and ALTER ROLE ... SET keep for them, the weakest first.
+    /// The settings stored by ALTER DATABASE ... SET and ALTER ROLE ... SET, lowest precedence first.
     kept: Vec<(Source, Vec<Arc<str>>)>,
 }
 
 impl Found {
-    /// Sets what is kept for the database and the role. What is no longer good is left out, with a warning.
+    /// Applies the settings stored for the database and the role. A setting that is no longer valid is skipped with a
+    /// warning.
     pub(crate) fn apply_kept(&self, settings: &mut Settings, roles: &mut LoginRoles) -> Vec<PgError> {
         settings.set_locale(&self.locale.0, &self.locale.1, self.locale.2);
         let mut warnings = Vec::new();
         for (source, assignments) in &self.kept {
             for assignment in assignments {
                 let Some((name, value)) = assignment.split_once('=') else { continue };
-                // An earlier release may have stored a parameter of the whole server as a custom one.
+                // An earlier release may have stored a server-wide parameter as a custom one.
                 let is_the_servers = Parameter::by_name(name).is_some_and(|known| {
                     matches!(known.definition().context, Context::Postmaster | Context::Sighup)
                         && !known.is_custom_in_sessions()
@@ -62,7 +63,7 @@ fn fatal(code: SqlState, message: String) -> PgError {
     PgError::report(Severity::Fatal, code, message)
 }
 
-/// Finds user and database in the shared catalogs, and enters them into the session's row in the register.
+/// Looks up the user and the database in the shared catalogs, and records them in the session's activity row.
 pub(crate) fn find(
     instance: &Instance,
     backend: &Arc<Backend>,
@@ -87,7 +88,8 @@ pub(crate) fn find(
     };
     let look = || with_catalog(instance, &txn, |catalog| catalog.database_by_name(database));
     let seen = look()?.ok_or_else(no_database)?;
-    // Whoever copies or drops the database has this lock; looked at again, the database is there to stay.
+    // A statement that copies or drops the database holds this lock. If the database still exists once the lock is
+    // acquired, it cannot disappear.
     txn.lock(database_lock(seen.oid), LockMode::RowExclusive, LockWait::Block)?;
     let row = look()?
         .filter(|row| row.oid == seen.oid)
@@ -124,7 +126,8 @@ pub(crate) fn find(
     })
 }
 
-/// Keeps ordinary users out of the last connections. Clusters without `reserved_connections` reserve none.
+/// Rejects ordinary users when only reserved connection slots remain. PostgreSQL versions without
+/// `reserved_connections` reserve none.
 fn check_reserved(instance: &Instance, txn: &Txn, role: Oid) -> PgResult<()> {
     const USE_RESERVED_CONNECTIONS: Oid = 4550;
     let free =
@@ -148,7 +151,8 @@ fn check_reserved(instance: &Instance, txn: &Txn, role: Oid) -> PgResult<()> {
     ))
 }
 
-/// What keeps ordinary users out: the privilege to connect, and how many may.
+/// Checks the restrictions on ordinary users: the CONNECT privilege, and the connection limits of the database and the
+/// role.
 fn check_limits(
     instance: &Instance,
     txn: &Txn,
@@ -180,7 +184,8 @@ fn check_limits(
     Ok(())
 }
 
-/// The settings kept for everybody, a database, a role, and a role in a database, in this order.
+/// Returns the stored settings for all roles and databases, for the database, for the role, and for the role in the
+/// database, in that order.
 fn kept_settings(
     catalog: CatalogView<'_>,
     database: Oid,
@@ -201,7 +206,7 @@ fn kept_settings(
     Ok(kept)
 }
 
-/// Reads the shared catalogs as of now.
+/// Reads the shared catalogs under a new snapshot.
 fn with_catalog<R>(
     instance: &Instance,
     txn: &Txn,
@@ -222,26 +227,28 @@ fn with_catalog_of<R>(
     read(session.view_of(&store, snapshot.lsn()))
 }
 
-/// What a client must prove to know, to log in as somebody.
+/// The stored credentials against which a client's login is checked.
 pub struct LoginSecret {
-    /// What its proof is checked against.
+    /// The SCRAM verifier that the client's proof is checked against.
     pub verifier: Verifier,
-    /// Why no proof is good enough, in words for the log: the client must not learn it.
+    /// If set, authentication must fail, for this reason. The reason is only logged, and must not be revealed to the
+    /// client.
     pub doomed: Option<&'static str>,
-    /// The digits of the password's hash, if it is stored as MD5 and has not expired.
+    /// The hexadecimal digits of the password's hash, if it is stored as MD5 and has not expired.
     pub md5: Option<String>,
     /// The role, if it exists.
     pub role: Option<Oid>,
-    /// Whether its VALID UNTIL has passed.
+    /// Whether the role's VALID UNTIL time has passed.
     pub has_expired: bool,
 }
 
 impl Instance {
-    /// What a client must prove to know. For a user without a valid password, or no user at all, it is a made-up
-    /// secret that nobody can prove to know, the same each time, so that the two cannot be told apart.
+    /// Returns a user's stored credentials. If the user does not exist or has no valid password, returns a mock
+    /// verifier that no proof matches and that is the same on every attempt, so that a client cannot tell these cases
+    /// apart.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if the catalogs cannot be read.
     pub fn login_secret(&self, user: &str) -> PgResult<LoginSecret> {
         let role = read_shared(self, |catalog| catalog.role_by_name(user))?;
         let until_us = role.as_ref().and_then(|role| role.rolvaliduntil);
@@ -266,10 +273,10 @@ impl Instance {
         })
     }
 
-    /// Whether a user is a role or a member of it, for `pg_hba.conf`. Being a superuser does not count.
+    /// Whether a user is the given role or a member of it, for `pg_hba.conf`. Being a superuser does not count.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if the catalogs cannot be read.
     pub fn is_member_of(&self, user: &str, role: &str) -> PgResult<bool> {
         read_shared(self, |catalog| match (catalog.role_by_name(user)?, catalog.role_by_name(role)?) {
             (Some(user), Some(role)) => Ok(catalog.roles_of(user.oid, false)?.contains(&role.oid)),
@@ -277,10 +284,11 @@ impl Instance {
         })
     }
 
-    /// Whether `rds_iam` makes a user show a token in place of its password. Superusers are exempt, since others grant it.
+    /// Whether membership in `rds_iam` requires a user to present a token instead of a password. Superusers are exempt,
+    /// because other roles can grant that membership.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if the catalogs cannot be read.
     pub fn needs_token(&self, user: &str) -> PgResult<bool> {
         read_shared(self, |catalog| match (catalog.role_by_name(user)?, catalog.rds_role(RdsRole::Iam)?) {
             (Some(user), Some(iam)) if !user.rolsuper => catalog.may_act_as(user.oid, iam),
@@ -302,13 +310,13 @@ impl Instance {
     }
 }
 
-/// The name of a database, by the shared catalogs; `None` if there is none that takes connections.
+/// Returns a database's name from the shared catalogs, or `None` if it does not exist or does not allow connections.
 pub(crate) fn database_name(instance: &Instance, database: Oid) -> PgResult<Option<Arc<str>>> {
     let row = read_shared(instance, |catalog| catalog.database_by_oid(database))?;
     Ok(row.filter(|row| row.datallowconn).map(|row| row.datname.clone()))
 }
 
-/// Reads the shared catalogs where there is no session.
+/// Reads the shared catalogs without a session.
 pub(crate) fn read_shared<T>(
     instance: &Instance,
     read: impl FnOnce(CatalogView<'_>) -> PgResult<T>,
@@ -316,7 +324,7 @@ pub(crate) fn read_shared<T>(
     read_database(instance, TEMPLATE1, read)
 }
 
-/// The same for the catalogs of a database, which the caller keeps from being dropped.
+/// Reads a database's catalogs without a session. The caller must prevent the database from being dropped.
 pub(crate) fn read_database<T>(
     instance: &Instance,
     database: Oid,
@@ -331,7 +339,7 @@ pub(crate) fn read_database<T>(
     result
 }
 
-/// The name of a role, and those of all databases that take connections.
+/// Returns the name of a role, and the names of all databases that allow connections.
 pub(crate) fn databases(instance: &Instance, role: Oid) -> PgResult<(Arc<str>, Vec<Arc<str>>)> {
     read_shared(instance, |catalog| {
         let role: Arc<str> = catalog.role_by_oid(role)?.map_or_else(|| "".into(), |row| row.rolname.clone());

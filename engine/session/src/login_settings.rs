@@ -1,15 +1,15 @@
-//! The settings of a login that can be checked only once there is a session.
+//! Login settings that can only be validated once the session exists.
 
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_statement::settings::{Parameter, Source};
 
-/// The values of `role` and `session_authorization` that a login comes with, the weakest first.
+/// The values of `role` and `session_authorization` supplied at login, lowest precedence first.
 #[derive(Default)]
 pub(crate) struct LoginRoles(Vec<(Parameter, String, Source)>);
 
 impl LoginRoles {
-    /// Keeps a setting if it is one of these.
+    /// Stores a setting if it is `role` or `session_authorization`, and returns whether it was.
     pub(crate) fn take(&mut self, name: &str, value: &str, source: Source) -> bool {
         let parameter = [Parameter::Role, Parameter::SessionAuthorization]
             .into_iter()
@@ -20,7 +20,8 @@ impl LoginRoles {
 }
 
 impl Session {
-    /// Takes the strongest role that is allowed, which RESET returns to. As in PostgreSQL, `session_authorization` is only checked.
+    /// Sets the highest-precedence `role` that is permitted, which becomes the value that RESET restores. As in
+    /// PostgreSQL, `session_authorization` is only validated.
     pub(crate) fn finish_login_settings(&mut self, LoginRoles(roles): LoginRoles) -> PgResult<()> {
         self.warn_of_unknown_login_settings();
         let tx = self.tx();
@@ -28,7 +29,7 @@ impl Session {
         let needs_schema =
             !config.contains('.') && !matches!(source, Source::ConfigurationFile | Source::CommandLine);
         if needs_schema || !roles.is_empty() {
-            // A reader may refuse the default level.
+            // A reader may reject the default isolation level.
             tx.start_transaction("read committed")?;
         }
         self.settings.set_fact(Parameter::Role, "none");
@@ -52,7 +53,7 @@ impl Session {
         {
             let text = self.settings.text(parameter).to_owned();
             match tx.canonical_setting(Some(parameter), &text) {
-                // A stored value that `redoubt.strict` refuses must not keep the role from logging in.
+                // A stored value that `redoubt.strict` rejects must not prevent the role from logging in.
                 Err(error) if error.code() == code::INVALID_PARAMETER_VALUE => {
                     tx.warn(error.code(), error.message().to_owned())
                 }
@@ -62,7 +63,8 @@ impl Session {
         self.commit().map(drop)
     }
 
-    /// Slips in the server's own configuration are for its log, and not for every client.
+    /// Warns about unknown settings given at login. Mistakes in the server's own configuration are left to the server
+    /// log rather than sent to every client.
     fn warn_of_unknown_login_settings(&self) {
         for name in self.settings.borrow().custom_names() {
             if !self.instance.settings().custom_names().any(|configured| configured == name) {

@@ -1,12 +1,15 @@
-//! A session between two transactions, described by an instance that steps down and continued by the next.
+//! Moves a session between two transactions: an instance that steps down exports its state, and the next instance
+//! resumes it.
 //!
-//! A moved session is the same session, or it is closed. Each struct with session state is therefore taken apart by a pattern
-//! without `..`, in its `describe_for_move` or `check_may_move`. A new field does not compile until it is one of these:
+//! A moved session must behave exactly as before, or else it is closed. Each struct with session state is therefore
+//! destructured by a pattern without `..`, in its `export_for_move` or `check_may_move`. A new field does not compile
+//! until it is handled in one of these ways:
 //!
-//! 1. It moves. Its part of the description needs a default, because earlier releases do not send it.
-//! 2. It closes the session, with a reason for the operator. `docs/production.md` lists those.
-//! 3. It is ignored, with a comment that says why no client can tell: it is a cache, it ends with a transaction, or it belongs
-//!    to the instance.
+//! 1. It is exported. Its serialized form needs a default, because earlier releases do not send it.
+//! 2. It prevents the move, and the session is closed with a reason for the operator. `docs/production.md` lists those
+//!    reasons.
+//! 3. It is ignored, with a comment that explains why no client can notice: it is a cache, it ends with a transaction,
+//!    or it belongs to the instance.
 
 mod login;
 mod statements;
@@ -30,25 +33,28 @@ use serde::{Deserialize, Serialize};
 use statements::MovedStatement;
 use std::sync::Arc;
 
-/// All of a session that its client can tell.
+/// All session state that the client can observe.
 #[derive(Serialize, Deserialize)]
 pub struct MovedSession {
     #[serde(flatten)]
     login: MovedLogin,
     cancel_key: (i32, CancelSecret),
-    /// Name, value, and whether SET gave it. This field and the next two count only without `details`.
+    /// Each setting's name and value, and whether it came from SET. This field and the next two are only used if
+    /// `details` is absent.
     settings: Vec<(String, String, bool)>,
-    /// The same for our own and extensions' parameters that nobody has set. Another release need not know them.
+    /// Like `settings`, for Redoubt's and extensions' parameters that have not been set. Another release may not know
+    /// them.
     #[serde(default)]
     defaults: Vec<(String, String, bool)>,
-    /// The custom ones among `settings`. Anybody could set them, but a library of the next instance may define them.
+    /// The names of the custom parameters among `settings`. Any user could set them, but a library on the next instance
+    /// may define them.
     #[serde(default)]
     custom_names: Vec<String>,
     session_user: String,
     role: String,
     statements: Vec<MovedStatement>,
     channels: Vec<String>,
-    /// Sequence, its storage, `currval`.
+    /// Each sequence's OID, storage node and `currval`.
     sequences: Vec<(Oid, u32, i64)>,
     last_sequence: Option<Oid>,
     #[serde(default)]
@@ -60,7 +66,7 @@ pub struct MovedSession {
     details: Option<Details>,
 }
 
-/// What release 0.5.0 and earlier ones do not send.
+/// Session state that release 0.5.0 and earlier do not send.
 #[derive(Serialize, Deserialize)]
 struct Details {
     settings: MovedSettings,
@@ -71,7 +77,7 @@ struct Details {
     cached_values: Vec<CachedValues>,
 }
 
-/// The values that a session has reserved of a sequence with CACHE.
+/// The values that a session has preallocated from a sequence with CACHE.
 #[derive(Serialize, Deserialize)]
 struct CachedValues {
     sequence: Oid,
@@ -82,17 +88,17 @@ struct CachedValues {
 }
 
 impl MovedSession {
-    /// Whether it listens, and so needs the notifications that are sent before it arrives.
+    /// Whether the session listens on any channel, and so needs the notifications that are sent before it arrives.
     pub fn listens(&self) -> bool {
         !self.channels.is_empty()
     }
 
-    /// Whether it has advisory locks, and so needs a frozen instance.
+    /// Whether the session holds advisory locks, and so needs advisory locks to be frozen on the target instance.
     pub fn holds_locks(&self) -> bool {
         !self.advisory_locks.is_empty()
     }
 
-    /// Its process id on the instance that it has left.
+    /// Returns the session's process ID on the instance that it left.
     pub fn process_id(&self) -> i32 {
         self.cancel_key.0
     }
@@ -109,29 +115,31 @@ pub(crate) fn name(process_id: i32, activity: &Activity) -> String {
 }
 
 impl Session {
-    /// Whether no transaction and no statement has begun.
+    /// Whether no transaction or statement is in progress.
     pub fn is_between_transactions(&self) -> bool {
         self.txn.get().is_none() && self.block.state() == State::Idle && self.portals.is_empty()
     }
 
-    /// What an operator knows it by: process id, application and address.
+    /// Returns a name that identifies the session to an operator: process ID, application and client address.
     pub fn name(&self) -> String {
         name(self.process_id(), &self.registration.activity.lock())
     }
 
-    /// How far the log must be durable before it moves. Its next statement must see every commit that has been answered, and
-    /// must not get a sequence's value again.
+    /// Returns the LSN that must be durable before the session moves. Its next statement must see every acknowledged
+    /// commit, and must not get the same sequence value twice.
     pub fn position_for_move(&self) -> Lsn {
         self.facts.backend.position_for_move().max(self.instance.last_asynchronous_commit())
     }
 
-    /// Moves its advisory locks into its description, once the instance is frozen. Returns whether those were all of its locks.
+    /// Releases the session's advisory locks and adds them to its exported state, once the instance is frozen. Returns
+    /// whether the session holds no other locks.
     pub fn pack_locks(&self, moved: &mut MovedSession) -> bool {
         moved.advisory_locks = self.give_up_advisory_locks();
         !self.has_session_locks()
     }
 
-    /// Describes a session that is between transactions, or says why it cannot move. [`Session::pack_locks`] must follow.
+    /// Exports the state of a session that is between transactions, or returns the reason why it cannot move.
+    /// [`Session::export_locks`] must be called afterwards.
     pub fn describe_for_move(&mut self) -> Result<MovedSession, &'static str> {
         self.check_may_move()?;
         let state = self.state.describe_for_move()?;
@@ -170,7 +178,7 @@ impl Session {
 
     fn check_may_move(&self) -> Result<(), &'static str> {
         let Session {
-            // These move, as far as their own descriptions say.
+            // These fields are exported, to the extent defined by their own export methods.
             parameters: _,
             facts: _,
             state: _,
@@ -181,7 +189,7 @@ impl Session {
             sequences: _,
             routines: _,
             subject: _,
-            // These can close the session.
+            // These fields can prevent the move, which closes the session.
             replication,
             cursors,
             origin,
@@ -192,7 +200,7 @@ impl Session {
             frames: _,
             unlisted_sequences: _,
             unsent_temporary_commits: _,
-            // These end with a statement or a transaction.
+            // These fields only matter during a statement or a transaction.
             block: _,
             txn: _,
             portals: _,
@@ -205,7 +213,7 @@ impl Session {
             long_text: _,
             statement_timer: _,
             transaction_timer: _,
-            // These are set again by the next instance, or matter only at the login.
+            // These fields are set again by the next instance, or only matter at login.
             instance: _,
             notices: _,
             has_client: _,
@@ -221,10 +229,10 @@ impl Session {
         foreign.check_may_move()
     }
 
-    /// Continues a session. Its user must still be allowed to connect, and to take its role.
+    /// Resumes a moved session. Its user must still be allowed to connect and to assume its role.
     ///
     /// # Errors
-    /// Those of [`Session::start`] and of SET ROLE.
+    /// Fails if [`Session::start`] or SET ROLE fails.
     pub fn resume(instance: &Arc<Instance>, moved: MovedSession) -> PgResult<Session> {
         let MovedSession {
             login,
@@ -249,7 +257,7 @@ impl Session {
         if details.is_some() && session.process_id() != cancel_key.0 {
             return Err(PgError::unsupported("moving a session whose process ID is in use"));
         }
-        // The client has heard what its login had to say.
+        // The client has already received the notices from its login.
         session.notices = Default::default();
         let superuser = session.facts.login_superuser;
         if let Some(details) = &details {
@@ -260,7 +268,7 @@ impl Session {
             session.settings.get_mut().restore_without_sources(&defaults, &custom_names, superuser)?;
         }
         session.apply_timeouts();
-        // The session's default level may wait for other transactions, and a reader may refuse it.
+        // The session's default isolation level may wait for other transactions, and a reader may reject it.
         session.tx().start_transaction("read committed")?;
         if let Some(login_role) = details.as_ref().map(|details| details.settings.login_role.as_str()) {
             session.tx().admit_role(Parameter::Role, Some(login_role))?;

@@ -1,21 +1,22 @@
-//! Notices, warnings and the other reports that end nothing: they go to the client as they arise, as PostgreSQL's do
-//! (`elog.c`), so that a long statement can tell how far it is, and one that waits for a lock what came before.
+//! Notices, warnings and other non-error reports. As in PostgreSQL (`elog.c`), they are sent to the client immediately,
+//! so that a long statement can report its progress, and notices raised before a lock wait are not delayed by it.
 
 use crate::session::Session;
 use redoubt_error::{PgError, Severity};
 use redoubt_statement::settings::Parameter;
 use std::cell::{OnceCell, RefCell};
 
-/// Takes a report and the statement in which its position counts.
+/// A callback that receives a report, and the statement that its position refers to.
 type Outlet = Box<dyn Fn(&PgError, &str) + Send>;
 
-/// The way that reports take, beside a statement's answers. Sessions of the server's own have none, and nobody to tell.
+/// The path by which notices reach the client, separately from statement results. Internal sessions have no client and
+/// therefore no sink.
 #[derive(Default)]
 pub(crate) struct Notices {
     outlet: OnceCell<Outlet>,
-    /// What the start of the session had to say before there was a client to hear it.
+    /// Notices raised during session startup, before the client could receive them.
     early: RefCell<Vec<PgError>>,
-    /// Notices still join those.
+    /// Whether notices are still being queued in `early`.
     pub is_starting: bool,
 }
 
@@ -26,14 +27,15 @@ impl Notices {
 }
 
 impl Session {
-    /// Names the way for notices, once, when the client can take them. It is called in the middle of statements.
+    /// Sets the callback for notices. Call this once, when the client can receive them. The callback runs in the middle
+    /// of statements.
     pub fn on_notice(&self, outlet: impl Fn(&PgError, &str) + Send + 'static) {
         let is_first = self.notices.outlet.set(Box::new(outlet)).is_ok();
         assert!(is_first, "a session has one client");
         self.notices.early.take().into_iter().for_each(|report| self.notice(report));
     }
 
-    /// Logs something and tells the client, if `client_min_messages` lets it hear that.
+    /// Logs a report, and sends it to the client if `client_min_messages` allows.
     pub(crate) fn notice(&self, report: PgError) {
         match report.fields().position {
             _ if self.notices.is_starting => self.notices.early.borrow_mut().push(report),
@@ -42,7 +44,7 @@ impl Session {
         }
     }
 
-    /// The same of a report whose position counts in `statement`.
+    /// Like [`Session::notice`], for a report whose position refers to `statement`.
     pub(crate) fn notice_in(&self, report: &PgError, statement: &str) {
         self.log(report, statement);
         let Some(outlet) = self.notices.outlet.get() else { return };

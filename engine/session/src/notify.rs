@@ -1,8 +1,8 @@
-//! LISTEN, NOTIFY and UNLISTEN: notifications pass between the sessions of this server, when the
-//! sender's transaction commits and outside the receiver's (PostgreSQL's async.c).
+//! LISTEN, NOTIFY and UNLISTEN (PostgreSQL's async.c). Notifications are queued when the sender's transaction commits,
+//! and delivered to sessions of this server between their transactions.
 //!
-//! A notification carries the place of its commit in the log: it reaches a client only when that is
-//! durable, so that whoever asks because of it sees what was committed.
+//! A notification carries the LSN of its commit and only reaches a client once that LSN is durable, so that a query
+//! issued in response sees the committed data.
 
 mod queue;
 
@@ -24,35 +24,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Longest name of a channel, in bytes (PostgreSQL's NAMEDATALEN less one).
+/// The maximum length of a channel name in bytes (PostgreSQL's NAMEDATALEN minus one).
 const CHANNEL_MAX_BYTES: usize = 63;
-/// Longest payload, in bytes.
+/// The maximum length of a payload in bytes.
 const PAYLOAD_MAX_BYTES: usize = 7999;
 /// The queue is full at this size, or at a quarter of the memory limit.
 const QUEUE_MAX_BYTES: usize = 256 << 20;
-/// What a session is charged for each channel that it listens to.
+/// The memory charged to a session for each channel that it listens on.
 const LISTEN_BYTES: i64 = 350;
-/// A listener takes about so much out of the queue before it writes to its client.
+/// The approximate amount that a listener reads from the queue before it writes to its client.
 const BATCH_BYTES: usize = 32 << 10;
 
 /// The notification queue of a server.
 #[derive(Default)]
 pub(crate) struct Notifications {
-    /// Held from before a commit until its notifications are queued, so that they queue in the order of the
-    /// commits. Taken before `queue`.
+    /// Held from before a commit until its notifications are queued, so that they are queued in commit order. Must be
+    /// acquired before `queue`.
     commit_order: Mutex<()>,
     queue: Mutex<Queue>,
-    /// [`Queue::bytes`], to be read without the lock.
+    /// A copy of [`Queue::bytes`] that can be read without the lock.
     queued_bytes: AtomicUsize,
 }
 
-/// A transaction's LISTEN, UNLISTEN and NOTIFY, which take effect when it commits.
+/// A transaction's LISTEN, UNLISTEN and NOTIFY actions, which take effect when it commits.
 #[derive(Default)]
 pub(crate) struct NotifyActions {
     actions: Vec<Action>,
-    /// The notifications among them.
+    /// The channel and payload of each NOTIFY action, for detecting duplicates.
     notified: FxHashSet<(Arc<str>, Arc<str>)>,
-    /// How many actions there were when each savepoint was made.
+    /// The number of actions at the time each savepoint was created.
     marks: Vec<usize>,
 }
 
@@ -69,17 +69,17 @@ impl NotifyActions {
         self.actions.is_empty()
     }
 
-    /// A savepoint is made.
+    /// Records a new savepoint.
     pub(crate) fn push(&mut self) {
         self.marks.push(self.actions.len());
     }
 
-    /// The savepoints from this level (from 1) up are released.
+    /// Releases the savepoints at `level` (starting at 1) and above.
     pub(crate) fn release(&mut self, level: usize) {
         self.marks.truncate(level - 1);
     }
 
-    /// The actions since the savepoint of this level are dropped; the savepoint stays.
+    /// Drops the actions since the savepoint at `level`. The savepoint itself remains.
     pub(crate) fn roll_back(&mut self, level: usize) {
         if let Some(mark) = self.marks.get(level - 1) {
             self.truncate(*mark);
@@ -87,17 +87,17 @@ impl NotifyActions {
         self.marks.truncate(level);
     }
 
-    /// The transaction is over.
+    /// Discards all actions at the end of the transaction.
     pub(crate) fn clear(&mut self) {
         self.actions.clear();
         self.notified.clear();
         self.marks.clear();
     }
 
-    /// NOTIFY. The same twice in a transaction is sent once.
+    /// Records a NOTIFY. Duplicates within a transaction are sent only once.
     ///
     /// # Errors
-    /// `22023` for names and payloads that are too long.
+    /// Fails with `22023` if the channel name is empty or too long, or if the payload is too long.
     pub(crate) fn notify(&mut self, channel: &str, payload: &str) -> PgResult<()> {
         let invalid = |message: &str| Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
         if channel.is_empty() {
@@ -116,7 +116,7 @@ impl NotifyActions {
         Ok(())
     }
 
-    /// Forgets the actions from this place on.
+    /// Drops the actions from index `length` on.
     fn truncate(&mut self, length: usize) {
         for action in self.actions.drain(length..) {
             if let Action::Notify(channel, payload) = action {
@@ -127,14 +127,14 @@ impl NotifyActions {
 }
 
 impl Session {
-    /// LISTEN, from the commit on.
+    /// Executes LISTEN, which takes effect at commit.
     pub(crate) fn listen(&self, channel: &str) -> PgResult<()> {
         self.tx().ensure_transaction()?;
         self.notify_actions.borrow_mut().actions.push(Action::Listen(channel.into()));
         Ok(())
     }
 
-    /// UNLISTEN, from the commit on; without a name, all channels.
+    /// Executes UNLISTEN, which takes effect at commit. `None` means all channels.
     pub(crate) fn unlisten(&self, channel: Option<&str>) -> PgResult<()> {
         self.tx().ensure_transaction()?;
         let action = channel.map_or(Action::UnlistenAll, |channel| Action::Unlisten(channel.into()));
@@ -142,7 +142,7 @@ impl Session {
         Ok(())
     }
 
-    /// NOTIFY.
+    /// Executes NOTIFY.
     pub(crate) fn notify(&self, channel: &str, payload: &str) -> PgResult<()> {
         self.tx().ensure_transaction()?;
         self.notify_actions.borrow_mut().notify(channel, payload)
@@ -153,17 +153,17 @@ impl Session {
         !self.notify_actions.borrow().notified.is_empty()
     }
 
-    /// The share of the queue that is in use.
+    /// Returns the fraction of the queue that is in use.
     fn notify_queue_usage(&self) -> f64 {
         let pages = self.settings.int(Parameter::MaxNotifyQueuePages) as usize;
         let max_bytes = QUEUE_MAX_BYTES.min(pages * redoubt_page::PAGE_BYTES);
         (self.instance.notifications.queued_bytes() as f64 / max_bytes as f64).min(1.0)
     }
 
-    /// Before a commit: whether the transaction's notifications can be queued.
+    /// Checks before a commit that the transaction's notifications can be queued.
     ///
     /// # Errors
-    /// `54000` when listeners that do not read their notifications have filled the queue.
+    /// Fails with `54000` if the queue is full because listeners are not reading their notifications.
     pub(crate) fn check_notify_queue(&self) -> PgResult<()> {
         if self.has_notified() && self.notify_queue_usage() >= 1.0 {
             let message = "too many notifications in the NOTIFY queue";
@@ -172,7 +172,7 @@ impl Session {
         Ok(())
     }
 
-    /// After a commit: carries out the transaction's actions, and wakes the listeners.
+    /// Applies the transaction's actions after its commit, and wakes the listeners.
     pub(crate) fn apply_notify_actions(&self, commit: Lsn) {
         let mut pending = self.notify_actions.borrow_mut();
         if pending.actions.is_empty() {
@@ -180,11 +180,13 @@ impl Session {
         }
         let NotifyActions { actions, .. } = std::mem::take(&mut *pending);
         drop(pending);
-        // A transaction gets its own notifications on the channels that it listens to at its end.
+        // Apply LISTEN first: a transaction receives its own notifications on the channels that it listens on at
+        // commit.
         self.change_channels(&actions);
         let (notifications, process_id) = (&self.instance.notifications, self.process_id());
         let mut channels = FxHashSet::default();
-        // One by one, so that each payload is freed as it is copied, and listeners do not wait for all of them.
+        // Queue them one at a time, so that each payload is freed as it is copied, and listeners are not blocked for
+        // the whole batch.
         for action in actions {
             let Action::Notify(channel, payload) = action else { continue };
             let key = (self.facts.database, channel);
@@ -199,7 +201,8 @@ impl Session {
         listeners.into_iter().for_each(|listener| self.instance.wake(listener));
     }
 
-    /// Only the outcome counts: a channel that is given up and listened to again keeps its unread notifications.
+    /// Applies the net effect of the LISTEN and UNLISTEN actions. A channel that is unlistened and then listened on
+    /// again keeps its unread notifications.
     fn change_channels(&self, actions: &[Action]) {
         let (mut is_wanted, mut drops_others) = (BTreeMap::<&str, bool>::new(), false);
         for action in actions {
@@ -230,12 +233,13 @@ impl Session {
         });
         memory::adjust(added * LISTEN_BYTES);
         if is_wanted.values().any(|is_wanted| *is_wanted) {
-            // A commit whose notification it has missed must show in its next query.
+            // The session's next query must see any commit whose notification it has missed.
             self.facts.backend.depend_on(self.facts.shared.engine.txns().last_commit());
         }
     }
 
-    /// Listens again after a move. It also gets what the instance has retained: see [`Instance::retain_notifications`].
+    /// Restores the session's channels after a move. It also receives the notifications that the instance has retained:
+    /// see [`Instance::retain_notifications`].
     pub(crate) fn restore_channels(&self, channels: &[String]) {
         self.instance.notifications.change(|queue| {
             for channel in channels {
@@ -245,20 +249,20 @@ impl Session {
         self.registration.lifeline.memory().charge(|| memory::adjust(channels.len() as i64 * LISTEN_BYTES));
     }
 
-    /// The end of the notifications that the client is to get now. Nothing if there are none, or a transaction runs. What is
-    /// queued later wakes the session.
+    /// Returns the queue position up to which notifications should be delivered now, or `None` if there are none or a
+    /// transaction is in progress. Notifications queued later wake the session.
     #[inline]
     pub fn pending_notifications(&self) -> Option<QueuePosition> {
         let notifications = &self.instance.notifications;
-        // The usual answer, after every statement of every session.
+        // Fast path, because this runs after every statement of every session.
         if notifications.queued_bytes() == 0 || self.txn.get().is_some() || self.block.status() != b'I' {
             return None;
         }
         notifications.queue.lock().end_of_unread(self.process_id())
     }
 
-    /// Gives the client the next batch of the notifications before `end`. Returns false if there were none left. The caller writes
-    /// each batch before it asks for the next, so that no listener has a copy of all.
+    /// Sends the client the next batch of notifications before `end`. Returns false if there were none left. The caller
+    /// writes out each batch before requesting the next, so that no listener holds a copy of the whole queue.
     pub fn deliver_notifications(&self, end: QueuePosition, client: &mut dyn Client) -> bool {
         let batch =
             self.instance.notifications.change(|queue| queue.read(self.process_id(), end, BATCH_BYTES));
@@ -273,23 +277,24 @@ impl Session {
 }
 
 impl Instance {
-    /// Keeps all notifications from now on, for listeners that are on their way from another instance.
+    /// Retains all notifications from now on, for listeners that are moving here from another instance.
     pub fn retain_notifications(&self) {
         self.notifications.change(Queue::retain);
     }
 
-    /// Ends [`Instance::retain_notifications`], and frees what only those listeners would have read.
+    /// Ends [`Instance::retain_notifications`], and frees the notifications that only those listeners would have read.
     pub fn release_notifications(&self) {
         self.notifications.change(Queue::release);
     }
 
-    /// Whether a transaction is between its commit and its notifications. Once that is false after [`Instance::shut_down`],
-    /// no notification is queued any more.
+    /// Whether a transaction is committing and has not queued its notifications yet. Once this is false after
+    /// [`Instance::shut_down`], no more notifications are queued.
     pub fn is_committing_notifications(&self) -> bool {
         self.notifications.commit_order.try_lock().is_none()
     }
 
-    /// Called under the lock of the commit order. The listeners of an instance that stops may have moved already.
+    /// Fails if the instance is shutting down, because its listeners may already have moved. Called with `commit_order`
+    /// locked.
     pub(crate) fn check_accepts_notifications(&self) -> PgResult<()> {
         if self.is_stopping() {
             let message = "terminating connection due to administrator command";
@@ -300,12 +305,12 @@ impl Instance {
 }
 
 impl Notifications {
-    /// Waits until no other transaction is between its commit and its notifications.
+    /// Acquires `commit_order`, waiting for any other transaction that is committing and queuing notifications.
     pub(crate) fn lock_commit_order(&self) -> MutexGuard<'_, ()> {
         self.commit_order.try_lock().unwrap_or_else(|| redoubt_buffer::blocking(|| self.commit_order.lock()))
     }
 
-    /// A session is over.
+    /// Removes a session that has ended from all channels.
     pub(crate) fn forget(&self, process_id: i32) {
         self.change(|queue| queue.unlisten_all(process_id));
     }
@@ -315,7 +320,8 @@ impl Notifications {
         self.queue.lock().channels_of(process_id).into_iter().map(|(_, name)| name).collect()
     }
 
-    /// The queue's memory is no session's: one allocates it and another frees it.
+    /// Modifies the queue under its lock. Its memory is not charged to any session, because one session allocates it
+    /// and another frees it.
     fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
         memory::uncharged(|| {
             let mut queue = self.queue.lock();
@@ -339,7 +345,7 @@ pub(crate) const SETS: SetFamily = session_sets! {
     "pg_listening_channels": listening_channels;
 };
 
-/// NOTIFY as a function; NULL stands for the empty text.
+/// `pg_notify`, the function form of NOTIFY. A NULL argument is treated as an empty string.
 fn pg_notify(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let text = |arg: &Datum| match arg {
         Datum::Null => Ok(Arc::from("")),

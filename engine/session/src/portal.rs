@@ -1,5 +1,4 @@
-//! What goes into a portal and comes out of it: parameters, columns and formats, those of utility statements and
-//! cursors too.
+//! A portal's parameters, result columns and formats, including those of utility statements and cursors.
 
 use crate::cursor::Cursor;
 use crate::extended::{BindValues, Prepared};
@@ -17,7 +16,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use std::sync::Arc;
 
-/// The statement with a plan that a statement is or has in it.
+/// Returns the plannable statement that `statement` is or contains.
 fn planned_part(statement: &StatementKind) -> Option<DmlStatement> {
     let StatementKind::Utility(utility) = statement else { return statement.as_dml() };
     match &**utility {
@@ -33,7 +32,7 @@ fn planned_part(statement: &StatementKind) -> Option<DmlStatement> {
 }
 
 impl Session {
-    /// Appends the values of a Bind to `params`.
+    /// Decodes the parameter values of a Bind message and appends them to `params`.
     pub(crate) fn read_params(
         &self,
         scope: &StatementScope<'_>,
@@ -57,7 +56,7 @@ impl Session {
         Ok(())
     }
 
-    /// The types of a utility statement's parameters, of which the client has declared some.
+    /// Returns the parameter types of a utility statement, inferring those that the client has not declared.
     pub(crate) fn parameters_of_utility(
         &self,
         statement: &StatementKind,
@@ -81,7 +80,8 @@ impl Session {
         Ok(declared.into())
     }
 
-    /// The columns of a statement, if it returns rows. Those of one that runs another are known only now.
+    /// Returns a statement's result columns, if it returns rows. For a statement that runs another, such as EXECUTE,
+    /// they are only determined now.
     pub(crate) fn columns_of(&self, prepared: &Prepared) -> PgResult<Option<Arc<[OutputColumn]>>> {
         let Some(Statement { kind: StatementKind::Utility(utility), .. }) = prepared.utility.as_deref()
         else {
@@ -104,7 +104,7 @@ impl Session {
         }
     }
 
-    /// Something of the cursor that the protocol names as a portal.
+    /// Reads a value from the cursor that a protocol message refers to as a portal.
     pub(crate) fn of_cursor<T>(&self, name: &str, take: impl FnOnce(&Cursor) -> T) -> PgResult<T> {
         if self.cursors.borrow().contains_key(name)
             || self.failed_portals.borrow().iter().any(|failed| failed == name)
@@ -115,7 +115,7 @@ impl Session {
         self.cursors.borrow().get(name).map(take).ok_or_else(missing)
     }
 
-    /// Execute of a cursor.
+    /// Handles an Execute message for a cursor.
     pub(crate) fn run_cursor(
         &mut self,
         name: &str,
@@ -136,7 +136,7 @@ impl Session {
         Ok(())
     }
 
-    /// The parameters as the log has them, if it has any.
+    /// Formats the parameter values for the log. Returns `None` if there are none or they are not to be logged.
     pub(crate) fn shown_parameters(&self, bound: Bound<'_>) -> PgResult<Option<String>> {
         let most_bytes =
             usize::try_from(self.settings.int(Parameter::LogParameterMaxLength)).unwrap_or(usize::MAX);
@@ -158,7 +158,7 @@ impl Session {
         Ok(Some(format!("parameters: {}", shown.join(", "))))
     }
 
-    /// CALL of the client's: output parameters are a row for it.
+    /// Executes a client's CALL. Output parameters are sent as one row.
     pub(crate) fn call_procedure(
         &self,
         call: &FuncCall,
@@ -178,7 +178,7 @@ impl Session {
     }
 }
 
-/// Every parameter has been declared or used in a way that tells its type.
+/// Checks that every parameter's type has been declared or could be inferred.
 pub(crate) fn check_types_known(found: &[Oid]) -> PgResult<()> {
     match found.iter().position(|oid| matches!(*oid, 0 | types::UNKNOWN)) {
         Some(at) => {
@@ -189,7 +189,7 @@ pub(crate) fn check_types_known(found: &[Oid]) -> PgResult<()> {
     }
 }
 
-/// Whether a Bind message has as many formats and values as its statement requires.
+/// Checks that a Bind message has the number of formats and values that its statement requires.
 pub(crate) fn check_counts(statement: &str, formats: usize, values: usize, required: usize) -> PgResult<()> {
     if formats > 1 && formats != values {
         let message = format!("bind message has {formats} parameter formats but {values} parameters");
@@ -204,7 +204,8 @@ pub(crate) fn check_counts(statement: &str, formats: usize, values: usize, requi
     Ok(())
 }
 
-/// One format for all, one for each, or none for text.
+/// Returns the format code for the value at `index`. The list has one code for all values, one per value, or none,
+/// which means text.
 pub(crate) fn pick(formats: &[i16], index: usize) -> i16 {
     match formats {
         [] => 0,
@@ -224,7 +225,7 @@ pub(crate) fn read_format(format: i16) -> PgResult<Format> {
     }
 }
 
-/// Whether the columns have the formats that a Bind asks for.
+/// Whether the columns already have the formats that a Bind requests.
 pub(crate) fn have_formats(columns: &[OutputColumn], formats: &[i16]) -> bool {
     (formats.len() <= 1 || formats.len() == columns.len())
         && columns.iter().enumerate().all(|(index, column)| column.format as i16 == pick(formats, index))

@@ -13,36 +13,37 @@ use rustc_hash::FxHashMap;
 use std::cell::{Ref, RefCell};
 use std::sync::Arc;
 
-/// A bound statement, running or about to. A query that is bound to a name becomes a cursor instead.
+/// A bound statement that is running or ready to run. A query that is bound to a named portal becomes a cursor instead.
 pub(crate) struct Portal {
     pub(crate) prepared: Arc<Prepared>,
     pub(crate) planned: Option<Planned>,
     pub(crate) params: Vec<Datum>,
     pub(crate) columns: Arc<[OutputColumn]>,
-    /// Formats that Bind asked for, if it is a utility statement.
+    /// The result formats requested by Bind, for a utility statement.
     pub(crate) formats: Box<[i16]>,
-    /// How many savepoints there were at Bind. A rollback to one of them closes the portal.
+    /// The savepoint depth at Bind. Rolling back to one of those savepoints closes the portal.
     pub(crate) level: usize,
     pub(crate) state: PortalState,
-    /// The snapshot of Bind, and after the first Execute the one that the statement runs with.
+    /// The snapshot taken at Bind, or after the first Execute the snapshot that the statement runs with.
     pub(crate) snapshot: Option<Snapshot>,
-    /// Its tables as they were at Bind, if another statement has come before its first Execute.
+    /// The definitions of the statement's tables at Bind, if another statement has run before the first Execute.
     pub(crate) definitions: Option<TableDefinitions>,
-    /// Its statement while that is suspended. Under `redoubt.strict`, a query has one whenever other statements run.
+    /// The running statement while it is suspended. Under `redoubt.strict`, a query always has one while other
+    /// statements run.
     pub(crate) statement: Option<RunningStatement>,
     pub(crate) held: Option<Box<HeldRows>>,
-    /// Its statement's name and its parameters, if they may be logged.
+    /// The statement's name and formatted parameters, if they may be logged.
     pub(crate) for_log: Option<(String, Option<String>)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PortalState {
-    /// No Execute has come yet.
+    /// The portal has not been executed yet.
     Bound,
     /// An Execute has stopped at its row limit.
     Suspended,
     Finished,
-    /// An Execute has failed. The portal outlives that if it is older than the savepoint.
+    /// An Execute has failed. The portal survives the failure if it was created before the current savepoint.
     Failed,
 }
 
@@ -51,7 +52,8 @@ impl Portal {
         Bound::numbered(&self.prepared.param_types, &self.params)
     }
 
-    /// Ends its statement. One that changes rows has made its changes at the first Execute, or was never started.
+    /// Closes the portal's statement. A data-modifying statement has either made its changes at the first Execute or
+    /// never started.
     #[inline]
     pub(crate) fn close(&mut self) {
         if let Some(statement) = self.statement.take() {
@@ -67,18 +69,19 @@ impl Portal {
     }
 }
 
-/// The portals by name, except the one that is being executed. A routine may close them, by CLOSE or by ending the transaction.
+/// A session's portals by name, except the one that is being executed. A routine may close them, with CLOSE or by
+/// ending the transaction.
 #[derive(Default)]
 pub(crate) struct Portals(RefCell<ByName>);
 
 #[derive(Default)]
 struct ByName {
-    /// Nearly all portals have no name.
+    /// The unnamed portal. It is stored separately because nearly all portals are unnamed.
     unnamed: Option<Box<Portal>>,
     named: FxHashMap<String, Box<Portal>>,
     /// The named portals that have been bound since the last [`Portals::visit`].
     unvisited: Vec<String>,
-    /// An empty list that the last unnamed portal has left.
+    /// An empty parameter vector left by the last unnamed portal, kept to reuse its allocation.
     spare_params: Vec<Datum>,
 }
 
@@ -91,7 +94,7 @@ impl Portals {
         found.ok()
     }
 
-    /// Adds a portal under a name that is free.
+    /// Adds a portal. The name must not be in use.
     #[inline]
     pub(crate) fn insert(&mut self, name: &str, portal: Box<Portal>) {
         let all = self.0.get_mut();
@@ -105,14 +108,14 @@ impl Portals {
         }
     }
 
-    /// Takes a portal out, so that it can be executed.
+    /// Removes and returns a portal, so that it can be executed.
     #[inline]
     pub(crate) fn take(&mut self, name: &str) -> Option<Box<Portal>> {
         let all = self.0.get_mut();
         if name.is_empty() { all.unnamed.take() } else { all.named.remove(name) }
     }
 
-    /// Closes a portal, and says whether there was one.
+    /// Closes a portal, and returns whether it existed.
     pub(crate) fn close(&self, name: &str) -> bool {
         let all = &mut *self.0.borrow_mut();
         let portal = if name.is_empty() { all.unnamed.take() } else { all.named.remove(name) };
@@ -131,7 +134,7 @@ impl Portals {
         }
     }
 
-    /// Closes all of them.
+    /// Closes all portals.
     #[inline]
     pub(crate) fn clear(&self) {
         self.close_unnamed();
@@ -142,7 +145,7 @@ impl Portals {
         }
     }
 
-    /// The names of those that were bound after the savepoint of this level.
+    /// Returns the names of the portals that were bound after the savepoint at `level`.
     pub(crate) fn names_from(&self, level: usize) -> Vec<String> {
         let all = self.0.borrow();
         let named = all.named.iter().map(|(name, portal)| (name.as_str(), portal));
@@ -150,7 +153,7 @@ impl Portals {
         portals.filter(|(_, portal)| portal.level >= level).map(|(name, _)| name.to_string()).collect()
     }
 
-    /// Closes those that were bound after the savepoint of this level, which is rolled back to.
+    /// Closes the portals that were bound after the savepoint at `level`, when rolling back to it.
     pub(crate) fn close_from(&mut self, level: usize) {
         let all = self.0.get_mut();
         let unnamed = all.unnamed.take_if(|portal| portal.level >= level);
@@ -158,7 +161,7 @@ impl Portals {
         named.chain(unnamed).for_each(|mut portal| portal.close());
     }
 
-    /// Hands those of released savepoints to the last of the `savepoints` that are left.
+    /// Reassigns the portals of released savepoints to the innermost of the remaining `savepoints`.
     pub(crate) fn release(&mut self, savepoints: usize) {
         let all = self.0.get_mut();
         for portal in all.unnamed.iter_mut().chain(all.named.values_mut()) {
@@ -166,7 +169,8 @@ impl Portals {
         }
     }
 
-    /// Calls `visit` for the unnamed portal, and once for each named one before its first Execute. It must not run a user's code.
+    /// Calls `visit` for the unnamed portal, and once for each named portal before its first Execute. `visit` must not
+    /// run user code.
     pub(crate) fn visit(&self, mut visit: impl FnMut(&mut Portal) -> PgResult<()>) -> PgResult<()> {
         let all = &mut *self.0.borrow_mut();
         while let Some(name) = all.unvisited.last() {

@@ -1,4 +1,4 @@
-//! PREPARE, EXECUTE and DEALLOCATE; the statements are those of the extended protocol.
+//! PREPARE, EXECUTE and DEALLOCATE. They share their prepared statements with the extended protocol.
 
 use crate::extended::Prepared;
 use crate::functions::{SetFamily, columns, declared_rows, row, session_sets};
@@ -20,7 +20,7 @@ use redoubt_statement::scope::{StatementScope, analysis};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The types of a statement's parameters, and its columns.
+/// A statement's parameter types and result columns.
 type Description = (Arc<[Oid]>, Arc<[OutputColumn]>);
 
 impl Session {
@@ -36,7 +36,7 @@ impl Session {
         Ok((types, redoubt_routines::routine::output_columns(&StatementScope::current(self.tx())?, &desc)?))
     }
 
-    /// The types of a statement's parameters, and its columns.
+    /// Analyzes a statement, and returns its parameter types and result columns.
     pub(crate) fn analyzed_columns(
         &self,
         dml: &ast::DmlStatement,
@@ -50,7 +50,7 @@ impl Session {
         Ok((params.types().into(), shown.map(|target| (target.name.clone(), target.expr.ty())).collect()))
     }
 
-    /// PREPARE.
+    /// Executes PREPARE.
     pub(crate) fn prepare_named(
         &self,
         name: &Ident,
@@ -78,7 +78,7 @@ impl Session {
         self.keep_prepared(name.as_str(), text, Some(statement.clone()), &declared, true)
     }
 
-    /// DEALLOCATE; without a name, of all.
+    /// Executes DEALLOCATE, or DEALLOCATE ALL if `name` is `None`.
     pub(crate) fn deallocate(&self, name: Option<&Ident>) -> PgResult<()> {
         match name {
             None => self.prepared.borrow_mut().retain(|name, _| name.is_empty()),
@@ -91,13 +91,13 @@ impl Session {
         Ok(())
     }
 
-    /// The columns that EXECUTE returns; nothing if it returns no rows.
+    /// Returns the result columns of an EXECUTE, or `None` if it returns no rows.
     pub(crate) fn columns_of_execute(&self, execute: &Execute) -> PgResult<Option<Arc<[OutputColumn]>>> {
         let prepared = self.find_prepared(execute.name.as_str())?;
         Ok(prepared.returns_rows().then(|| prepared.columns.clone()))
     }
 
-    /// EXECUTE: runs the statement and gives its own command tag.
+    /// Executes EXECUTE, and returns the command tag of the prepared statement.
     pub(crate) fn execute_named(&self, execute: &Execute, client: &mut dyn Client) -> PgResult<String> {
         let (prepared, planned, params) = self.bind_execute(execute)?;
         self.report_executed_plan(&planned.plan);
@@ -114,7 +114,7 @@ impl Session {
         Ok(tag)
     }
 
-    /// The statement that EXECUTE names, its plan, and the values of its parameters.
+    /// Returns the prepared statement that an EXECUTE names, its plan, and the values of its parameters.
     pub(crate) fn bind_execute(&self, execute: &Execute) -> PgResult<(Arc<Prepared>, Planned, Vec<Datum>)> {
         let name = execute.name.as_str();
         let prepared = self.find_prepared(name)?;
@@ -123,7 +123,7 @@ impl Session {
         }
         self.tx().ensure_transaction()?;
         let params = self.execute_params(name, &prepared, &execute.params)?;
-        // Positions in another statement's text say nothing about this one.
+        // Drop the error position, because it refers to the prepared statement's text and not to this one.
         let planned = self
             .plan_to_bind(&mut StatementScope::current(self.tx())?, &prepared, &params)
             .map_err(|error| match error.fields().position {
@@ -133,7 +133,7 @@ impl Session {
         Ok((prepared, planned, params))
     }
 
-    /// A plan for these values of the parameters alone: what EXPLAIN shows.
+    /// Makes a custom plan for specific parameter values, as shown by EXPLAIN.
     pub(crate) fn plan_with_values(&self, dml: &ast::DmlStatement, bound: Bound<'_>) -> PgResult<Planned> {
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
@@ -147,7 +147,7 @@ impl Session {
 
     fn execute_params(&self, name: &str, prepared: &Prepared, raw: &[ast::Expr]) -> PgResult<Vec<Datum>> {
         let types = &prepared.param_types;
-        // Too many are no error where none is expected, as in PostgreSQL.
+        // As in PostgreSQL, extra parameters are not an error if the statement expects none.
         if types.is_empty() {
             return Ok(Vec::new());
         }
@@ -174,7 +174,7 @@ impl Session {
         self.values_of(&scope, targets)
     }
 
-    /// The values of expressions that refer to nothing: the one row of a SELECT of them.
+    /// Evaluates expressions that refer to no table, by running them as a one-row SELECT.
     fn values_of(&self, scope: &StatementScope<'_>, targets: Vec<TargetEntry>) -> PgResult<Vec<Datum>> {
         scope.check_may_compute(targets.iter().map(|target| &target.expr))?;
         let env = scope.env();
@@ -193,7 +193,7 @@ impl Session {
         values.ok_or_else(|| PgError::internal("a SELECT without FROM has one row"))
     }
 
-    /// Plans a prepared statement, for these values if there are any, and locks its tables.
+    /// Plans a prepared statement, for the given parameter values if there are any, and locks its tables.
     pub(crate) fn plan_prepared(
         &self,
         prepared: &Prepared,
@@ -212,7 +212,7 @@ impl Session {
         )
     }
 
-    /// The plan to run a prepared statement by with these values: its own, or one made for them.
+    /// Returns the plan for running a prepared statement with these values: its generic plan or a custom plan.
     pub(crate) fn plan_to_bind<'s>(
         &'s self,
         scope: &mut StatementScope<'s>,
@@ -223,7 +223,7 @@ impl Session {
             prepared.rebuild_plan(scope)?;
         }
         self.generic_or_custom_plan(scope, prepared, values).or_else(|error| match &prepared.dml {
-            // The predicate of ON CONFLICT has parameters: even the analysis depends on their values.
+            // The predicate of ON CONFLICT has parameters, so even the analysis depends on their values.
             Some(_) if error.code() == code::INVALID_COLUMN_REFERENCE && !values.is_empty() => {
                 let (dml, bound) = (prepared.syntax_tree()?, Bound::numbered(&prepared.param_types, values));
                 let planned = self.tx().plan_locked(
@@ -274,7 +274,7 @@ impl Session {
         self.planned_again(scope, prepared)
     }
 
-    /// As [`Session::bind_execute`], where only a query will do.
+    /// Like [`Session::bind_execute`], but fails unless the prepared statement is a query.
     pub(crate) fn bind_query(&self, execute: &Execute) -> PgResult<(Planned, Vec<Datum>)> {
         let (prepared, planned, values) = self.bind_execute(execute)?;
         match prepared.is_query() {
@@ -284,7 +284,7 @@ impl Session {
     }
 }
 
-/// A parameter of EXECUTE, coerced as an assignment coerces.
+/// Analyzes a parameter of EXECUTE, applying an assignment cast to its declared type.
 fn parameter(
     scope: &StatementScope<'_>,
     env: &dyn Env,
@@ -312,7 +312,7 @@ fn parameter(
     })
 }
 
-/// `26000`.
+/// Returns the `26000` error for a prepared statement that does not exist.
 pub(crate) fn missing(name: &str) -> PgError {
     let message = if name.is_empty() {
         "unnamed prepared statement does not exist".to_string()
@@ -323,7 +323,7 @@ pub(crate) fn missing(name: &str) -> PgError {
 }
 
 impl Prepared {
-    /// Refuses a new plan whose columns are not those that the client was told.
+    /// Rejects a new plan whose result columns differ from those described to the client.
     pub(crate) fn check_columns(&self, planned: &Planned) -> PgResult<()> {
         if self.has_columns(&planned.columns) {
             return Ok(());
@@ -332,17 +332,17 @@ impl Prepared {
         Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).routine("RevalidateCachedQuery"))
     }
 
-    /// Whether running it delivers rows.
+    /// Whether the statement returns rows.
     pub(crate) fn returns_rows(&self) -> bool {
         self.is_query() || !self.columns.is_empty()
     }
 
-    /// Whether it is SELECT, VALUES or TABLE.
+    /// Whether the statement is SELECT, VALUES or TABLE.
     pub(crate) fn is_query(&self) -> bool {
         self.dml.as_ref().is_some_and(|dml| dml.is_query)
     }
 
-    /// The statement's own part of its text.
+    /// Returns the part of the query string that contains this statement.
     pub(crate) fn own_text(&self) -> Option<&str> {
         self.text.get(self.range.clone()?)
     }
@@ -365,7 +365,7 @@ const COLUMNS: [(&str, Oid); 8] = [
 
 fn prepared_statements(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&COLUMNS);
-    // The unnamed statement belongs to the protocol.
+    // The unnamed statement is internal to the protocol and is not listed.
     let prepared = Session::of(env.tx).prepared.borrow();
     let mut named: Vec<_> = prepared.iter().filter(|(name, _)| !name.is_empty()).collect();
     named.sort_by_key(|(name, _)| *name);

@@ -23,14 +23,14 @@ use redoubt_version::Behavior;
 pub(crate) use sender::Progress;
 use std::time::{Duration, Instant};
 
-/// What a replication connection has that others have not.
+/// The extra state of a replication connection.
 #[derive(Default)]
 pub(crate) struct ReplicationConnection {
-    /// A transaction is open only to keep a new slot's snapshot on offer until the next command.
+    /// Whether a transaction is open only to keep a new slot's snapshot exported until the next command.
     exports_snapshot: bool,
 }
 
-/// Lets a replication connection in, if the startup packet asks for one.
+/// Checks permissions and limits for a replication connection, if the startup packet requests one.
 pub(crate) fn admit(
     instance: &Instance,
     registration: &Registration,
@@ -67,7 +67,8 @@ pub(crate) fn admit(
 }
 
 impl Instance {
-    /// For a switchover, which would wait for their streams in vain. Their clients go on at the next writer.
+    /// Terminates all replication connections before a switchover, which would otherwise wait for streams that never
+    /// end. Their clients continue on the next writer.
     pub fn end_replication_connections(&self) {
         for (pid, _) in self.activities().iter().filter(|(_, activity)| activity.sender.is_some()) {
             self.interrupt(*pid, redoubt_txn::Interrupt::Terminate, None);
@@ -76,7 +77,7 @@ impl Instance {
 }
 
 impl Session {
-    /// Ends the offer of a new slot's snapshot.
+    /// Ends the transaction that exports a new slot's snapshot, if there is one.
     pub(crate) fn withdraw_slot_snapshot(&mut self) {
         if self
             .replication
@@ -87,7 +88,7 @@ impl Session {
         }
     }
 
-    /// Carries out a query message of a replication connection, unless it is SQL.
+    /// Executes a replication command. Returns false if the text is ordinary SQL.
     pub(crate) fn run_replication_command(&mut self, text: &str, client: &mut dyn Client) -> PgResult<bool> {
         let Some(command) = replication::parse(text)? else { return Ok(false) };
         if self.settings.bool(Parameter::LogReplicationCommands) {
@@ -238,7 +239,7 @@ impl Session {
         slot.set_failover(failover)
     }
 
-    /// Takes a slot in order to read it.
+    /// Acquires a slot for decoding.
     fn hold_slot(&self, name: &str) -> PgResult<HeldSlot> {
         self.check_may_decode()?;
         let slot = self.txns().hold_slot(name, self.process_id())?;
@@ -285,7 +286,7 @@ impl Session {
     }
 }
 
-/// `max_slot_wal_keep_size`, unless it is no limit.
+/// Returns `max_slot_wal_keep_size` in bytes, or `None` if it is unlimited.
 pub(crate) fn retention_bytes(settings: &redoubt_statement::settings::Settings) -> Option<u64> {
     u64::try_from(settings.int(Parameter::MaxSlotWalKeepSize)).ok().map(|megabytes| megabytes << 20)
 }

@@ -1,7 +1,7 @@
-//! Replication origins: where a tool that applies another database's changes keeps its position.
+//! Replication origins, in which a tool that applies another database's changes stores its progress.
 //!
-//! Positions are stored as those of subscriptions are, and move with the commit of the rows. Origins have numbers below
-//! [`FIRST_NORMAL_OID`], where the subscriptions' begin.
+//! Progress is stored in the same way as for subscriptions, and advances atomically with the commit of the rows. Origin
+//! IDs are below [`FIRST_NORMAL_OID`], where those of subscriptions begin.
 
 use crate::functions::{Family, session_functions};
 use crate::session::Session;
@@ -31,14 +31,14 @@ pub(crate) const BUILTINS: Family = session_functions! {
     "pg_replication_origin_xact_reset": |env, _, _| Ok(Session::of(env.tx).set_remote_commit(0, None).unwrap_or(Datum::Void));
 };
 
-/// The origins that sessions have set up, with their process ids.
+/// The origins that sessions have set up, each with its session's process ID.
 pub(crate) type Holders = Mutex<FxHashMap<Oid, i32>>;
 
-/// The origin that a session has to itself.
+/// The origin that a session has set up for its exclusive use.
 pub(crate) struct SessionOrigin {
     holders: Arc<Holders>,
     id: Oid,
-    /// The position that commits move it to.
+    /// The remote LSN to which the next commit advances the origin.
     remote_lsn: u64,
 }
 
@@ -49,14 +49,15 @@ impl Drop for SessionOrigin {
 }
 
 impl Session {
-    /// Before a commit: a transaction that has written moves the session's origin forward.
+    /// Advances the session's origin before a commit, if the transaction has written data.
     pub(crate) fn record_origin_progress(&self) -> PgResult<()> {
         let Some((id, remote_lsn)) = self.pending_origin_progress()? else { return Ok(()) };
         self.lock_origin(id)?;
         self.tx().txn().advance_origin(id, remote_lsn)
     }
 
-    /// An origin remembers one undecided transaction only.
+    /// Rejects PREPARE TRANSACTION if the transaction would advance an origin, because an origin can track only one
+    /// undecided transaction.
     pub(crate) fn check_no_origin_progress(&self) -> PgResult<()> {
         self.pending_origin_progress()?.map_or(Ok(()), |_| {
             Err(PgError::unsupported("PREPARE of a transaction that moves a replication origin"))
@@ -81,7 +82,7 @@ impl Session {
         self.find_origin(name)?.ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, message))
     }
 
-    /// Until the transaction ends. Number 0 stands for the choice of new numbers.
+    /// Locks an origin until the transaction ends. ID 0 is the lock for allocating new IDs.
     fn lock_origin(&self, object: Oid) -> PgResult<()> {
         if self.in_recovery() {
             return Err(PgError::new(
@@ -93,10 +94,10 @@ impl Session {
         self.tx().txn().lock(tag, LockMode::Exclusive, LockWait::Block).map(drop)
     }
 
-    /// Locks an origin that no session has set up.
+    /// Locks an origin by name, and fails if a session has it set up.
     fn lock_unused_origin(&self, name: &Datum) -> PgResult<Oid> {
         let mut id = 0;
-        // It may be replaced during the wait.
+        // The origin may be dropped and recreated during the lock wait.
         while let found = self.origin_named(name)?
             && found != id
         {
@@ -131,7 +132,7 @@ impl Session {
             PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "could not find free replication origin ID")
         })?;
         Ddl::new(scope.store(), &scope.path).insert(&PgReplicationOrigin { roident, roname: name.into() })?;
-        // A dropped origin may have had the number.
+        // Reset the progress, because a dropped origin may have had the same ID.
         self.tx().txn().advance_origin(roident, 0).map(|()| Datum::Oid(roident))
     }
 
@@ -147,7 +148,7 @@ impl Session {
         self.tx().txn().advance_origin(self.lock_unused_origin(name)?, remote_lsn).map(|()| Datum::Void)
     }
 
-    /// Without a name, of the session's origin.
+    /// Returns the progress of the named origin, or of the session's origin if `name` is `None`.
     fn origin_progress(&self, name: Option<&Datum>) -> PgResult<Datum> {
         if self.in_recovery() {
             return Err(PgError::unsupported("a replication origin's progress on a reader"));
@@ -155,7 +156,7 @@ impl Session {
         let own = || self.origin.borrow().as_ref().map(|origin| origin.id).ok_or_else(not_set_up);
         let remote_lsn =
             self.txns().origin_progress(name.map_or_else(own, |name| self.origin_named(name))?)?;
-        // The caller may tell its source to forget what lies before.
+        // The result must be durable, because the caller may tell its source to discard earlier changes.
         self.facts.backend.acknowledge(self.txns().last_commit());
         Ok(if remote_lsn == 0 { Datum::Null } else { Datum::Lsn(remote_lsn) })
     }
@@ -174,7 +175,8 @@ impl Session {
         Ok(Datum::Void)
     }
 
-    /// Notes the position and the time of the commit that is being applied. Nothing if the session has no origin.
+    /// Records the LSN and time of the remote commit that is being applied. Returns `None` if the session has no
+    /// origin.
     fn set_remote_commit(&self, remote_lsn: u64, time_us: Option<i64>) -> Option<Datum> {
         self.origin.borrow_mut().as_mut()?.remote_lsn = remote_lsn;
         self.facts.backend.set_origin(CommitOrigin { time_us, ..self.facts.backend.origin() });

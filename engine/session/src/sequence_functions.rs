@@ -1,4 +1,4 @@
-//! `nextval`, `currval`, `lastval`, `setval` and what the views of sequences ask.
+//! `nextval`, `currval`, `lastval`, `setval`, and the functions behind the sequence views.
 
 use crate::functions::session_functions;
 use crate::session::Session;
@@ -18,7 +18,7 @@ use redoubt_txn::{LockMode, mark_time, mark_time_coarsely};
 use redoubt_version::Behavior;
 use std::sync::{Arc, LazyLock};
 
-/// By C symbol.
+/// The sequence functions, by C symbol.
 pub(crate) const BUILTINS: &[(&str, ScalarFn)] = session_functions! {
     "nextval_oid": nextval;
     "currval_oid": currval;
@@ -32,7 +32,8 @@ pub(crate) const BUILTINS: &[(&str, ScalarFn)] = session_functions! {
 
 fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sequence = open(env, args[0].as_oid()?)?;
-    // An identity column's own sequence is called with a second argument, which no statement can say.
+    // For an identity column's sequence, the call has a second argument that SQL cannot supply, and no privilege is
+    // needed.
     if args.len() == 1 {
         allowed(env, &sequence, Privileges::USAGE.union(Privileges::UPDATE))?;
     }
@@ -81,7 +82,7 @@ fn lastval(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult
     current.map(Datum::Int8).ok_or_else(undefined)
 }
 
-/// With two arguments or, saying whether the value counts as handed out, three.
+/// `setval`. The optional third argument specifies whether the value counts as already returned.
 fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sequence = open(env, args[0].as_oid()?)?;
     let value = args[1].as_int8()?;
@@ -114,7 +115,7 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
     Ok(Datum::Int8(value))
 }
 
-/// What `pg_sequences.last_value` shows: NULL before the first `nextval`.
+/// Returns the value for `pg_sequences.last_value`, which is NULL before the first `nextval`.
 fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sequence = open(env, args[0].as_oid()?)?;
     let privileges = Privileges::SELECT.union(Privileges::USAGE);
@@ -129,7 +130,8 @@ fn last_value(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
     Ok(if row.is_called { Datum::Int8(row.last_value) } else { Datum::Null })
 }
 
-/// What `pg_dump` reads of all sequences at once, so one that is gone or forbidden is NULL and no error.
+/// `pg_get_sequence_data`. `pg_dump` calls it for all sequences at once, so a sequence that is dropped or not readable
+/// gives NULL rather than an error.
 fn data(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let (last_value, is_called) = match env.scope.try_open_relation(oid, LockMode::AccessShare)? {
@@ -201,7 +203,7 @@ fn definition(sequence: &Relation) -> PgResult<&PgSequence> {
     sequence.sequence.as_ref().ok_or_else(missing)
 }
 
-/// Any one of `privileges` is enough.
+/// Checks that the current user has at least one of `privileges` on the sequence.
 fn allowed(env: &StatementEnv<'_>, sequence: &Relation, privileges: Privileges) -> PgResult<()> {
     if env.facts.superuser() {
         return Ok(());
@@ -228,7 +230,8 @@ enum Change {
     Set,
 }
 
-/// Changes the row at once and for all, whatever becomes of the transaction.
+/// Updates the sequence's row in place. The update is immediately visible to all sessions, and is not rolled back with
+/// the transaction.
 fn change(
     session: &Session,
     env: &StatementEnv<'_>,

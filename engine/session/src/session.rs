@@ -25,37 +25,38 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What a client asked for when it connected.
+/// The parameters with which a session is started.
 #[derive(Clone, Debug, Default)]
 pub struct SessionStart {
     /// The startup packet's parameters, in order.
     pub parameters: Vec<(String, String)>,
-    /// Address and port it connects from; `None` for the Unix-domain socket.
+    /// The client's address and port, or `None` for a Unix-domain socket.
     pub client_address: Option<(IpAddr, u16)>,
-    /// Address and port it was accepted on; `None` for the Unix-domain socket.
+    /// The local address and port of the connection, or `None` for a Unix-domain socket.
     pub server_address: Option<(IpAddr, u16)>,
     /// `SYSTEM_USER`: the authentication method and the identity that it proved.
     pub system_user: Option<String>,
-    /// How the connection is encrypted, if it is.
+    /// The connection's TLS details, if it is encrypted.
     pub encryption: Option<EncryptionFacts>,
-    /// The server's own work, which neither NOLOGIN nor ALLOW_CONNECTIONS keeps out.
+    /// For internal sessions: connect even if the role has NOLOGIN or the database has ALLOW_CONNECTIONS off.
     pub is_admitted: bool,
-    /// The server's own work, which does not take the `role` that its user or database has set.
+    /// For internal sessions: ignore a `role` setting stored for the user or the database.
     pub keeps_user: bool,
-    /// The server's own work, which counts towards no CONNECTION LIMIT and gives way to DROP DATABASE.
+    /// For background workers: the session does not count towards any CONNECTION LIMIT, and DROP DATABASE terminates
+    /// it.
     pub is_automatic: bool,
-    /// The process id under which the log has its arrival.
+    /// The process ID under which the connection has already been logged.
     pub logged_id: Option<i32>,
 }
 
-/// One connection's session. It is driven by its connection alone and never waits for its own commits:
-/// what it writes to its [`Client`] is held there until they are durable.
+/// The session of one connection. Only its connection drives it. It never waits for its own commits: its [`Client`]
+/// buffers the output until they are durable.
 pub struct Session {
     pub(crate) large_objects: RefCell<crate::functions::large_objects::Descriptors>,
-    /// The last transaction that dropped or truncated something. It may commit on a full disk.
+    /// The last transaction that dropped or truncated something. It is allowed to commit on a full disk.
     pub(crate) freeing_xid: std::cell::Cell<Option<redoubt_txn::Xid>>,
     pub(crate) instance: Arc<Instance>,
-    /// Those of the startup packet.
+    /// The parameters of the startup packet.
     pub(crate) parameters: Vec<(String, String)>,
     pub(crate) facts: SessionFacts,
     pub(crate) state: StatementState,
@@ -67,38 +68,39 @@ pub struct Session {
     pub(crate) txn: OnceCell<Txn>,
     pub(crate) prepared: RefCell<FxHashMap<String, Arc<Prepared>>>,
     pub(crate) portals: Portals,
-    /// The portals and cursors that the failure of the transaction block has closed. They count as there until its rollback.
+    /// The portals and cursors that were closed when the transaction block failed. They are treated as existing until
+    /// its rollback.
     pub(crate) failed_portals: RefCell<Vec<String>>,
-    /// Those that DECLARE has made.
+    /// The open cursors, by name.
     pub(crate) cursors: RefCell<FxHashMap<String, crate::cursor::Cursor>>,
-    /// While a portal of a utility statement runs: the formats that Bind asked for.
+    /// The result formats requested by Bind, while the portal of a utility statement runs.
     pub(crate) portal_formats: Option<Box<[i16]>>,
-    /// Statements that were parsed without a name.
+    /// A cache of the statements that were prepared without a name, keyed by their text.
     pub(crate) unnamed: RefCell<Remembered<Arc<Prepared>>>,
-    /// Messages that only begin and end transactions, parsed.
+    /// A cache of parsed query strings that contain only transaction control statements.
     pub(crate) frames: RefCell<Remembered<Arc<[Statement]>>>,
-    /// When the running statement was planned, if that is still to be counted.
+    /// The start and end of the running statement's planning, if that has not been counted yet.
     pub(crate) planning: Cell<Option<std::ops::Range<std::time::Instant>>>,
     pub(crate) notices: crate::notices::Notices,
     pub(crate) sequences: RefCell<redoubt_commands::sequence::UsedSequences>,
     pub(crate) unlisted_sequences: RefCell<crate::logged_ahead::Unlisted>,
     pub(crate) unsent_temporary_commits: Cell<u8>,
-    /// What the client has sent, when it is longer than what others see of it.
+    /// The full query text, if it is longer than the truncated copy in the activity row.
     pub(crate) long_text: RefCell<String>,
     pub(crate) routines: redoubt_routines::routine::Routines,
-    /// How often the configuration had been read again when the session last took it over.
+    /// The instance's reload count when the session last applied the configuration.
     pub(crate) seen_reloads: u32,
-    /// `statement_timeout`, while a statement runs.
+    /// The `statement_timeout` timer, while a statement runs.
     pub(crate) statement_timer: Option<Timer>,
     pub(crate) transaction_timer: RefCell<Option<Timer>>,
     pub(crate) origin: RefCell<Option<crate::replication_origins::SessionOrigin>>,
     pub(crate) foreign: redoubt_commands::postgres_fdw::Connections,
     pub(crate) replication: Option<crate::replication::ReplicationConnection>,
-    /// Whether a client waits for its answers. The server's own sessions get no messages.
+    /// Whether a client is waiting for responses. False for internal sessions, which receive no messages.
     pub(crate) has_client: bool,
-    /// `dathasloginevt` when it began.
+    /// The database's `dathasloginevt` when the session started.
     pub(crate) may_have_login_triggers: bool,
-    /// Whom its lines in the log are about.
+    /// The information about this session that its log entries need.
     pub(crate) subject: Arc<crate::log::Subject>,
 }
 
@@ -106,13 +108,14 @@ impl Session {
     /// Starts a session for an authenticated client.
     ///
     /// # Errors
-    /// `28000`, `3D000` for an unknown user or database, `53300` when there are too many sessions, those of
-    /// settings in the startup packet. All are fatal.
+    /// Fails with `28000` for an unknown user, `3D000` for an unknown database, `53300` if there are too many sessions,
+    /// or if a setting in the startup packet is invalid. All errors are fatal.
     pub fn start(instance: &Arc<Instance>, start: SessionStart) -> PgResult<Session> {
         Session::start_as(instance, start, false, None)
     }
 
-    /// With the process id and the secret that its client knows already, if they are given.
+    /// Starts a client or worker session. If `cancel_key` is given, the session keeps the process ID and secret that
+    /// its client already knows.
     pub(crate) fn start_as(
         instance: &Arc<Instance>,
         start: SessionStart,
@@ -132,7 +135,7 @@ impl Session {
             (LoginRoles::default(), start.encryption.clone(), start.keeps_user);
         let mut session = Session::open(instance, start, registration, backend.clone(), &mut roles)
             .inspect_err(|_| instance.shared.engine.txns().disconnect(&backend))?;
-        // The entry about its arrival was the first.
+        // The "connection received" entry was the session's first log line.
         session.subject.continue_after(logged_id.is_some().into());
         redoubt_catalog::read_catalogs_ahead(&instance.shared.engine, session.facts.database);
         let finished = session.finish_login_settings(if keeps_user { LoginRoles::default() } else { roles });
@@ -221,27 +224,27 @@ impl Session {
         Ok(session)
     }
 
-    /// The process id that clients are told.
+    /// Returns the process ID that is reported to clients.
     pub fn process_id(&self) -> i32 {
         self.registration.process_id
     }
 
-    /// Gives it a secret of protocol 3.2, before the client is told.
+    /// Replaces the cancel key with a long one for protocol 3.2. Must be called before the key is sent to the client.
     pub fn lengthen_secret(&mut self) -> PgResult<()> {
         CancelSecret::random_long().map(|secret| self.registration.replace_secret(secret))
     }
 
-    /// The secret that a cancel request must know.
+    /// Returns the secret key that a cancel request must contain.
     pub fn secret(&self) -> CancelSecret {
         self.registration.secret
     }
 
-    /// What to call when the session is interrupted while it waits for its client.
+    /// Sets the callback that wakes the session when it is interrupted while waiting for its client.
     pub fn on_interrupt(&self, wake: impl Fn() + Send + Sync + 'static) {
         self.registration.set_waker(wake);
     }
 
-    /// A handle for the threads that look after the connection.
+    /// Returns a handle for the threads that manage the connection.
     #[inline]
     pub fn lifeline(&self) -> crate::Lifeline {
         self.registration.lifeline.clone()
@@ -253,18 +256,18 @@ impl Session {
         self.settings.borrow().client_encoding()
     }
 
-    /// Its settings, to be read.
+    /// Returns the session's settings, read-only.
     #[inline]
     pub fn settings(&self) -> std::cell::Ref<'_, redoubt_statement::settings::Settings> {
         self.settings.borrow()
     }
 
-    /// All reported settings, for the start of the session.
+    /// Returns all settings that are reported to the client with ParameterStatus, for the start of the session.
     pub fn reports(&self) -> Vec<(&'static str, String)> {
         self.settings.all_reports()
     }
 
-    /// Reported settings that changed since the last call.
+    /// Returns the settings reported with ParameterStatus that have changed since the last call.
     pub fn take_reports(&mut self) -> Vec<(&'static str, String)> {
         self.settings.take_reports()
     }
@@ -274,16 +277,16 @@ impl Session {
         self.block.status()
     }
 
-    /// A commit that the next statement builds on, and that is not durable yet: the connection waits for
-    /// it without blocking a thread.
+    /// Returns the LSN of a commit that the next statement depends on and that is not durable yet. The connection waits
+    /// for it without blocking a thread.
     #[inline]
     pub fn dependency(&self) -> Option<Lsn> {
         let lsn = self.facts.backend.barrier();
         (lsn > Lsn::ZERO).then_some(lsn)
     }
 
-    /// Whether its next transaction is likely to wait for a lock, and may be held back instead: nobody can be waiting for
-    /// the session, and no timeout would be overrun.
+    /// Whether the session's next transaction is likely to wait for a lock, and can be delayed by admission control
+    /// instead. That requires that no other session can be waiting for this one, and that no timeout could be exceeded.
     #[inline]
     pub fn needs_admission(&self) -> bool {
         let timeouts = [Parameter::StatementTimeout, Parameter::LockTimeout, Parameter::TransactionTimeout];
@@ -293,15 +296,15 @@ impl Session {
             && timeouts.into_iter().all(|timeout| self.settings.int(timeout) == 0)
     }
 
-    /// Looks at its interrupts while a message that has arrived is held back.
+    /// Checks for interrupts, for example while a received message is being delayed.
     ///
     /// # Errors
-    /// A cancel, or the session's end.
+    /// Fails if the statement is canceled or the session is terminated.
     pub fn check_for_interrupts(&self) -> PgResult<()> {
         self.facts.backend.check_for_interrupts()
     }
 
-    /// How long the client may stay silent now, in milliseconds.
+    /// Returns the idle timeout that applies in the current transaction state, in milliseconds.
     #[inline]
     pub fn idle_timeout_ms(&self) -> Option<u64> {
         let parameter = match self.block.state() {
@@ -311,7 +314,7 @@ impl Session {
         u64::try_from(self.settings.int(parameter)).ok().filter(|timeout| *timeout > 0)
     }
 
-    /// The error that ends a session whose client stayed silent for too long.
+    /// Returns the error that terminates a session whose idle timeout has expired.
     pub fn idle_timeout_error(&self) -> PgError {
         let (code, message) = match self.block.state() {
             State::Idle | State::Implicit => {
@@ -325,11 +328,11 @@ impl Session {
         PgError::report(Severity::Fatal, code, message)
     }
 
-    /// What to do about an interrupt that came while the session was idle: a cancel came too late, all else
-    /// ends the session.
+    /// Handles an interrupt that arrived while the session was idle. A cancel is ignored because its statement has
+    /// ended, and any other interrupt terminates the session.
     ///
     /// # Errors
-    /// The fatal error that ends the session.
+    /// Returns the fatal error that terminates the session.
     pub fn check_while_idle(&self) -> PgResult<()> {
         let interrupts = self.facts.backend.interrupts();
         interrupts.clear(Interrupt::Cancel);
@@ -341,15 +344,15 @@ impl Session {
         interrupts.check()
     }
 
-    /// A statement is done.
+    /// Counts a finished statement and sends its CommandComplete.
     pub(crate) fn complete(&self, tag: &str, client: &mut dyn Client) {
         self.facts.shared.measures.completed(tag);
         client.command_complete(tag);
         client.set_encoding(self.client_encoding());
     }
 
-    /// Frees the storage that dropped tables and failed transactions have left. The commit stands
-    /// whatever happens here; what could not be freed is tried again next time.
+    /// Frees the storage left by dropped tables and aborted transactions. A failure does not affect the commit, and the
+    /// remaining storage is retried next time.
     pub(crate) fn sweep_storage(&self) {
         if let Err(error) = self.facts.shared.engine.sweep_oldest_storage() {
             let message = format!("storage could not be freed: {}", error.message());
@@ -357,15 +360,15 @@ impl Session {
         }
     }
 
-    /// Undoes the transaction, if one runs.
+    /// Rolls back the current transaction, if there is one.
     pub(crate) fn abort(&mut self) {
         self.portals.clear();
         self.undo(0);
         self.txn.take();
     }
 
-    /// A statement failed: undoes what the failure undoes. Inside a block the transaction's work is given
-    /// up at once, its locks too, except that savepoints keep what came before them.
+    /// Handles a failed statement. Inside a transaction block, the work and locks since the last savepoint, or those of
+    /// the whole transaction if there is none, are released immediately.
     pub(crate) fn fail(&mut self) {
         if self.block.state() == State::Block {
             self.failed_portals.replace(self.portals_from(self.block.depth()));
@@ -385,7 +388,7 @@ impl Session {
         }
     }
 
-    /// Takes over the configuration if it has been read again.
+    /// Applies the server's configuration if it has been reloaded.
     pub(crate) fn adopt_reloaded_settings(&mut self) {
         let reloads = self.instance.reloads();
         if reloads != self.seen_reloads {
@@ -402,7 +405,7 @@ impl Session {
         }
     }
 
-    /// Passes the settings on that the transaction layer keeps itself.
+    /// Propagates the timeout and logging settings to the transaction layer, which keeps its own copies.
     pub(crate) fn apply_timeouts(&self) {
         let millis = |parameter| std::time::Duration::from_millis(self.settings.int(parameter) as u64);
         self.facts.backend.set_lock_timeout(millis(Parameter::LockTimeout));
@@ -414,11 +417,11 @@ impl Session {
         }
     }
 
-    /// What a transaction has to finish before it commits: deferred events, and cursors WITH HOLD, whose queries may
-    /// make more of them.
+    /// Completes the work that must precede a commit: deferred trigger events, and WITH HOLD cursors, whose queries may
+    /// queue more events.
     ///
     /// # Errors
-    /// Violations of constraints; those of triggers and of the cursors' queries.
+    /// Fails if a constraint is violated, or if a trigger or a cursor's query fails.
     pub(crate) fn finish_deferred_work(&self) -> PgResult<()> {
         if self.state.triggers.deferred.borrow().is_unused() && self.cursors.borrow().is_empty() {
             return Ok(());
@@ -434,10 +437,10 @@ impl Session {
     }
 }
 
-/// What was not committed is undone, however the session ends.
+/// Rolls back any uncommitted work, regardless of how the session ends.
 impl Drop for Session {
     fn drop(&mut self) {
-        // Clearing up goes on without the client.
+        // Cleanup must continue even though the client is gone.
         self.has_client = false;
         self.transaction_timer.take();
         self.origin.take();

@@ -1,4 +1,4 @@
-//! The values that SET and its kin are given, and ALTER SYSTEM.
+//! Helpers for SET and RESET, and the ALTER SYSTEM statement.
 
 use crate::session::Session;
 use redoubt_commands::options;
@@ -10,14 +10,14 @@ use redoubt_sql::tree::{SetAction, SetStatement};
 use redoubt_statement::settings::{Context, Flag, Parameter, Source};
 use redoubt_version::Behavior;
 
-/// What ALTER SYSTEM does to `postgresql.auto.conf`.
+/// A change that ALTER SYSTEM makes to `postgresql.auto.conf`.
 #[derive(Debug)]
 pub enum SystemChange<'a> {
-    /// A parameter gets a value.
+    /// Sets a parameter to a value.
     Set(&'a str, &'a str),
-    /// A parameter is taken out.
+    /// Removes a parameter.
     Reset(&'a str),
-    /// All are.
+    /// Removes all parameters.
     ResetAll,
 }
 
@@ -28,7 +28,8 @@ impl Session {
         }
     }
 
-    /// Once in a session, which knows the name from then on: a function may set it for every row.
+    /// Warns about an unknown setting only the first time that the session sets it, because a function may set it for
+    /// every row.
     pub(crate) fn warn_of_new_unknown_setting(&self, name: &str) {
         if unknown_settings::has_prefix(name) && self.settings.show(name).is_err() {
             self.warn_of_unknown_setting(name);
@@ -49,18 +50,19 @@ impl Session {
         Ok(())
     }
 
-    /// Whether the current role may set a parameter even if that needs a privilege.
+    /// Whether the current role may set a parameter even if it requires a privilege.
     pub(crate) fn is_privileged_for(&self, name: &str) -> PgResult<bool> {
-        // Until a library is loaded its settings do nothing, and anybody may set them.
+        // Until a library is loaded its settings have no effect, and any user may set them.
         let is_unloaded = name.starts_with("auto_explain.")
             && !self.state.has_loaded_auto_explain.get()
             && !self.settings.borrow().preloads("auto_explain");
         Ok(is_unloaded || self.tx().may_set_restricted(name)?)
     }
 
-    /// RESET ALL. It keeps what the session could not reset by name, such as the auditing that a login trigger has turned on.
+    /// Executes RESET ALL. It skips the settings that the session could not reset by name, such as auditing enabled by
+    /// a login trigger.
     pub(crate) fn reset_all_settings(&self) -> PgResult<()> {
-        // Such a session could return to its login's role first.
+        // A session that logged in as a superuser could switch back to its login role and reset anything.
         let may_reset_any = self.facts.login_superuser && self.tx().owner_depth() == 0;
         let changed = self.settings.borrow().changed_privileged();
         let mut kept = Vec::new();
@@ -75,12 +77,12 @@ impl Session {
         Ok(())
     }
 
-    /// SET seed.
+    /// Seeds the session's random generator after SET seed.
     pub(crate) fn seed_random(&self) {
         self.state.random.replace(Prng::from_double(self.settings.real(Parameter::Seed)));
     }
 
-    /// ALTER SYSTEM. The change counts once the configuration is read again.
+    /// Executes ALTER SYSTEM. The change takes effect when the configuration is reloaded.
     pub(crate) fn alter_system(&self, set: &SetStatement) -> PgResult<()> {
         self.tx().check_outside("ALTER SYSTEM")?;
         if !self.settings.bool(Parameter::AllowAlterSystem) {
@@ -110,7 +112,8 @@ impl Session {
         if value.is_some() {
             self.warn_of_unknown_setting(name);
         }
-        // In PostgreSQL 15, a custom parameter must be known to the session. What an upgrade has left can be reset.
+        // In PostgreSQL 15, a custom parameter must be known to the session. Parameters left over from an upgrade can
+        // be reset.
         let is_word = |part: &str| {
             part.starts_with(|c: char| !c.is_ascii_digit())
                 && part.chars().all(|c| c.is_alphanumeric() || c == '_')
@@ -126,7 +129,8 @@ impl Session {
             return Err(PgError::new(code::CANT_CHANGE_RUNTIME_PARAM, message));
         }
         let Some(value) = value else { return instance.alter_system(&SystemChange::Reset(name)) };
-        // A file may have values of another version, so its check is used only where a session's would take anything.
+        // Validation for configuration files accepts values of other versions, so use it only for parameters that a
+        // session would not validate at all.
         let source = match Parameter::by_name(name) {
             Some(parameter) if parameter.is_custom_in_sessions() => Source::ConfigurationFile,
             _ => Source::Global,

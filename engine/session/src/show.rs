@@ -8,7 +8,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 
 impl Session {
-    /// Whether SHOW will have something to tell: its columns go out before its rows, but not before that is known.
+    /// Checks that SHOW will succeed. Its row description is sent before its rows, but only after this check.
     pub(crate) fn check_show(&self, name: Option<&str>) -> PgResult<()> {
         let Some(name) = name else { return Ok(()) };
         self.settings.show(name)?;
@@ -16,7 +16,7 @@ impl Session {
         StatementScope::latest(self.tx())?.check_may_examine(name)
     }
 
-    /// SHOW name, or SHOW ALL. The client has been told the columns.
+    /// Executes SHOW name, or SHOW ALL. The row description has already been sent to the client.
     pub(crate) fn show(&self, name: Option<&str>, client: &mut dyn Client) -> PgResult<()> {
         self.check_show(name)?;
         self.tx().ensure_transaction()?;
@@ -41,7 +41,7 @@ impl Session {
     }
 }
 
-/// SHOW's columns: the parameter under its own name, or the three of SHOW ALL.
+/// Returns SHOW's result columns: one named after the parameter, or the three of SHOW ALL.
 pub(crate) fn columns(name: Option<&str>) -> Vec<OutputColumn> {
     let Some(name) = name else { return ["name", "setting", "description"].map(text_column).to_vec() };
     vec![text_column(Parameter::by_name(name).map_or(name, |parameter| parameter.definition().name))]

@@ -17,11 +17,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 impl Session {
-    /// Carries out the statements of a query message. Errors of statements are told to the client; what
-    /// comes back ends the connection.
+    /// Executes the statements of a Query message. A statement's error is sent to the client.
     ///
     /// # Errors
-    /// Fatal ones only.
+    /// Returns only fatal errors, which end the connection.
     pub fn simple_query(&mut self, text: &str, client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
         let text = &*match self.standard_text(text) {
@@ -36,17 +35,17 @@ impl Session {
         settled
     }
 
-    /// Fails the transaction as an error would, if none has, and waits for the client.
+    /// Fails the current transaction as an error would, unless it has failed already, and marks the session as idle.
     pub fn give_up(&mut self) {
         self.stop_statement_timer();
         self.fail();
         self.report_waiting();
     }
 
-    /// A message could not be read: it fails as a statement does.
+    /// Reports a message that could not be parsed, with the same effects as a failed statement.
     ///
     /// # Errors
-    /// Fatal ones only.
+    /// Returns only fatal errors.
     pub fn refuse(&mut self, error: PgError, text: &str, client: &mut dyn Client) -> PgResult<()> {
         self.stop_statement_timer();
         let settled = self.settle(Err(error), text, client);
@@ -54,7 +53,8 @@ impl Session {
         settled
     }
 
-    /// A client's text as it is read with `standard_conforming_strings` on, which all else takes for granted.
+    /// Rewrites a client's text to its equivalent under `standard_conforming_strings = on`, which all other code
+    /// assumes.
     pub(crate) fn standard_text<'t>(&self, text: &'t str) -> PgResult<Cow<'t, str>> {
         if memchr::memchr2(b'\\', b'&', text.as_bytes()).is_none() {
             return Ok(Cow::Borrowed(text));
@@ -66,13 +66,14 @@ impl Session {
         })
     }
 
-    /// A client's message has arrived.
+    /// Prepares the session for a newly received client message.
     pub(crate) fn begin_message(&mut self) {
         self.has_client = true;
         self.begin_work();
     }
 
-    /// For a message or a background job: the clock is read, and a cancel that came too late is forgotten.
+    /// Prepares for a message or a background job: sets the statement timestamp, and clears a cancel that arrived after
+    /// the previous statement ended.
     pub(crate) fn begin_work(&mut self) {
         self.facts.statement_timestamp_us = timestamp::now_us();
         self.facts.backend.interrupts().clear(Interrupt::Cancel);
@@ -82,7 +83,8 @@ impl Session {
         self.withdraw_slot_snapshot();
     }
 
-    /// Tells an error to the client and undoes what it undoes; fatal errors pass on.
+    /// If `result` is an error, sends it to the client and rolls back the failed work. Fatal errors are returned
+    /// instead.
     pub(crate) fn settle(
         &mut self,
         result: PgResult<()>,
@@ -109,7 +111,8 @@ impl Session {
         Ok(())
     }
 
-    /// A dump does not say which order its text had. Its session is known by two settings that pg_dump turns off.
+    /// Adds a hint about collation versions to errors during a restore, because a dump does not record the sort order
+    /// of its text. A restore session is recognized by two settings that pg_dump turns off.
     fn with_hint_for_restore(&self, error: PgError) -> PgError {
         use redoubt_error::code::{CHECK_VIOLATION, INVALID_OBJECT_DEFINITION};
         let is_restore = !self.settings.bool(Parameter::CheckFunctionBodies)
@@ -144,7 +147,7 @@ impl Session {
             None => self.parse_text(text)?,
         };
         if statements.is_empty() {
-            // An empty query does nothing, but in a failed block it is accepted all the same.
+            // An empty query does nothing, and is accepted even in a failed transaction block.
             client.empty_query();
             return Ok(());
         }
@@ -160,8 +163,8 @@ impl Session {
             self.start_statement_timer()?;
             let began = self.begin_counting();
             let own = &text[statement.text_range.clone()];
-            // What a backslash means was settled when the whole text was read; a SET may have changed it since.
-            // A hint comment may stand outside of the statement's own text.
+            // The meaning of backslashes was fixed when the whole text was read, and a SET may have changed it since. A
+            // hint comment may be outside the statement's own text.
             let may_be_cached =
                 several && statement.notices.is_empty() && !own.contains('\\') && !statement.kind.has_hints();
             let cached = if may_be_cached { self.run_from_cache(own, client)? } else { None };
@@ -170,18 +173,18 @@ impl Session {
             let counted =
                 if several && began.is_some() { with_comments(text, &statements, index) } else { text };
             self.count_parsed(began, statement, counted, &tag);
-            // Outside a block the last statement's success is the transaction's.
+            // Outside a transaction block, commit before reporting that the last statement succeeded.
             if index == last || !several {
                 self.finish_implicit()?;
             }
             self.complete(&tag, client);
-            // Each statement has its own time.
+            // Each statement has its own timeout.
             self.stop_statement_timer();
         }
         Ok(())
     }
 
-    /// A simple query runs in the place of the unnamed portal, which is closed.
+    /// Closes the unnamed portal, because a simple query replaces it.
     #[inline]
     fn take_over_unnamed_portal(&self) -> PgResult<()> {
         if self.portals.is_empty() {
@@ -191,7 +194,8 @@ impl Session {
         self.before_other_statement()
     }
 
-    /// Parses a message's text. BEGIN and COMMIT come with every transaction: they are remembered.
+    /// Parses a query string. Transaction control statements such as BEGIN and COMMIT are cached, because every
+    /// transaction sends them.
     fn parse_text(&self, text: &str) -> PgResult<Arc<[Statement]>> {
         self.facts.shared.measures.parsing();
         let statements: Arc<[Statement]> = redoubt_sql::parse(text)?.into();
@@ -206,7 +210,7 @@ impl Session {
         Ok(statements)
     }
 
-    /// Ends the transaction of a statement or message outside a block.
+    /// Commits the implicit transaction of a statement or message outside a transaction block.
     pub(crate) fn finish_implicit(&mut self) -> PgResult<()> {
         match self.block.state() {
             State::Idle | State::Implicit => {
@@ -217,7 +221,8 @@ impl Session {
         }
     }
 
-    /// Runs a single statement by a plan that was made for one like it, if there is one.
+    /// Runs a single statement with the cached plan of a statement that has the same normalized text. Returns `None` if
+    /// there is no such plan.
     fn run_from_cache(&mut self, text: &str, client: &mut dyn Client) -> PgResult<Option<String>> {
         if self.block.state() == State::Failed {
             return Ok(None);
@@ -231,7 +236,7 @@ impl Session {
         self.run_planned(&scope, &planned, &params, text, client).map(Some)
     }
 
-    /// Runs a plan, its columns told first.
+    /// Sends the row description and runs a plan.
     fn run_planned(
         &self,
         scope: &StatementScope<'_>,
@@ -242,7 +247,7 @@ impl Session {
     ) -> PgResult<String> {
         self.report_plan(&planned.plan);
         self.count_plan(&planned.plan);
-        // The parameters are constants of the text.
+        // The parameters are constants extracted from the text, so they are not audited as parameters.
         let mut audit =
             self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), Bound::default())?;
         let columns = &planned.columns;
@@ -258,7 +263,7 @@ impl Session {
         Ok(tag)
     }
 
-    /// Runs one statement of `text` and gives its command tag. `own` is the text without the other statements.
+    /// Runs one statement of `text` and returns its command tag. `own` is the text of this statement alone.
     fn run_statement(
         &mut self,
         statement: &Statement,
@@ -269,7 +274,7 @@ impl Session {
         self.tx().note_statement_text(text, statement.text_range.start);
         if let StatementKind::Utility(utility) = &statement.kind {
             if let UtilityStatement::Show { name } = &**utility {
-                // The columns are told before the rows, but not before it is known that there are any.
+                // Send the row description before the rows, but only once SHOW is known to succeed.
                 self.block.check_not_failed()?;
                 self.check_show(name.as_deref())?;
                 client.row_description(&crate::show::columns(name.as_deref()));

@@ -1,10 +1,10 @@
-//! Settings that a client brings along: startup options.
+//! Settings that a client supplies in its startup packet.
 
 use crate::login_settings::LoginRoles;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_statement::settings::{Settings, Source};
 
-/// Settings in the startup packet: by name, and as `-c name=value` in `options`.
+/// Applies the settings in the startup packet, given by name or as `-c name=value` in `options`.
 pub(crate) fn apply_startup(
     settings: &mut Settings,
     parameters: &[(String, String)],
@@ -23,7 +23,7 @@ pub(crate) fn apply_startup(
                     set(&name, &value)?;
                 }
             }
-            // Protocol extensions that a server does not know are left out of the negotiation.
+            // Ignore protocol extensions, which the server declines during negotiation.
             name if name.starts_with("_pq_.") => {}
             name => set(name, value)?,
         }
@@ -31,7 +31,7 @@ pub(crate) fn apply_startup(
     Ok(())
 }
 
-/// `-c name=value` and `--name=value` with backslash-escaped spaces.
+/// Parses `-c name=value` and `--name=value` options, in which spaces are escaped with a backslash.
 fn split_options(text: &str) -> PgResult<Vec<(String, String)>> {
     let invalid = |word: &str| {
         PgError::report(

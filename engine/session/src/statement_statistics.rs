@@ -1,4 +1,5 @@
-//! Feeds `pg_stat_statements` and the console's history. Without either, no clock is read.
+//! Collects statement statistics for `pg_stat_statements` and the console's history. If neither is enabled, the clock
+//! is never read.
 
 use crate::session::Session;
 use redoubt_buffer::Usage;
@@ -10,36 +11,38 @@ use redoubt_statement::settings::{Parameter, Settings};
 use redoubt_version::Behavior;
 use std::time::Instant;
 
-/// The time and the counters when a statement began, if it is counted.
+/// The time and usage counters at the start of a statement, or `None` if it is not tracked.
 type Began = Option<Box<(Instant, Usage)>>;
 
-/// The counters of a server that starts with these settings.
+/// Creates the `pg_stat_statements` counters, if these settings preload the extension.
 pub(crate) fn if_loaded(settings: &Settings) -> Option<StatementStatistics> {
     let is_loaded = settings.preloads("pg_stat_statements");
     is_loaded.then(|| StatementStatistics::new(settings.int(Parameter::PgStatStatementsMax) as usize))
 }
 
-/// The part of a text between the neighbors of one of its statements.
+/// Returns the text of one statement with its surrounding comments, from the end of the previous statement to the start
+/// of the next.
 pub(crate) fn with_comments<'t>(text: &'t str, statements: &[Statement], index: usize) -> &'t str {
     let start = index.checked_sub(1).map_or(0, |before| statements[before].text_range.end);
     &text[start..statements.get(index + 1).map_or(text.len(), |next| next.text_range.start)]
 }
 
 impl Session {
-    /// The time and the counters, if the statement that begins now is to be counted.
+    /// Captures the time and usage counters, if the statement that starts now is tracked.
     pub(crate) fn begin_counting(&self) -> Began {
         self.planning.set(None);
         self.tracks(|level| level != "none").then(|| Box::new((Instant::now(), Usage::so_far())))
     }
 
-    /// The statement that is being counted runs by this plan.
+    /// Records the planning time of the plan that the tracked statement runs.
     pub(crate) fn count_plan(&self, plan: &Plan) {
         if self.instance.statement_statistics.is_some() {
             self.planning.set(take_planning(plan));
         }
     }
 
-    /// Counts a statement. `text` has it with its comments, and no other. EXECUTE counts as what it runs, PREPARE not at all.
+    /// Counts a statement. `text` contains only this statement and its comments. EXECUTE is counted as the statement
+    /// that it runs, and PREPARE is not counted.
     pub(crate) fn count_parsed(&self, began: Began, statement: &Statement, text: &str, tag: &str) {
         let utility = match &statement.kind {
             StatementKind::Utility(utility) if began.is_some() => Some(&**utility),
@@ -61,7 +64,7 @@ impl Session {
         }
     }
 
-    /// A statement's `queryid`, unless `compute_query_id` says to show none.
+    /// Returns a statement's `queryid`, unless `compute_query_id` disables it.
     pub(crate) fn query_id(&self, text: &str) -> Option<i64> {
         let is_wanted = match &*self.settings.text(Parameter::ComputeQueryId) {
             "on" => true,
@@ -71,7 +74,7 @@ impl Session {
         is_wanted.then(|| redoubt_extensions::query_id(text))?
     }
 
-    /// The same for EXPLAIN VERBOSE. EXECUTE has that of what it runs.
+    /// Returns the `queryid` for EXPLAIN VERBOSE. For EXECUTE, it is that of the prepared statement.
     pub(crate) fn explained_query_id(&self, statement: &Statement, text: &str) -> Option<i64> {
         if &*self.settings.text(Parameter::ComputeQueryId) == "regress" {
             return None;
@@ -90,7 +93,7 @@ impl Session {
             && is_enough(&self.settings.text(Parameter::PgStatStatementsTrack))
     }
 
-    /// Counts a statement that has ended with a command tag.
+    /// Counts a statement that has completed with a command tag.
     pub(crate) fn count_statement(&self, began: Began, text: &str, tag: &str) {
         if began.is_some() || self.instance.calls.is_on() {
             let rows = tag.rsplit(' ').next().and_then(|rows| rows.parse().ok());
@@ -143,13 +146,13 @@ impl Session {
     }
 }
 
-/// What is counted.
+/// The kind of execution that is counted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Run {
-    /// A client's statement, or its last fetch.
+    /// A client's statement, or the last fetch from it.
     Whole,
-    /// An earlier fetch.
+    /// A fetch other than the last.
     Part,
-    /// A routine's statement.
+    /// A statement inside a routine.
     Nested,
 }

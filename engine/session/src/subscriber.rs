@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// As deep as sessions' stacks are.
+/// The stack size of worker threads, the same as that of sessions.
 const STACK_BYTES: usize = 16 << 20;
 
 pub(crate) const BUILTINS: Family = session_functions! {
@@ -41,7 +41,7 @@ pub(crate) const SETS: SetFamily = session_sets! {
     "redoubt_subscription_errors": last_errors;
 };
 
-/// What the launcher, the workers and the views share.
+/// State shared by the launcher, the workers and the views.
 #[derive(Default)]
 pub(crate) struct Subscriptions {
     state: Mutex<State>,
@@ -50,7 +50,7 @@ pub(crate) struct Subscriptions {
 
 #[derive(Default)]
 struct State {
-    /// There is or was a subscription, so commits of DDL concern the launcher.
+    /// Whether a subscription exists or has existed, in which case DDL commits must wake the launcher.
     is_in_use: bool,
     has_news: bool,
     is_stopping: bool,
@@ -58,11 +58,11 @@ struct State {
     last_errors: BTreeMap<Oid, Failure>,
 }
 
-/// What has ended a worker.
+/// The error that ended a worker.
 struct Failure {
     error: PgError,
     at_us: i64,
-    /// The publisher's OID and name of the table whose change was being applied.
+    /// The OID and name, on the publisher, of the table whose change was being applied.
     table: Option<(Oid, String)>,
 }
 
@@ -70,20 +70,20 @@ struct Failure {
 struct Status {
     is_running: bool,
     pid: Option<i32>,
-    /// After a failure.
+    /// The earliest time at which the worker may be restarted after a failure.
     not_before: Option<Instant>,
-    /// The last message's position, and when it was sent and received.
+    /// The last message's LSN, and when it was sent and received.
     received: Option<(u64, i64, i64)>,
-    /// The last keepalive's position and time.
+    /// The last keepalive's LSN and time.
     latest_end: Option<(u64, i64)>,
     apply_errors: i64,
     copy_errors: i64,
-    /// By [`Conflict`].
+    /// The number of conflicts of each kind, indexed by [`Conflict`].
     conflicts: [i64; 4],
     reset_us: Option<i64>,
 }
 
-/// A change that does not fit the subscriber's rows.
+/// The ways in which a replicated change can conflict with the subscriber's rows.
 #[derive(Clone, Copy)]
 enum Conflict {
     InsertExists,
@@ -93,7 +93,7 @@ enum Conflict {
 }
 
 impl Subscriptions {
-    /// A transaction that has changed catalogs has committed, or a worker has ended.
+    /// Wakes the launcher after a transaction that changed the catalogs has committed, or a worker has ended.
     pub(crate) fn look_again(&self) {
         let mut state = self.state.lock();
         if state.is_in_use {
@@ -111,7 +111,7 @@ impl Subscriptions {
         self.state.lock().all.get_mut(&subscription).map(change)
     }
 
-    /// False when the server stops.
+    /// Waits until the launcher is woken or the retry interval has passed. Returns false if the server is stopping.
     fn wait(&self, retry: Duration) -> bool {
         let mut state = self.state.lock();
         let patience = if state.all.is_empty() { Duration::MAX } else { retry };
@@ -122,13 +122,13 @@ impl Subscriptions {
 }
 
 impl Instance {
-    /// Starts the thread that looks after subscriptions. Only a writer has one.
+    /// Starts the subscription launcher thread. Only a writer has one.
     ///
     /// # Errors
-    /// When there can be no thread.
+    /// Fails if the thread cannot be spawned.
     pub fn start_subscriptions(self: &Arc<Self>) -> std::io::Result<()> {
         let (shared, instance) = (self.subscriptions.clone(), Arc::downgrade(self));
-        // A prepared transaction may bring the first subscription.
+        // A prepared transaction may create the first subscription when it commits.
         shared.state.lock().is_in_use |= !self.shared.engine.txns().prepared_transactions().is_empty();
         let round = |instance: Arc<Instance>| {
             if let Err(error) = instance.launch_workers() {
@@ -140,7 +140,8 @@ impl Instance {
         std::thread::Builder::new().name("subscriptions".into()).spawn(body).map(drop)
     }
 
-    /// A statement is about to make, change or drop a subscription.
+    /// Called before a statement creates, alters or drops a subscription. Clears its retry delay, and stops its worker
+    /// if `stops_worker` is set.
     pub(crate) fn subscription_changes(&self, subscription: Oid, stops_worker: bool) {
         self.subscriptions.state.lock().is_in_use = true;
         let pid = self.subscriptions.with_status(subscription, |status| {
@@ -222,7 +223,7 @@ fn time(at_us: Option<i64>) -> Datum {
     at_us.map_or(Datum::Null, Datum::TimestampTz)
 }
 
-/// NULL stands for all subscriptions.
+/// Whether a function's argument selects this subscription. NULL selects all subscriptions.
 fn is_meant(argument: &Datum, subscription: Oid) -> bool {
     !matches!(argument, Datum::Oid(other) if *other != subscription)
 }
@@ -308,7 +309,7 @@ fn errors(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<
             ("confl_update_exists", INT8, count(Conflict::UpdateExists)),
             ("confl_update_missing", INT8, count(Conflict::UpdateMissing)),
             ("confl_delete_missing", INT8, count(Conflict::DeleteMissing)),
-            // Rows do not know their origin, and a change fails at its first duplicate key.
+            // These are always 0: rows do not record their origin, and a change fails at its first duplicate key.
             ("confl_update_origin_differs", INT8, Datum::Int8(0)),
             ("confl_delete_origin_differs", INT8, Datum::Int8(0)),
             ("confl_multiple_unique_conflicts", INT8, Datum::Int8(0)),

@@ -1,5 +1,5 @@
-//! Parts of a transaction that can be undone alone: savepoints, and blocks of procedural languages that catch errors;
-//! and the transactions that procedures end.
+//! Subtransactions, for savepoints and for the exception blocks of procedural languages, and commits and rollbacks
+//! inside procedures.
 
 use crate::session::Session;
 use redoubt_error::PgResult;
@@ -8,19 +8,19 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::isolation_named;
 
 impl Session {
-    /// Ends the settings of a transaction or subtransaction, and what has been derived from them.
+    /// Commits or reverts the settings of a transaction or subtransaction, and updates the state derived from them.
     pub(crate) fn end_settings_level(&self, level: u32, commit: bool) {
         if self.settings.changes() > 0 {
             self.settings.end_level(level, commit);
             self.tx().apply_role();
-            // Not while a session clears up: that would look for its client again.
+            // Skip this during session cleanup, because it would re-enable the client connection check.
             if self.has_client {
                 self.apply_timeouts();
             }
         }
     }
 
-    /// Undoes what the transaction has done, and the settings from a level up; leaves it there, ended.
+    /// Rolls back the transaction and the settings from `level` up, but leaves the ended transaction in `self.txn`.
     pub(crate) fn undo(&self, level: u32) {
         self.transaction_timer.take();
         self.drop_cursors(0);

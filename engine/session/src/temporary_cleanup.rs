@@ -1,4 +1,4 @@
-//! When temporary objects go: at the end of their session, or at the server's start after a crash.
+//! Drops temporary objects at the end of their session, or at server startup after a crash.
 
 use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
@@ -9,12 +9,12 @@ use redoubt_txn::Interrupt;
 use std::sync::Arc;
 
 impl Session {
-    /// The session ends: its temporary objects go, and its number is free for another session.
+    /// Drops the session's temporary objects when it ends, and frees its temporary schema for another session.
     pub(crate) fn end_temporary(&mut self) {
         if self.state.temporary.schema_name().is_none() {
             return;
         }
-        // What ended the session must not end this.
+        // The interrupt that ended the session must not abort this cleanup.
         let interrupts = self.facts.backend.interrupts();
         let all = [
             Interrupt::Cancel,
@@ -48,29 +48,30 @@ impl Session {
 }
 
 impl Instance {
-    /// Drops the temporary objects that a crash has left. To be called before there are sessions.
+    /// Drops the temporary objects left by a crash. Must be called before any session exists.
     ///
     /// # Errors
-    /// Those of reading and writing pages.
+    /// Fails if a page cannot be read or written.
     pub fn sweep_temporary(self: &Arc<Self>) -> PgResult<()> {
         self.in_each_database(|session| ddl::sweep_schemas(session.tx()))
     }
 
-    /// In the place of [`Instance::sweep_temporary`], for a server that cannot commit yet: the objects stay until the next
-    /// start, and no session gets their schemas.
+    /// The alternative to [`Instance::drop_orphaned_temporary_objects`] for a server that cannot commit yet. The
+    /// objects remain until the next start, and their schemas are not assigned to any session.
     pub fn withhold_temporary(self: &Arc<Self>) -> PgResult<()> {
         self.in_each_database(|session| session.tx().withhold_temporary_schemas())
     }
 
     fn in_each_database(self: &Arc<Self>, work: fn(&Session) -> PgResult<()>) -> PgResult<()> {
-        // As the owner of the schemas, whatever it is called by now.
+        // Connect as the owner of the schemas, which may have been renamed.
         let (user, databases) = crate::login::databases(self, SCHEMA_OWNER)?;
         for database in databases {
             let parameters =
                 vec![("user".into(), user.to_string()), ("database".into(), database.to_string())];
             let start = SessionStart { parameters, keeps_user: true, ..SessionStart::default() };
             let mut session = Session::start(self, start)?;
-            // Only a prepared transaction can be in the way, and nobody can end it before the server has started.
+            // Only a prepared transaction can hold a conflicting lock, and it cannot be finished before the server has
+            // started.
             session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
             session.tx().ensure_transaction()?;
             work(&session)?;

@@ -1,6 +1,6 @@
-//! Timers of statements and transactions: one thread for all sessions, asleep while no timer runs.
+//! Statement and transaction timers. One thread serves all sessions, and sleeps while no timer is running.
 //!
-//! A statement keeps its session's thread, so that somebody else has to look at the clock.
+//! A running statement occupies its session's thread, so another thread has to watch the clock.
 
 use crate::session::Session;
 use parking_lot::{Condvar, Mutex};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The timers of one server. Dropping it ends the thread.
+/// The timers of one server. Dropping this ends the timer thread.
 #[derive(Default)]
 pub(crate) struct Timekeeper(Arc<Shared>);
 
@@ -23,29 +23,29 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// By when they are due; the number tells timers of one moment apart.
+    /// The pending timers by deadline. The number distinguishes timers with the same deadline.
     due: BTreeMap<(Instant, u64), Box<dyn FnOnce() + Send>>,
     next: u64,
-    /// When the thread looks next. Timers that are due later need not wake it, so most statements do not.
+    /// When the thread wakes next. Timers with a later deadline need not wake it, so most statements do not.
     alarm: Option<Instant>,
-    /// There is a thread.
+    /// Whether the thread has been started.
     started: bool,
     over: bool,
 }
 
-/// A timer that runs; dropping it stops it and withdraws what it has raised.
+/// A running timer. Dropping it stops it, and clears the interrupt if it has already been raised.
 pub(crate) struct Timer {
     shared: Arc<Shared>,
     key: (Instant, u64),
-    /// Nothing if what it does cannot be withdrawn.
+    /// The interrupt that the timer raises, or `None` if its action cannot be undone.
     raises: Option<(Arc<Interrupts>, Interrupt)>,
 }
 
 impl Timekeeper {
-    /// Raises an interrupt after a while, unless the timer is dropped before.
+    /// Starts a timer that raises an interrupt after the given time, unless it is dropped first.
     ///
     /// # Errors
-    /// `XX000` when there can be no thread.
+    /// Fails with `53000` if the timer thread cannot be spawned.
     pub(crate) fn start(
         &self,
         after: Duration,
@@ -96,7 +96,7 @@ impl Drop for Timekeeper {
 impl Drop for Timer {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
-        // Interrupts are raised under the lock: if it is not there any more, it has been raised.
+        // Interrupts are raised under the lock, so a timer that is no longer pending has already raised its interrupt.
         if state.due.remove(&self.key).is_none()
             && let Some((interrupts, interrupt)) = &self.raises
         {
@@ -126,10 +126,11 @@ impl Shared {
 }
 
 impl Session {
-    /// A statement begins, or the first message about one: `statement_timeout` runs, unless it runs already.
+    /// Starts the `statement_timeout` timer at the start of a statement or at its first protocol message, unless it is
+    /// already running.
     ///
     /// # Errors
-    /// `XX000` when there can be no thread for timers.
+    /// Fails with `53000` if the timer thread cannot be spawned.
     #[inline]
     pub(crate) fn start_statement_timer(&mut self) -> PgResult<()> {
         let timeout_ms = self.settings.int(Parameter::StatementTimeout) as u64;
@@ -142,8 +143,8 @@ impl Session {
         Ok(())
     }
 
-    /// Starts `transaction_timeout` if a client's transaction has none running, or stops it if it is switched off. As in
-    /// PostgreSQL 17, another value does not move a timer that runs.
+    /// Starts the `transaction_timeout` timer if a client's transaction has none, or stops it if the setting is off. As
+    /// in PostgreSQL 17, changing the value does not affect a running timer.
     pub(crate) fn update_transaction_timer(&self) -> PgResult<()> {
         let timeout_ms = self.settings.int(Parameter::TransactionTimeout) as u64;
         let mut timer = self.transaction_timer.borrow_mut();
@@ -160,13 +161,13 @@ impl Session {
         Ok(())
     }
 
-    /// Before a commit: either the time is up and the transaction fails, or the timeout can no longer strike.
+    /// Stops the transaction timer before a commit. Fails if it has already expired; otherwise it can no longer fire.
     pub(crate) fn stop_transaction_timer(&self) -> PgResult<()> {
         let was_running = self.transaction_timer.take().is_some();
         if was_running { self.facts.backend.check_for_interrupts() } else { Ok(()) }
     }
 
-    /// The statement is over.
+    /// Stops the statement timer at the end of a statement.
     pub(crate) fn stop_statement_timer(&mut self) {
         self.statement_timer = None;
     }
@@ -182,7 +183,7 @@ mod tests {
         let interrupts: Arc<Interrupts> = Arc::default();
         let long = keeper.start(Duration::from_secs(3600), &interrupts, Interrupt::Cancel).expect("started");
         let short = keeper.start(Duration::from_millis(1), &interrupts, Interrupt::StatementTimeout);
-        // Sleeps until something is raised.
+        // This blocks until an interrupt is raised.
         assert!(!interrupts.wait(None, || false));
         assert_eq!(
             interrupts.check().expect_err("raised").message(),

@@ -1,5 +1,5 @@
-//! A transaction's isolation level, READ ONLY and DEFERRABLE, however they are set: by BEGIN, AND CHAIN, SET TRANSACTION
-//! or the name of their parameter.
+//! A transaction's isolation level, READ ONLY and DEFERRABLE modes, whether set by BEGIN, AND CHAIN, SET TRANSACTION or
+//! their configuration parameters.
 
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
@@ -11,7 +11,7 @@ use redoubt_txn::Isolation;
 use redoubt_version::Leniency;
 
 impl Session {
-    /// What AND CHAIN passes on.
+    /// Returns the current transaction's modes, which AND CHAIN carries over.
     pub(crate) fn current_modes(&self) -> TransactionModes {
         TransactionModes {
             isolation: isolation_level(&self.settings.text(Parameter::TransactionIsolation)).ok(),
@@ -20,7 +20,7 @@ impl Session {
         }
     }
 
-    /// Sets the modes of the transaction, which begins now if none runs.
+    /// Sets the transaction's modes, starting a transaction if there is none.
     pub(crate) fn set_modes(&self, modes: &TransactionModes) -> PgResult<()> {
         self.tx().ensure_transaction()?;
         if let Some(level) = modes.isolation {
@@ -44,7 +44,8 @@ impl Session {
         Ok(())
     }
 
-    /// SET of `transaction_isolation`. RESET never fails: it leaves the level as it is when it comes too late.
+    /// Handles SET of `transaction_isolation`. RESET never fails: if it is too late to change the level, the level
+    /// stays as it is.
     pub(crate) fn assign_isolation(&self, text: Option<&str>) -> PgResult<()> {
         let is_new =
             |txn: &redoubt_txn::Txn| !txn.has_read() && txn.nesting() == 1 && txn.xid_if_assigned().is_none();
@@ -53,9 +54,9 @@ impl Session {
         self.set_modes(&TransactionModes { isolation, ..TransactionModes::default() })
     }
 
-    /// Before SET of `transaction_read_only` or `transaction_deferrable`.
+    /// Validates a SET of `transaction_read_only` or `transaction_deferrable`.
     pub(crate) fn check_mode_setting(&self, mode: Parameter, text: Option<&str>) -> PgResult<()> {
-        // A transaction that began later would reset it.
+        // Start the transaction now, because starting it later would reset the setting.
         self.tx().ensure_transaction()?;
         match text.map(|text| value::parse(mode.definition(), text)) {
             Some(Ok(Value::Bool(on))) if mode == Parameter::TransactionReadOnly => {
@@ -78,7 +79,8 @@ impl Session {
         self.check_access_mode(read_only)
     }
 
-    /// The client may still choose between the two lower levels after it has read; a routine may not.
+    /// Sets the isolation level. A client may still switch between the two lower levels after its first query, but a
+    /// routine may not.
     fn choose_isolation(&self, level: IsolationLevel) -> PgResult<()> {
         if level.as_str() == &*self.settings.text(Parameter::TransactionIsolation) {
             return Ok(());

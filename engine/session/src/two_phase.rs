@@ -16,7 +16,8 @@ pub(crate) const SETS: SetFamily = session_sets! {
 };
 
 impl Session {
-    /// Ends the transaction block. If the transaction cannot be prepared, it is rolled back.
+    /// Executes PREPARE TRANSACTION, which ends the transaction block. If the transaction cannot be prepared, it is
+    /// rolled back.
     pub(crate) fn prepare_transaction(&mut self, gid: &str) -> PgResult<String> {
         if self.block.status() == b'I' {
             self.tx().warn(code::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress".into());
@@ -28,7 +29,7 @@ impl Session {
         self.block.reset();
         let lsn = prepared.inspect_err(|_| self.abort())?;
         self.facts.backend.acknowledge(lsn);
-        // Statistics are estimates, and nearly all prepared transactions commit.
+        // Count the changes as committed: statistics are estimates, and nearly all prepared transactions commit.
         self.tx().publish_changes(0, true);
         self.txn.take();
         self.catalog.transaction_ended();
@@ -95,7 +96,7 @@ impl Session {
         }
         if changes_catalog {
             self.instance.subscriptions.look_again();
-            // Its tables were touched at PREPARE, when their new storage parameters could not be seen yet.
+            // The tables were marked as changed at PREPARE, when their new storage parameters were not yet visible.
             self.instance.autovacuum.look_at_all();
             self.sweep_storage();
         }

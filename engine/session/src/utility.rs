@@ -1,4 +1,4 @@
-//! Statements that are carried out, not planned.
+//! Dispatches utility statements, which are executed directly rather than planned.
 
 use crate::session::Session;
 use redoubt_commands::options::{self};
@@ -19,7 +19,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::not_from_inside;
 
 impl Session {
-    /// Runs a utility statement of the client's own and gives its command tag.
+    /// Runs a top-level utility statement from the client, and returns its command tag.
     pub(crate) fn run_client_utility(
         &mut self,
         utility: &UtilityStatement,
@@ -36,10 +36,10 @@ impl Session {
             utility,
             UtilityStatement::Vacuum(_) | UtilityStatement::Cluster { .. } | UtilityStatement::CreateIndex(_)
         ) {
-            // A row version counts as dead only after a durable commit.
+            // A row version only counts as dead once its deletion is durably committed.
             self.txns().space().pool().wait_durable(self.facts.backend.last_temporary_commit())?;
         }
-        // ANALYZE of one table must not commit if that would close the portals that are bound in its pipeline.
+        // ANALYZE of a single table must not commit if that would close portals that are bound in the same pipeline.
         let has_portals = || !self.portals.is_empty() || !self.cursors.borrow().is_empty();
         match utility {
             UtilityStatement::Vacuum(vacuum)
@@ -77,10 +77,10 @@ impl Session {
         self.run_bound_utility(utility, text, bound, client)
     }
 
-    /// A transaction that only reads makes, changes and drops nothing (`PreventCommandIfReadOnly`).
+    /// Rejects statements that create, alter or drop objects in a read-only transaction (`PreventCommandIfReadOnly`).
     ///
     /// # Errors
-    /// `25006`.
+    /// Fails with `25006` if the statement is not allowed.
     pub(crate) fn check_utility_read_only(&self, utility: &UtilityStatement) -> PgResult<()> {
         if defines_nothing(utility) {
             return self.check_utility_in_recovery(utility);
@@ -93,8 +93,8 @@ impl Session {
         Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message))
     }
 
-    /// Runs a utility statement, which may be one of a function's, and gives its command tag. What ends transactions
-    /// is not among them.
+    /// Runs a utility statement, possibly from inside a function, and returns its command tag. Statements that end
+    /// transactions are not handled here.
     pub(crate) fn run_utility(
         &self,
         utility: &UtilityStatement,
@@ -104,7 +104,8 @@ impl Session {
         self.run_bound_utility(utility, text, Bound::default(), client)
     }
 
-    /// The same with values for the parameters of the query or call in it.
+    /// Dispatches a utility statement to its implementation. `bound` has the parameter values for the query or call
+    /// that it contains.
     pub(crate) fn carry_out(
         &self,
         utility: &UtilityStatement,
@@ -159,7 +160,7 @@ impl Session {
                 ddl::alter_table(self.tx(), alter)?;
             }
             UtilityStatement::CreateSchema(create) => {
-                // No element is of a kind that keeps its text.
+                // No subcommand of CREATE SCHEMA needs its source text.
                 ddl::create_schema(self.tx(), create, &mut |element| {
                     self.run_schema_element(element, client)
                 })?;
@@ -193,7 +194,7 @@ impl Session {
             }
             UtilityStatement::CreateSequence(create) => ddl::create_sequence(self.tx(), create)?,
             UtilityStatement::AlterSequence(alter) => {
-                // The row is copied, so its reserved values must have been skipped.
+                // The sequence's row is copied, so its pre-logged values must be skipped first.
                 self.instance.recover_sequences()?;
                 ddl::alter_sequence(self.tx(), alter)?;
             }
@@ -328,24 +329,24 @@ impl Session {
         self.end_command(utility.tag())
     }
 
-    /// Lets the next statement see what this one and its functions have written.
+    /// Advances the command counter, so that the next statement sees what this one and its functions have written.
     fn end_command(&self, tag: String) -> PgResult<String> {
         self.txn.get().map_or(Ok(()), |txn| txn.advance_command()).map(|()| tag)
     }
 
-    /// Runs one of an extension's script, whose rows nobody gets.
+    /// Runs a utility statement from an extension's script, discarding its rows.
     fn run_in_script(&self, utility: &UtilityStatement, text: &str) -> PgResult<()> {
         self.run_utility(utility, text, &mut redoubt_statement::captured::Captured::default()).map(drop)
     }
 
-    /// DISCARD PLANS.
+    /// Executes DISCARD PLANS.
     fn discard_plans(&self) {
         self.evict_prepared();
         self.state.discard_plans();
         self.unnamed.take();
     }
 
-    /// DISCARD ALL: the session is as it was when it began.
+    /// Executes DISCARD ALL, which resets the session to its initial state.
     fn discard_all(&self) -> PgResult<()> {
         self.tx().check_outside("DISCARD ALL")?;
         self.close_cursor(None)?;
@@ -415,7 +416,7 @@ impl Session {
         Ok(outcome.tag.to_string())
     }
 
-    /// Checkpoints are what this design does without: there is nothing to flush, but still not everybody may ask.
+    /// Executes CHECKPOINT. Redoubt has no checkpoints and nothing to flush, so this only checks the privilege.
     fn checkpoint(&self) -> PgResult<()> {
         /// `pg_authid.oid` of `pg_checkpoint`.
         const PG_CHECKPOINT: Oid = 4544;
@@ -483,7 +484,7 @@ impl Session {
         self.assign_setting(name, text, local)
     }
 
-    /// What SET and `set_config` do.
+    /// Assigns a setting, for SET and `set_config`.
     pub(crate) fn assign_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
         let parameter = Parameter::by_name(name);
         match parameter {
@@ -498,7 +499,8 @@ impl Session {
             Some(mode @ (Parameter::TransactionReadOnly | Parameter::TransactionDeferrable)) => {
                 self.check_mode_setting(mode, text)?
             }
-            // It is for later transactions, not for the rest of this message.
+            // Start the transaction first, so that the new default only affects later transactions and not the rest of
+            // this message.
             Some(Parameter::DefaultTransactionReadOnly) => self.tx().ensure_transaction()?,
             Some(Parameter::Role) => return self.tx().set_role(text, local),
             Some(Parameter::SessionAuthorization) => return self.tx().set_session_authorization(text, local),
@@ -520,14 +522,14 @@ impl Session {
     }
 }
 
-/// Whether a statement by itself makes, changes and drops no object.
+/// Whether a statement does not itself create, alter or drop any object.
 pub(crate) fn defines_nothing(utility: &UtilityStatement) -> bool {
     use UtilityStatement as U;
     matches!(
         utility,
-        // What these do is looked at when they do it.
+        // The statements that these run are checked when they are executed.
         U::Copy(_) | U::Explain(_) | U::Execute(_) | U::Do { .. } | U::Call(_) | U::DeclareCursor(_)
-            // These are the session's own affair, or leave what tables say as it is.
+            // These only affect the session, or do not change the logical contents of tables.
             | U::Transaction(_) | U::Set(_) | U::Show { .. } | U::Prepare { .. } | U::Deallocate { .. }
             | U::Fetch(_) | U::ClosePortal { .. } | U::Lock { .. } | U::Discard(_) | U::Checkpoint
             | U::WaitForLsn { .. }
@@ -547,7 +549,7 @@ fn is_type(object: ObjectType) -> bool {
     matches!(object, ObjectType::Type | ObjectType::Domain)
 }
 
-/// That of an identity column.
+/// Whether an ALTER TABLE subcommand may alter the sequence of an identity column.
 fn may_alter_sequence(command: &AlterTableCommand) -> bool {
     matches!(command, AlterTableCommand::SetIdentity { .. } | AlterTableCommand::AlterType { .. })
 }

@@ -1,18 +1,18 @@
-//! Functions that tell who waits for whom.
+//! Functions that report which sessions block a given session.
 
 use crate::functions::facts;
 use redoubt_error::PgResult;
 use redoubt_functions::{ArrayValue, CallContext, Datum, ScalarFn, types};
 use std::sync::Arc;
 
-/// By C symbol.
+/// The functions, by C symbol.
 pub(crate) const WAITING: &[(&str, ScalarFn)] = &[
     ("pg_blocking_pids", blocking_pids),
     ("pg_safe_snapshot_blocking_pids", safe_snapshot_blocking_pids),
     ("pg_isolation_test_session_is_blocked", is_blocked),
 ];
 
-/// Process ids of the sessions that keep a session from going on.
+/// Returns the process IDs of the sessions that block a session's lock request.
 fn blockers(context: &CallContext<'_>, pid: i32) -> PgResult<Vec<i32>> {
     let txns = facts(context)?.shared.engine.txns();
     let Some(waiting) = txns.backends().into_iter().find(|backend| backend.pid() == pid) else {
@@ -34,7 +34,7 @@ fn safe_snapshot_blocking_pids(context: &CallContext<'_>, args: &[Datum]) -> PgR
     ))))
 }
 
-/// Whether a session waits for one of the interesting ones (for PostgreSQL's isolation tester).
+/// Whether a session is blocked by any of the given sessions, for PostgreSQL's isolation tester.
 fn is_blocked(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let pid = args[0].as_int4()?;
     let mut blockers = blockers(context, pid)?;

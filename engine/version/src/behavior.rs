@@ -1,21 +1,22 @@
-//! What differs between the versions, by name.
+//! Named behaviors that differ between PostgreSQL versions.
 //!
-//! Each behavior is filed under the major version of PostgreSQL that brought it, whether or not a cluster can have that
-//! version. One that spans versions is under the version that completed it. A check that PostgreSQL 15 makes too, but
-//! clusters of 15 do not, is a [`crate::Leniency`]; in the parser, which knows no settings, it is under 16.
+//! Each behavior is listed under the major version of PostgreSQL that introduced it, whether or not Redoubt supports
+//! that version. A behavior that changed over several versions is listed under the version that completed it. A check
+//! that PostgreSQL 15 also makes, but that Redoubt's version 15 clusters do not, is a [`crate::Leniency`]. If it is in
+//! the parser, which has no access to settings, it is listed under 16 instead.
 
 use crate::PostgresVersion;
 
 macro_rules! behaviors {
     ($($major:literal { $($(#[$doc:meta])* $name:ident,)* })*) => {
-        /// Something that clusters do from a certain version on.
+        /// A behavior that clusters have from a certain PostgreSQL version on.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Behavior {
             $($($(#[$doc])* $name,)*)*
         }
 
         impl Behavior {
-            /// The first major version that has it, such as 16.
+            /// Returns the first major version that has this behavior, such as 16.
             pub const fn since(self) -> u32 {
                 match self {
                     $($(Self::$name)|* => $major,)*
@@ -27,51 +28,54 @@ macro_rules! behaviors {
 
 behaviors! {
     16 {
-        /// The hint about a foreign object's unknown option names the nearest one.
+        /// The hint for an unknown option of a foreign object suggests the closest valid option.
         NearestOptionHint,
         /// A cast depends on the binary casts that its function relies on.
         CastsDependOnCasts,
         /// A bound cursor variable of PL/pgSQL is NULL until OPEN gives it a generated name.
         UnnamedCursors,
-        /// Memberships have grantors and options of their own, and CREATEROLE needs ADMIN on a role.
+        /// Role memberships have their own grantors and options, and CREATEROLE needs ADMIN on a role to manage it.
         MembershipsByGrantor,
         /// Subscriptions need no superuser, and apply changes as the tables' owners.
         UnprivilegedSubscriptions,
         /// Numbers may be hexadecimal, octal or binary, and have underscores.
         ExtendedNumbers,
-        /// The scale of a whole power follows its size, and `width_bucket` never rounds beyond the last bucket.
+        /// The result scale of a `numeric` raised to an integer power depends on its magnitude, and `width_bucket`
+        /// never rounds beyond the last bucket.
         RevisedArithmetic,
-        /// `ts_headline` starts from the shortest stretches that match, however long they are.
+        /// `ts_headline` starts from the shortest matching fragments, regardless of their length.
         MinimalCovers,
-        /// Definitions are printed differently, such as without needless table names.
+        /// Definitions are deparsed differently, for example without unnecessary table names.
         RevisedDeparsing,
         /// The error about rule actions writes `INSERT ... SELECT` with spaces.
         SpacedInsertSelect,
-        /// A column or table out of reach is explained in the detail, and the hint says how to reach it.
+        /// For a column or table that cannot be referenced, the error's detail explains why, and its hint says how to
+        /// reference it.
         UnreachableNameDetails,
-        /// `to_regclass` and its kin read what the types read, and a missing schema counts as a missing object.
+        /// `to_regclass` and related functions accept the same input as their types, and treat a missing schema as a
+        /// missing object.
         SoftRegInput,
-        /// COPY and `file_fdw` take a text that stands for a column's default.
+        /// COPY and `file_fdw` accept a DEFAULT string that represents a column's default value.
         CopyDefault,
-        /// `pgrowlocks` names a mode the same whether a row has one locker or several.
+        /// `pgrowlocks` uses the same name for a lock mode whether a row has one locker or several.
         UniformRowLockNames,
-        /// `dblink` speaks of delegated credentials.
+        /// `dblink`'s errors mention delegated credentials.
         RevisedDblinkErrors,
         /// The hint to alter the parent's constraint has no comma.
         DerivedConstraintHintWithoutComma,
-        /// Extensions use `@extschema:name@` and `no_relocate` for those they require.
+        /// Extensions can use `@extschema:name@` and `no_relocate` for the extensions that they require.
         RequiredExtensionSchemas,
         /// A primary key cannot adopt an index with NULLS NOT DISTINCT.
         PrimaryKeysNeedDistinctNulls,
         /// An ON SELECT rule cannot turn a table into a view.
         SelectRulesOnlyOnViews,
-        /// Storage parameters of a partitioned table are refused with a hint at its partitions.
+        /// Storage parameters on a partitioned table are rejected, with a hint to set them on its partitions.
         NoPartitionedStorageParameters,
         /// The warning about `connect = false` lists the remaining steps in a hint.
         UnconnectedSubscriptionHint,
         /// `streaming` may be `parallel`, with version 4 of the logical replication protocol.
         ParallelStreaming,
-        /// A privilege that allows a mode of LOCK allows the weaker ones.
+        /// A privilege that allows a LOCK mode also allows the weaker modes.
         LockPrivilegesCoverWeakerModes,
         /// VACUUM takes SKIP_DATABASE_STATS and ONLY_DATABASE_STATS.
         VacuumDatabaseStats,
@@ -81,19 +85,20 @@ behaviors! {
         VacuumBufferLimit,
         /// Labels of `ltree` may have hyphens and 1000 characters.
         WiderLtreeLabels,
-        /// `epoch` and `infinity` do not combine with other fields of a date.
+        /// `epoch` and `infinity` cannot be combined with other fields of a date.
         SpecialDatesStandAlone,
-        /// Only `J` and `T` label a field of a date or time, and the field must follow.
+        /// Only `J` and `T` can label a field of a date or time, and the field must follow the label.
         StrictDatetimeLabels,
-        /// Dates and timestamps read `+infinity`.
+        /// Dates and timestamps accept `+infinity`.
         PlusInfinityDates,
-        /// `oid`, `xid`, `xid8` and `cid` read the same three bases, and refuse junk and overflow.
+        /// `oid`, `xid`, `xid8` and `cid` all accept decimal, hexadecimal and octal input, and reject trailing junk and
+        /// overflow.
         StrictUnsignedInput,
         /// A NULL key for a `json` object fails with `22004`.
         NullJsonKeyError,
         /// Errors in `jsonpath` strings say "unterminated", "hexadecimal" and "Unicode escape".
         JsonpathStringErrors,
-        /// `numeric` refuses white space after the `e`.
+        /// `numeric` input rejects white space after the `e` of an exponent.
         NoSpaceInExponent,
         /// EXPLAIN takes GENERIC_PLAN.
         ExplainGenericPlan,
@@ -103,7 +108,7 @@ behaviors! {
         SizeUnitB,
         /// Subscriptions and `pgoutput` take `origin`, which reserves the names `any` and `none`.
         OriginFilter,
-        /// A constraint trigger refuses attributes other than those of deferral.
+        /// A constraint trigger rejects attributes that are not about deferral.
         CheckedTriggerAttributes,
         /// REINDEX DATABASE and REINDEX SYSTEM need no name.
         ReindexWithoutName,
@@ -127,7 +132,7 @@ behaviors! {
     17 {
         /// Opening a relation of the wrong kind is reported as `cannot open relation`.
         CannotOpenRelationMessage,
-        /// A well-formed name of no snapshot is reported as missing.
+        /// A well-formed identifier of a snapshot that does not exist is reported as missing.
         MissingSnapshotMessage,
         /// The detail about an empty `default_table_access_method` quotes that name.
         QuotedAccessMethodSetting,
@@ -141,7 +146,7 @@ behaviors! {
         InfiniteIntervals,
         /// UPDATE gives a hint when a SET target starts with the table's name.
         QualifiedSetTargetHint,
-        /// An operator cannot take the commutator or negator of another.
+        /// An operator cannot use a commutator or negator that already belongs to another operator.
         ExclusiveOperatorLinks,
         /// A multirange type has the owner and privileges of its range type.
         MultirangesFollowRanges,
@@ -151,9 +156,9 @@ behaviors! {
         CopyLogVerbosity,
         /// FORCE_NULL and FORCE_NOT_NULL of COPY take `*`.
         CopyForceAllColumns,
-        /// Errors about COPY options that do not fit together share their wording and SQLSTATEs.
+        /// Errors about incompatible COPY options use uniform wording and SQLSTATEs.
         UniformCopyOptionErrors,
-        /// COPY TO refuses FREEZE.
+        /// COPY TO rejects FREEZE.
         NoFreezeInCopyTo,
         /// REINDEX fires event triggers.
         ReindexEventTriggers,
@@ -165,25 +170,25 @@ behaviors! {
         NewEnumsUseAddedValues,
         /// `hstore` reads a vertical tab as white space.
         VerticalTabIsSpace,
-        /// Array input checks bounds and depth, takes nested empty arrays, and gives closer details.
+        /// Array input checks bounds and depth, accepts nested empty arrays, and gives more precise error details.
         StrictArrayInput,
         /// In an interval, `ago` comes last and every unit has a number.
         StrictIntervalWords,
-        /// `to_timestamp` reads `TZ` and `OF`.
+        /// `to_timestamp` accepts the `TZ` and `OF` patterns.
         ZonePatternInput,
         /// A failed conversion in `jsonpath` shows the value, or says that it is not finite.
         JsonpathErrorsShowArgument,
         /// Errors about the options of `ts_headline` say "must", not "should".
         HeadlineErrorsSayMust,
-        /// Wait events have one capital to a word, as in `WalWrite`.
+        /// Wait event names are in camel case, as in `WalWrite`.
         CamelCaseWaitEvents,
-        /// `pg_hint_plan` reads a hint comment wherever it stands in its statement.
+        /// `pg_hint_plan` reads a hint comment anywhere in its statement.
         HintsAnywhere,
         /// EXPLAIN takes MEMORY.
         ExplainMemory,
         /// EXPLAIN takes SERIALIZE.
         ExplainSerialize,
-        /// `pg_walfile_name` gives a boundary to the segment that starts there.
+        /// `pg_walfile_name` assigns an LSN on a segment boundary to the segment that starts there.
         WalBoundaryStartsSegment,
         /// Slots and subscriptions take `failover`, and ALTER_REPLICATION_SLOT changes it.
         FailoverSlots,
@@ -191,13 +196,13 @@ behaviors! {
         AlterSystemUnknownParameters,
         /// The error about unsafe Unicode escapes quotes the parameter's name.
         QuotedParameterInEscapeError,
-        /// SET SESSION AUTHORIZATION asks whether the login role is a superuser now.
+        /// SET SESSION AUTHORIZATION checks whether the login role is currently a superuser.
         SessionAuthorizationRechecksRole,
         /// The error about a parameter's range gives the limits with their unit.
         ParameterRangesShowUnits,
-        /// PL/pgSQL declares arrays of `%TYPE` and `%ROWTYPE`.
+        /// PL/pgSQL can declare arrays of `%TYPE` and `%ROWTYPE`.
         ArraysOfDeclaredTypes,
-        /// PL/pgSQL says what a `%TYPE` names that is missing, instead of reporting a syntax error.
+        /// PL/pgSQL reports the missing object that a `%TYPE` refers to, instead of a syntax error.
         MissingTypeSourceMessages,
         /// AT LOCAL converts to the session's time zone.
         AtLocal,
@@ -207,11 +212,11 @@ behaviors! {
         DefaultStatisticsTarget,
     }
     18 {
-        /// B-tree families have support function 6, and errors speak of ordering functions.
+        /// B-tree operator families have support function 6 (skip support), and errors refer to "ordering" functions.
         SkipSupportFunctions,
         /// `pg_stat_statements` ignores the length of lists of constants, and the values and names in many utility statements.
         GroupedStatements,
-        /// `pg_stat_statements` shows a statement from its first token on.
+        /// `pg_stat_statements` drops comments that precede a statement's first token.
         LeadingCommentsDropped,
         /// The error about a SQL function's empty body has a context.
         EmptyBodyContext,
@@ -225,7 +230,7 @@ behaviors! {
         NamedNotNull,
         /// Checks and foreign keys may be NOT ENFORCED.
         UnenforcedConstraints,
-        /// WITHOUT OVERLAPS and PERIOD.
+        /// Keys support WITHOUT OVERLAPS and PERIOD.
         TemporalKeys,
         /// Partitions share their table's identity columns, and partitioned tables take more kinds of constraints.
         ExtendedPartitioning,
@@ -233,15 +238,15 @@ behaviors! {
         PublishedGeneratedColumns,
         /// Statistics have the time of the last scan, and count the progress of VACUUM in bytes.
         DetailedStatistics,
-        /// Normal forms are those of Unicode 16.0, not 14.0.
+        /// Unicode normalization follows Unicode 16.0 rather than 14.0.
         NewerUnicode,
-        /// A key of grouping sets stays a key, whatever it is equal to or part of.
+        /// A key of grouping sets keeps its identity as a key, even if it equals another expression or is part of one.
         OpaqueGroupingKeys,
-        /// A comparison of a `citext` key as `text` is tested after the grouping.
+        /// A condition that compares a `citext` grouping key as `text` is evaluated after the grouping.
         CastKeysKeepGroups,
         /// The collation provider `builtin`, and more operations under nondeterministic collations.
         ExtendedCollations,
-        /// B-tree scans skip over the values of columns that have no equality.
+        /// B-tree scans can skip over the values of columns that have no equality condition.
         SkipScans,
         /// Protocol 3.2, and TLS without an SSLRequest.
         ExtendedHandshake,
@@ -261,13 +266,13 @@ behaviors! {
         CopySilentVerbosity,
         /// Errors of CREATE DOMAIN, routines' parameters, typed tables, PARTITION BY and ALTER COLUMN TYPE have a position.
         DefinitionErrorPositions,
-        /// ATTACH and DETACH PARTITION refuse a plain table as a wrong kind of relation.
+        /// ATTACH and DETACH PARTITION reject a non-partitioned table as the wrong kind of relation.
         PartitionActionsCheckKind,
-        /// Partitioned tables refuse UNLOGGED, SET UNLOGGED and SET LOGGED.
+        /// Partitioned tables reject UNLOGGED, SET UNLOGGED and SET LOGGED.
         NoUnloggedPartitionedTables,
-        /// ALTER CONSTRAINT refuses ONLY on a partitioned table.
+        /// ALTER CONSTRAINT rejects ONLY on a partitioned table.
         AlterConstraintRefusesOnly,
-        /// VALIDATE CONSTRAINT says "cannot validate" of a wrong kind of constraint.
+        /// VALIDATE CONSTRAINT reports "cannot validate" for the wrong kind of constraint.
         CannotValidateMessage,
         /// A built-in function that returns `void` cannot be declared with another result.
         VoidBuiltInsStayVoid,
@@ -277,9 +282,9 @@ behaviors! {
         NotNullMismatchNamesChild,
         /// Types in stored expressions and subtypes of ranges need USAGE.
         ReferencedTypesNeedUsage,
-        /// `extract` gives an interval's weeks, and negative quarters for negative intervals.
+        /// `extract` supports `week` for intervals, and returns negative quarters for negative intervals.
         IntervalWeeksAndQuarters,
-        /// Encrypted passwords have a greatest length.
+        /// Encrypted passwords have a maximum length.
         PasswordLengthLimit,
         /// Tables take `autovacuum_vacuum_max_threshold` and `vacuum_max_eager_freeze_failure_rate`.
         VacuumCapParameters,
@@ -289,25 +294,25 @@ behaviors! {
         AlterSubscriptionTwoPhase,
         /// A failure to reach the publisher names the subscription.
         ConnectErrorNamesSubscription,
-        /// OF with a table's row type has an error of its own.
+        /// CREATE TABLE ... OF with a table's row type has a specific error message.
         TypedTableRowTypeMessage,
         /// VACUUM and ANALYZE include children by inheritance, unless ONLY is given.
         VacuumInheritanceChildren,
-        /// A foreign key's RESTRICT fails with `23001` and words of its own.
+        /// A foreign key's RESTRICT action fails with `23001` and a specific message.
         RestrictViolations,
         /// `pgcrypto` hashes passwords with `sha256crypt` and `sha512crypt`.
         ShaCrypt,
         /// `date_trunc` checks its unit and zone for infinite values too.
         InfiniteTruncChecksArguments,
-        /// A date or time without delimiters has only digits and a point.
+        /// A date or time without delimiters may contain only digits and a decimal point.
         StrictDatetimeDigits,
         /// The hint about the order of date fields spells `DateStyle` with capitals.
         CapitalizedDateStyleHint,
-        /// Abbreviations of the session's time zone come before the general ones.
+        /// Abbreviations of the session's time zone take precedence over the general ones.
         SessionZoneAbbreviations,
         /// A year too large for `Y,YYY` is reported as out of range.
         YearPatternOverflow,
-        /// `to_number` reads `RN`, which combines only with `FM`.
+        /// `to_number` accepts the `RN` pattern, which can only be combined with `FM`.
         RomanNumeralInput,
         /// Casting a `jsonb` null to a number or Boolean gives NULL.
         JsonbNullCastsToNull,
@@ -319,15 +324,15 @@ behaviors! {
         PlpgsqlExpressionContext,
         /// The identity of a transform has no "on".
         ShortTransformIdentity,
-        /// `refint`'s cascade passes a new key on, whatever the trigger first fired for.
+        /// `refint`'s cascade trigger propagates a new key regardless of which event it first fired for.
         RefintCascadesByEvent,
-        /// `pgoutput` passes over a publication that does not exist, with a warning.
+        /// `pgoutput` skips a publication that does not exist, with a warning.
         MissingPublicationsSkipped,
-        /// `has_table_privilege` does not know RULE.
+        /// `has_table_privilege` does not accept RULE.
         NoRulePrivilege,
         /// `pg_sequence_last_value` gives NULL for a sequence that the role cannot read.
         UnreadableSequencesGiveNull,
-        /// ALTER CONSTRAINT refuses NOT VALID with an error of its own.
+        /// ALTER CONSTRAINT rejects NOT VALID with a specific error.
         AlterConstraintNotValidError,
         /// The error about an attribute that a constraint cannot have has a position.
         ConstraintAttributePositions,
@@ -337,7 +342,7 @@ behaviors! {
         ForeignTableLike,
         /// Errors about WITH TIES have a position.
         WithTiesPositions,
-        /// The error about a unique index that a concurrent refresh has lost names the view.
+        /// When a concurrent refresh no longer finds its unique index, the error names the materialized view.
         LostRefreshKeyNamesView,
         /// The error about a concurrently dropped object gives its kind, not its name.
         DroppedReferencesByKind,
@@ -345,13 +350,13 @@ behaviors! {
 }
 
 impl Behavior {
-    /// Whether this process's cluster has it.
+    /// Whether this process's cluster has the behavior.
     #[inline]
     pub fn is_on(self) -> bool {
         PostgresVersion::current().major() >= self.since()
     }
 
-    /// `with` if this process's cluster has it, else `without`.
+    /// Returns `with` if this process's cluster has the behavior, and otherwise `without`.
     pub fn choose<T>(self, with: T, without: T) -> T {
         if self.is_on() { with } else { without }
     }

@@ -3,7 +3,7 @@
 use crate::PostgresVersion;
 use std::sync::LazyLock;
 
-/// How far a keyword may be used as a name.
+/// The contexts in which a keyword may be used as a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Category {
     /// Usable as any name.
@@ -30,7 +30,7 @@ pub fn category(word: &str) -> Option<Category> {
     lookup(word).map(|e| e.category)
 }
 
-/// Whether a word (lower case) may be a column label without AS; names that are no keywords may.
+/// Whether a lower-case word may be a column label without AS. This is true for all words that are not keywords.
 pub fn is_bare_label(word: &str) -> bool {
     lookup(word).is_none_or(|e| e.bare_label)
 }
@@ -88,7 +88,7 @@ static ADDED_BY_18: &[Entry] = &[
     u("unconditional", true), u("virtual", true),
 ];
 
-/// Those of PostgreSQL 15, sorted by word.
+/// The keywords of PostgreSQL 15, sorted alphabetically.
 #[rustfmt::skip]
 static KEYWORDS: &[Entry] = &[
     u("abort", true), u("absolute", true), u("access", true), u("action", true), u("add", true),

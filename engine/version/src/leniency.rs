@@ -1,40 +1,40 @@
-//! What PostgreSQL refuses and released versions of Redoubt accept. `redoubt.strict` refuses it too.
+//! Constructs that PostgreSQL rejects but released versions of Redoubt accept. `redoubt.strict` rejects them too.
 //!
-//! The comments of the variants are the manual's list (`docs/strict.md`).
+//! The variants' doc comments are the source of the list in the manual (`docs/strict.md`).
 
 use crate::PostgresVersion;
 
-/// The clusters in which a leniency is one.
+/// The cluster versions to which a leniency applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LenientVersions {
-    /// Those of any version.
+    /// Clusters of every version.
     All,
-    /// Those of 15. No release has accepted it on 18.
+    /// Only version 15 clusters. No release has accepted the construct on 18.
     RefusedOn18,
-    /// Those of 15. PostgreSQL 18 accepts it.
+    /// Only version 15 clusters. PostgreSQL 18 itself accepts the construct.
     ValidOn18,
 }
 
 macro_rules! leniencies {
     ($($versions:ident { $($(#[doc = $doc:literal])+ $name:ident,)* })*) => {
-        /// Something that is accepted only while `redoubt.strict` is off.
+        /// A construct that is only accepted while `redoubt.strict` is off.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Leniency {
             $($($(#[doc = $doc])+ $name,)*)*
         }
 
         impl Leniency {
-            /// In the order of the manual.
+            /// All leniencies, in the order of the manual.
             pub const ALL: &[Self] = &[$($(Self::$name,)*)*];
 
-            /// Where it applies.
+            /// Returns the cluster versions to which the leniency applies.
             pub const fn versions(self) -> LenientVersions {
                 match self {
                     $($(Self::$name)|* => LenientVersions::$versions,)*
                 }
             }
 
-            /// What is accepted, in Markdown.
+            /// Returns a Markdown description of the accepted construct.
             pub fn description(self) -> &'static str {
                 match self {
                     $($(Self::$name => concat!($($doc),+),)*)*
@@ -55,19 +55,21 @@ leniencies! {
         SideForMergedColumn,
         /// An aggregate of an outer query whose argument reads a WITH query of an inner one.
         OuterAggregateOverInnerCte,
-        /// A grouping set with a key that cannot be sorted, beside one that cannot be hashed or an aggregate with ORDER BY or DISTINCT.
+        /// A grouping set with a key that cannot be sorted, combined with a key that cannot be hashed or with an
+        /// aggregate that has ORDER BY or DISTINCT.
         UnsortableGroupingSets,
-        /// An error in a set-returning SQL function that only its inlining finds, such as a cast of its argument that no row reaches.
-        /// The function is called instead.
+        /// An error in a set-returning SQL function that only occurs when it is inlined, such as a failing cast of its
+        /// argument that no row reaches. The function is called instead.
         UnreachedErrorsInSetFunctions,
         /// FOR SHARE and the other row locks on a materialized view.
         MaterializedViewRowLocks,
-        /// RETURNING `xmin`, `xmax`, `cmin` or `cmax` of a row that is routed to a partition with its table's order of columns.
+        /// RETURNING `xmin`, `xmax`, `cmin` or `cmax` of a row that is routed to a partition with the same column order
+        /// as its parent.
         RoutedSystemColumns,
         /// An uncommitted label as a result of `enum_first`, `enum_last` or `enum_range`.
         UncommittedEnumResults,
-        /// COPY FREEZE beside an open cursor, into a partitioned table, or into one that the current subtransaction has not created
-        /// or truncated. The rows stay unfrozen.
+        /// COPY FREEZE while a cursor is open, into a partitioned table, or into a table that the current
+        /// subtransaction has not created or truncated. The rows stay unfrozen.
         IneffectiveCopyFreeze,
         /// Exceeding `temp_file_limit` with transition tables, cursors, functions' results and other [stored rows](limits.md#what-grows-with-rows).
         StoredRowsBeyondFileLimit,
@@ -96,43 +98,44 @@ leniencies! {
         PartitionedUsingIndex,
         /// `TABLESPACE pg_default` for a new partitioned table.
         PartitionedDefaultTablespace,
-        /// Attaching a table to one whose foreign key refers to a partition of it.
+        /// Attaching a partitioned table to a parent whose foreign key references one of that table's partitions.
         AttachReferencedPartitions,
         /// INHERIT or ATTACH of a table whose row trigger has transition tables. Only statements on that table itself provide them.
         ChildTransitionTables,
-        /// Inheriting a check over the whole row from a table of the same name.
+        /// Inheriting a check constraint with a whole-row reference from a table of the same name.
         NamesakeWholeRow,
-        /// Adding a column with a default to a table whose row type other tables store. Their values get NULL, so a domain that forbids
-        /// NULL is always refused.
+        /// Adding a column with a default to a table whose row type is stored in other tables. The stored values get
+        /// NULL in the new field, so a domain that forbids NULL is always rejected.
         DefaultInStoredRowType,
         /// Changing the type of a field while an index holds values of its row type.
         RetypeIndexedRowType,
         /// Writing to a table whose check builds a composite value, after the type of one of its fields has changed. The field is cast.
         RetypedRowInCheck,
-        /// A trigger's WHEN that names a row which one of its events lacks, such as `OLD.a IS DISTINCT FROM NEW.a` on INSERT OR UPDATE.
-        /// That row is NULL, and must not be the last one named. A condition that could then never hold, such as `OLD.a <> NEW.a`, is
-        /// always refused.
+        /// A trigger's WHEN condition that refers to a row that one of its events does not have, such as `OLD.a IS
+        /// DISTINCT FROM NEW.a` on INSERT OR UPDATE. That row is NULL, and must not be the last row referenced. A
+        /// condition that could then never be true, such as `OLD.a <> NEW.a`, is always rejected.
         MissingRowInTriggerCondition,
         /// A temporary table, view or sequence inside CREATE SCHEMA.
         TemporarySchemaElements,
         /// DDL that names a temporary statistics object, collation, conversion or text search object without `pg_temp`.
         UnqualifiedTemporaryObjects,
-        /// Creating an operator class whose members a dropped one has left in the family. They are replaced.
+        /// Creating an operator class whose members were left in the operator family by a dropped class. They are
+        /// replaced.
         LeftoverFamilyMembers,
-        /// An enum's operators on VALUE, in the check of a domain over a domain over that enum.
+        /// Applying an enum's operators to VALUE in the check constraint of a domain over a domain over that enum.
         NestedEnumDomainOperators,
-        /// DDL on a table that a function's query or loop is reading, unless it rewrites, empties or drops the table.
-        /// A loop with COMMIT, ROLLBACK, CALL or DO in its body may do that too. It stores its remaining rows before the first utility
-        /// statement, block with EXCEPTION, or routine with SECURITY DEFINER or SET.
-        /// If its query locks rows or calls volatile or users' functions, it stores all rows before the first round.
+        /// DDL on a table that a function's query or loop is reading, unless it rewrites, truncates or drops the table.
+        /// A loop with COMMIT, ROLLBACK, CALL or DO in its body may do those too. Such a loop stores its remaining rows
+        /// before the first utility statement, block with EXCEPTION, or routine with SECURITY DEFINER or SET. If its
+        /// query locks rows or calls volatile or user-defined functions, it stores all rows before the first iteration.
         DdlUnderInnerQuery,
         /// DDL on a table of the unnamed portal's query, before its first Execute or after its last. The query is planned again.
         DdlUnderIdlePortal,
-        /// An error in a row that a function's FOR loop is left before, unless computing the row has written something.
-        /// PostgreSQL computes 10 rows before the first round, and then 50 at a time.
+        /// An error in a row that a function's FOR loop exits before reaching, unless computing the row has written
+        /// something. PostgreSQL computes 10 rows before the first iteration, and then 50 at a time.
         UnreachedLoopErrors,
-        /// COMMIT or ROLLBACK in a loop over a data-modifying WITH, or over a cursor that changes rows, or in a procedure that a
-        /// loop over a change calls. All changes are made first.
+        /// COMMIT or ROLLBACK in a loop over a data-modifying WITH or over a cursor that modifies rows, or in a
+        /// procedure called from a loop over a data-modifying statement. All changes are made first.
         CommitInChangingLoop,
         /// Temporary tables, PREPARE, held cursors and LISTEN in the functions of an index or materialized view, if the table's owner
         /// runs the command. Other roles always get `42501`.
@@ -147,20 +150,21 @@ leniencies! {
         DiagnosticsIntoRow,
         /// In RETURN QUERY EXECUTE, a statement before the last that returns no rows of the function's type. All run, and only the last returns rows.
         DiscardedReturnQueries,
-        /// VACUUM and the like in a pipeline, after only utility statements. Their work is committed with it.
+        /// VACUUM and similar commands in a pipeline, if only utility statements precede them. The work of those
+        /// statements is committed too.
         UtilitiesInPipeline,
     }
     RefusedOn18 {
         /// A system column in a WHEN condition of MERGE.
         SystemColumnsInMergeWhen,
-        /// A generated column of NEW in a BEFORE trigger's WHEN, which computes it. There and in COPY's WHERE, also a whole row with such
-        /// a column, in which it is NULL.
+        /// A generated column of NEW in a BEFORE trigger's WHEN condition. The column is computed there. In that
+        /// condition and in COPY's WHERE, also a whole-row reference with such a column, in which the column is NULL.
         EarlyGeneratedColumns,
         /// DROP EXPRESSION of an inherited column, or from ONLY a parent. Each table uses its own definition.
         PartialDropExpression,
-        /// ALTER TABLE that reaches another owner's child.
+        /// ALTER TABLE that recurses to a child table with a different owner.
         AlterOthersChildren,
-        /// A unique key with another collation than the partition key has.
+        /// A unique key whose collation differs from that of the partition key.
         UniqueKeyCollation,
         /// VACUUM FULL with PROCESS_TOAST off.
         VacuumFullWithoutToast,
@@ -168,7 +172,8 @@ leniencies! {
         AssignedConstants,
     }
     ValidOn18 {
-        /// Another generation expression than the parent's in PARTITION OF, ATTACH or INHERIT. Each table uses its own definition.
+        /// A generation expression that differs from the parent's in PARTITION OF, ATTACH or INHERIT. Each table uses
+        /// its own definition.
         ChildGenerationExpression,
         /// Dropping a check or NOT NULL from ONLY a partitioned table. The partitions keep it.
         DropFromOnlyPartitioned,
@@ -180,7 +185,7 @@ leniencies! {
 }
 
 impl Leniency {
-    /// Whether this process's cluster refuses it, given `redoubt.strict`.
+    /// Whether this process's cluster rejects the construct, given the value of `redoubt.strict`.
     pub fn is_refused(self, is_strict: bool) -> bool {
         match (self.versions(), PostgresVersion::current()) {
             (LenientVersions::All, _) | (_, PostgresVersion::V15) => is_strict,

@@ -1,7 +1,7 @@
-//! The major version of PostgreSQL that a cluster is, and the behaviors that depend on it.
+//! A cluster's PostgreSQL major version, and the behaviors that depend on it.
 //!
-//! A process serves one cluster, so the version is the process's. Code asks for a [`Behavior`] by name.
-//! Only tables of facts (catalogs, keywords, settings, extensions) name a [`PostgresVersion`].
+//! A process serves one cluster, so the version is process-wide. Code tests for a named [`Behavior`]. Only static
+//! tables (catalogs, keywords, settings, extensions) refer to a [`PostgresVersion`] directly.
 
 mod behavior;
 pub mod keywords;
@@ -16,10 +16,10 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-/// The first OID of the objects that users and extensions make, in every version.
+/// The first OID of objects created by users and extensions, in every version.
 pub const FIRST_NORMAL_OID: u32 = 16384;
 
-/// Whether an object comes with every database. Those of extensions do not.
+/// Whether an OID belongs to a built-in object, which every database has. Objects of extensions are not built in.
 #[inline]
 pub const fn is_built_in(oid: u32) -> bool {
     oid < FIRST_NORMAL_OID
@@ -28,18 +28,18 @@ pub const fn is_built_in(oid: u32) -> bool {
 /// A major version that a cluster can have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PostgresVersion {
-    /// PostgreSQL 15, which every cluster of formats 2 and 3 is.
+    /// PostgreSQL 15, the version of every cluster in format 2 or 3.
     #[default]
     V15,
     /// PostgreSQL 18.
     V18,
 }
 
-/// A position in [`PostgresVersion::ALL`].
+/// The current version, as an index into [`PostgresVersion::ALL`].
 static CURRENT: AtomicU8 = AtomicU8::new(0);
 
 impl PostgresVersion {
-    /// All of them, the oldest first.
+    /// All supported versions, oldest first.
     pub const ALL: [Self; 2] = [Self::V15, Self::V18];
 
     /// The version of this process's cluster.
@@ -53,7 +53,7 @@ impl PostgresVersion {
         CURRENT.store(self as u8, Ordering::Relaxed);
     }
 
-    /// Such as 15.
+    /// Returns the major version number, such as 15.
     pub const fn major(self) -> u32 {
         match self {
             Self::V15 => 15,
@@ -61,7 +61,7 @@ impl PostgresVersion {
         }
     }
 
-    /// The minor release that the facts were taken from.
+    /// Returns the minor release from which the catalog data was taken.
     pub const fn minor(self) -> u32 {
         match self {
             Self::V15 => 18,
@@ -69,12 +69,12 @@ impl PostgresVersion {
         }
     }
 
-    /// Such as `15.18`.
+    /// Returns the full version string, such as `15.18`.
     pub fn release(self) -> String {
         format!("{self}.{}", self.minor())
     }
 
-    /// As in `server_version_num`.
+    /// Returns the version number as in `server_version_num`.
     pub const fn number(self) -> u32 {
         self.major() * 10_000 + self.minor()
     }

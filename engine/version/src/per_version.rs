@@ -4,14 +4,15 @@ use crate::PostgresVersion;
 use std::ops::Deref;
 use std::sync::OnceLock;
 
-/// A `LazyLock` for each version. A process learns its version when it opens the volume, and an upgrade changes it.
+/// A `LazyLock` with a separate value for each version. A process only knows its version once it has opened the volume,
+/// and an upgrade changes it.
 pub struct PerVersion<T> {
     values: [OnceLock<T>; PostgresVersion::ALL.len()],
     make: fn() -> T,
 }
 
 impl<T> PerVersion<T> {
-    /// `make` gives the value for the version that is current when it is called.
+    /// Creates the lazy value. `make` must return the value for the version that is current when it is called.
     pub const fn new(make: fn() -> T) -> Self {
         Self { values: [const { OnceLock::new() }; PostgresVersion::ALL.len()], make }
     }

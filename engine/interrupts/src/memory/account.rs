@@ -1,4 +1,4 @@
-//! What one session holds.
+//! The memory account of one session.
 
 use super::caches::{self, Caches};
 use super::{STEP_BYTES, budget, headroom};
@@ -7,59 +7,60 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
 
-/// [`Account::statement_base`] between statements.
+/// The value of [`Account::statement_base`] between statements.
 const IDLE: i64 = i64::MAX;
-/// A session is looked at whenever what it keeps between statements has changed by so much.
+/// A session is reviewed whenever the memory that it retains between statements has changed by this amount.
 const KEPT_STEP_BYTES: u64 = 1 << 20;
-/// A session ends when it and the process have both grown by so much beyond the limit.
+/// A session is terminated when both it and the process have grown by this amount while the process was over the limit.
 const OVERRUN_BYTES: i64 = 16 << 20;
 
-/// Values of [`Account::verdict`].
+/// Values of [`Account::victim_state`].
 const SPARED: u8 = 0;
 const CHOSEN: u8 = 1;
 const FAILING: u8 = 2;
 
-/// The session behind an account. Any thread may call these.
+/// The session that owns an account. Any thread may call these methods.
 pub trait Owner: Send + Sync {
-    /// Has its statement fail with [`super::fail`], also if it waits.
+    /// Makes the running statement fail with [`super::fail_statement`], even if it is blocked in a wait.
     fn interrupt(&self);
-    /// Takes that back.
+    /// Clears the interrupt raised by [`AccountOwner::interrupt`].
     fn withdraw_interrupt(&self);
-    /// Ends the session for keeping too much.
+    /// Terminates the session because it retains too much memory.
     fn terminate(&self);
-    /// Has it call [`Account::evict_if_asked`] as soon as it is idle. False if nothing can wake it.
+    /// Makes the session call [`Account::evict_if_requested`] as soon as it is idle. Returns false if it cannot be
+    /// woken.
     fn wake(&self) -> bool;
-    /// Whether it has an interrupt of any kind to report.
+    /// Whether the session has a pending interrupt of any kind.
     fn is_interrupted(&self) -> bool;
 }
 
-/// One session's memory. Only its own threads change the counts.
+/// The memory usage of one session. Only the session's own threads change the counters.
 pub struct Account {
     owner: Box<dyn Owner>,
     held_bytes: AtomicI64,
-    /// What it held when the running statement began.
+    /// The session's usage when the running statement began.
     statement_base: AtomicI64,
     peak_statement_bytes: AtomicI64,
-    /// The least that it has held since the statement began or last measured the process.
+    /// The lowest usage since the statement began or last measured the process's memory.
     low_bytes: AtomicI64,
-    /// What it held between statements when that was last looked at.
+    /// The usage between statements at the last [`Account::review`].
     reviewed_bytes: AtomicI64,
-    /// What it and the process had when such a look first found the process beyond its limit.
+    /// The session's usage and the process's resident size when a review first found the process over its limit.
     overrun: Mutex<Option<(i64, i64)>>,
-    /// Whether it has an entry in the budget, or headroom.
+    /// Whether the account has an entry in the budget or a headroom reservation.
     pub(super) is_listed: AtomicBool,
     verdict: AtomicU8,
     pub(super) caches: Caches,
 }
 
-/// An account's figures.
+/// A snapshot of an account's memory usage.
 #[derive(Clone, Copy, Debug)]
 pub struct AccountUsage {
-    /// What the session holds.
+    /// The session's total usage.
     pub session_bytes: usize,
-    /// What the running statement has added to that.
+    /// The part of the total that the running statement has added.
     pub statement_bytes: usize,
-    /// The most that one of its statements was seen to add.
+    /// The highest `statement_bytes` observed for any of the session's statements.
     pub peak_statement_bytes: usize,
 }
 
@@ -80,7 +81,7 @@ impl Account {
         })
     }
 
-    /// The figures as of its threads' last checks for interrupts.
+    /// Returns the usage as of the last interrupt check by the session's threads.
     pub fn usage(&self) -> AccountUsage {
         let statement_bytes = self.statement_bytes();
         AccountUsage {
@@ -98,7 +99,7 @@ impl Account {
         at_least_zero(self.held_bytes.load(Relaxed).saturating_sub(self.statement_base.load(Relaxed)))
     }
 
-    /// What it holds apart from the running statement.
+    /// Returns the session's usage excluding the running statement.
     pub(super) fn kept_bytes(&self) -> i64 {
         self.held_bytes.load(Relaxed).min(self.statement_base.load(Relaxed))
     }
@@ -112,7 +113,8 @@ impl Account {
         self.held_bytes.fetch_add(bytes, Relaxed);
     }
 
-    /// False if one runs already. `uncharged_bytes` are from before it.
+    /// Marks the start of a statement. Returns false if one is already running. `uncharged_bytes` were allocated before
+    /// it began.
     #[inline]
     pub(super) fn begin_statement(&self, uncharged_bytes: i64) -> bool {
         if self.statement_base.load(Relaxed) != IDLE {
@@ -140,11 +142,12 @@ impl Account {
         }
     }
 
-    /// After a sample: whether the statement has grown by a step, or has to learn that it was chosen.
+    /// Whether the process's memory must be measured after a sample: the statement has grown by a step, or was chosen
+    /// as the victim.
     pub(super) fn needs_measurement(&self) -> bool {
         let held = self.held_bytes.load(Relaxed);
         self.peak_statement_bytes.fetch_max(self.statement_bytes() as i64, Relaxed);
-        // It has handled its error, and the count is of what remains.
+        // The statement has handled its error, so the count now shows the memory that remains.
         let _ = self.verdict.compare_exchange(FAILING, SPARED, SeqCst, SeqCst);
         let has_grown = held - self.low_bytes.fetch_min(held, Relaxed) >= STEP_BYTES as i64;
         if has_grown {
@@ -153,7 +156,7 @@ impl Account {
         has_grown || self.is_chosen()
     }
 
-    /// Tells its statement to fail.
+    /// Chooses the running statement as the victim and interrupts it.
     pub(super) fn choose(&self) {
         self.verdict.store(CHOSEN, SeqCst);
         self.owner.interrupt();
@@ -163,7 +166,7 @@ impl Account {
         self.verdict.load(SeqCst) == CHOSEN
     }
 
-    /// Whether it was chosen, and its count does not show yet what that has freed.
+    /// Whether the statement was chosen as the victim and the memory that it frees is not yet reflected in its count.
     pub(super) fn is_doomed(&self) -> bool {
         self.verdict.load(SeqCst) != SPARED
     }
@@ -178,7 +181,8 @@ impl Account {
         self.owner.withdraw_interrupt();
     }
 
-    /// Small statements never fail, but what they leave behind adds up: prepared statements, cursors, a transaction's locks.
+    /// Terminates the session if it keeps growing while the process is over its limit. Small statements never fail, but
+    /// the memory that they leave behind accumulates: prepared statements, cursors, a transaction's locks.
     #[cold]
     fn review(&self, held: i64) {
         self.caches.lower_to(held);

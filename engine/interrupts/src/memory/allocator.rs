@@ -1,4 +1,4 @@
-//! What jemalloc knows of a thread, and making it return freed memory. The only `unsafe` of the engine.
+//! Access to jemalloc's per-thread counters, and purging of freed memory. This is the only `unsafe` code in the engine.
 
 #![allow(unsafe_code)]
 
@@ -17,7 +17,7 @@ impl Counters {
     /// Counters that stay at zero.
     pub(super) const NONE: Counters = Counters { allocated: &raw const NOTHING, freed: &raw const NOTHING };
 
-    /// Those of the calling thread. They stay at zero in a program with another allocator.
+    /// Returns the calling thread's counters. They stay at zero in a program that uses another allocator.
     pub(super) fn of_this_thread() -> Counters {
         // SAFETY: jemalloc's manual gives both names the type `uint64_t *`.
         let [allocated, freed] = [&b"thread.allocatedp\0"[..], b"thread.deallocatedp\0"]
@@ -31,14 +31,14 @@ impl Counters {
         ptr::eq(self.allocated, &raw const NOTHING)
     }
 
-    /// Allocated less freed.
+    /// Bytes allocated minus bytes freed.
     #[inline]
     pub(super) fn net_bytes(self) -> i64 {
         let (allocated, freed) = self.read();
         allocated.wrapping_sub(freed).cast_signed()
     }
 
-    /// Allocated and freed. It never falls.
+    /// Bytes allocated plus bytes freed. The value never decreases.
     #[inline]
     pub(super) fn moved_bytes(self) -> u64 {
         let (allocated, freed) = self.read();
@@ -47,9 +47,10 @@ impl Counters {
 
     #[inline]
     fn read(self) -> (u64, u64) {
-        // SAFETY: Each points to `NOTHING`, or into the thread-local storage of the thread that made `self`, which `self`
-        // cannot leave or outlive. Only that thread writes there, inside the allocator, so never during this read. The
-        // reads are volatile because the compiler assumes that allocating changes no memory that Rust can see.
+        // SAFETY: Each pointer refers to `ZERO`, or into the thread-local storage of the thread that created `self`,
+        // which `self` cannot leave or outlive. Only that thread writes there, inside the allocator, so never during
+        // this read. The reads are volatile because the compiler assumes that allocating changes no memory that Rust
+        // can see.
         unsafe { (self.allocated.read_volatile(), self.freed.read_volatile()) }
     }
 }
@@ -58,7 +59,8 @@ impl Counters {
 pub(super) fn purge() {
     // 4096 is `MALLCTL_ARENAS_ALL`.
     let name = c"arena.4096.purge";
-    // SAFETY: The name ends with a zero byte. The command takes and gives no value, for which all others must be null.
+    // SAFETY: The name is NUL-terminated. The command neither reads nor returns a value, so the other arguments must be
+    // null.
     let status = unsafe {
         tikv_jemalloc_sys::mallctl(name.as_ptr(), ptr::null_mut(), ptr::null_mut(), ptr::null_mut(), 0)
     };

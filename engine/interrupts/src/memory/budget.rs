@@ -1,6 +1,7 @@
-//! Which statement fails when the process is at its limit.
+//! Chooses which statement to abort when the process reaches its memory limit.
 //!
-//! The limit is on resident memory, so caches and fragmentation count too. Accounts only say who holds most.
+//! The limit applies to resident memory, so caches and fragmentation count too. Accounts are only used to find the
+//! largest statement.
 
 use super::{Account, STEP_BYTES, allocator, caches, mappings};
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -10,21 +11,23 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// By then a granted claim is resident, or was never used.
+/// How long a granted allocation is counted. After this time it is either resident or was never used.
 const GRANT_LIFE: Duration = Duration::from_secs(2);
-/// A chosen statement that has not let go by then is passed over. Its client may not be reading.
+/// How long to wait for a victim to free its memory before choosing another. The victim's client may have stopped
+/// reading.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How often one statement waits for sessions that evict their caches. Busy ones fill them again.
+/// The maximum number of times that one statement waits for other sessions to evict their caches. Busy sessions refill
+/// them.
 const MAX_EVICTION_WAITS: u32 = 400;
-/// How often a statement that waits for room measures again.
+/// The interval at which a statement that waits for memory measures the process again.
 const RETRY_EVERY: Duration = Duration::from_millis(10);
 
 static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(0);
-/// The running statements that have measured the process.
+/// The running statements that have measured the process's memory.
 static ENTRIES: Mutex<Vec<Entry>> = Mutex::new(Vec::new());
 static ENTRY_REMOVED: Condvar = Condvar::new();
 
-/// Runs a wait.
+/// A function that wraps a blocking wait.
 type WaitHook = fn(&dyn Fn());
 
 thread_local! {
@@ -33,19 +36,20 @@ thread_local! {
 
 struct Entry {
     account: Weak<Account>,
-    /// What it waits for.
+    /// The size of the allocation that the statement is waiting for.
     wanted_bytes: usize,
-    /// Its last large claim. That counts until it can be measured, so that two cannot both get the same room.
+    /// The time and size of the last large allocation granted. It is counted until it shows up as resident, so that two
+    /// statements are not granted the same free memory.
     grant: Option<(Instant, usize)>,
-    /// When it was last told to fail.
+    /// When the statement was last chosen as the victim.
     chosen_at: Option<Instant>,
     eviction_waits: u32,
 }
 
-/// What [`decide`] knows of a statement.
+/// The information about one statement that [`decide`] uses.
 #[derive(Clone, Copy, Debug)]
 struct Contender {
-    /// Held and wanted.
+    /// Bytes in use plus bytes requested.
     bytes: usize,
     state: State,
 }
@@ -53,38 +57,40 @@ struct Contender {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Running,
-    /// It was told to fail, and its memory is about to be free.
+    /// The statement was chosen as the victim and is about to free its memory.
     Failing,
-    /// It was told so long ago.
+    /// The statement was chosen more than [`VICTIM_TIMEOUT`] ago and has not freed its memory.
     Stuck,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Decision {
     Wait,
-    /// The contender at this place fails.
+    /// Abort the contender at this index.
     Fail(usize),
 }
 
-/// Sets the limit of this process; 0 is none.
+/// Sets the memory limit of this process. 0 means no limit.
 pub fn set_limit(bytes: usize) {
     LIMIT_BYTES.store(bytes, Ordering::Relaxed);
 }
 
-/// Says how this thread waits for room. One of a pool must hand its other tasks on: the failing statement's may be among them.
+/// Sets how this thread blocks while waiting for memory. A pool thread must first hand off its other tasks, because the
+/// victim's task may be among them.
 pub fn set_wait_hook(hook: WaitHook) {
     WAIT_HOOK.set(hook);
 }
 
-/// What a client is told when the limit ends its statement.
+/// Returns the error that a client gets when the memory limit aborts its statement.
 pub fn out_of_memory() -> PgError {
     PgError::new(code::OUT_OF_MEMORY, "out of memory")
         .detail(format!("The server would use more than {} kB.", limit_bytes() >> 10))
         .hint("Consider raising \"redoubt.memory_limit\".")
 }
 
-/// Returns when the process has room for `wanted_bytes` more, and says whether it is near its limit: whether it would be
-/// beyond if none of the statements' memory were resident yet. Nothing if the statement has to fail.
+/// Blocks until the process has `wanted_bytes` free under its limit. Returns whether it is near the limit, meaning that
+/// it would exceed the limit if none of the statements' memory were resident yet. Returns `None` if the statement must
+/// fail.
 pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<bool> {
     let limit = limit_bytes();
     if limit == 0 {
@@ -112,7 +118,7 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
             break;
         }
         entries[own].wanted_bytes = wanted_bytes;
-        // Grants may be resident already, so nobody fails for them alone unless they are renewed again and again.
+        // Granted memory may already be resident, so grants alone only cause an abort if they keep being renewed.
         let demand = resident + if began.elapsed() < PATIENCE { 0 } else { granted };
         let contenders = Vec::from_iter(entries.iter().map(Entry::contender));
         let awaits_eviction = demand > room
@@ -139,7 +145,7 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
     None
 }
 
-/// Waits a moment, or until a large statement ends.
+/// Waits briefly, or until a large statement ends.
 pub(super) fn wait_for_others() {
     WAIT_HOOK.get()(&|| {
         ENTRY_REMOVED.wait_for(&mut ENTRIES.lock(), RETRY_EVERY);
@@ -150,7 +156,7 @@ pub(super) fn limit_bytes() -> usize {
     LIMIT_BYTES.load(Ordering::Relaxed)
 }
 
-/// The account's statement has ended.
+/// Removes the account's entry at the end of its statement.
 #[cold]
 pub(super) fn remove(account: &Account) {
     let mut entries = ENTRIES.lock();
@@ -160,14 +166,14 @@ pub(super) fn remove(account: &Account) {
     ENTRY_REMOVED.notify_all();
 }
 
-/// What the process has, if that is beyond its limit.
+/// Returns the process's resident size if it exceeds the limit.
 pub(super) fn resident_beyond_limit() -> Option<usize> {
     let limit = Some(limit_bytes()).filter(|limit| *limit > 0)?;
     resident_bytes_within(limit).filter(|resident| *resident > limit)
 }
 
-/// What statements have to free under a limit on mappings. All that one holds or claims may be a single buffer, which grows by
-/// mapping twice its size.
+/// Returns how many bytes statements must free to stay within a limit on mapped memory. All of a statement's used or
+/// requested memory may be a single buffer, which grows by mapping twice its size.
 fn lacking_mapped_bytes(entries: &[Entry], own: usize, wanted_bytes: usize) -> usize {
     let buffers = entries.iter().enumerate().map(|(place, entry)| {
         let granted = entry.grant.filter(|(at, _)| at.elapsed() < GRANT_LIFE).map_or(0, |(_, bytes)| bytes);
@@ -177,10 +183,11 @@ fn lacking_mapped_bytes(entries: &[Entry], own: usize, wanted_bytes: usize) -> u
     mappings::lacking_bytes(2 * buffers.sum::<usize>()).div_ceil(3)
 }
 
-/// Who gives way when the process lacks `lacking_bytes` for the contender at `own`.
+/// Decides whether to wait or which statement to abort, when the process is `lacking_bytes` short for the contender at
+/// index `own`.
 fn decide(contenders: &[Contender], own: usize, lacking_bytes: usize) -> Decision {
     let others = || contenders.iter().enumerate().filter(|(place, _)| *place != own).map(|(_, other)| other);
-    // A claim that would not fit with all the others gone must not end any of them.
+    // A request that would not fit even with all other statements aborted must not abort any of them.
     let freeable: usize = others().filter(|other| other.state != State::Stuck).map(|other| other.bytes).sum();
     if freeable < lacking_bytes && contenders[own].bytes >= lacking_bytes {
         return Decision::Fail(own);
@@ -207,7 +214,7 @@ impl Entry {
     }
 }
 
-/// Adds an entry if there is none.
+/// Returns the index of the account's entry, adding one if there is none.
 fn place_of(entries: &mut Vec<Entry>, account: &Arc<Account>) -> usize {
     entries.retain(|entry| entry.account.strong_count() > 0);
     account.is_listed.store(true, Ordering::Relaxed);
@@ -223,7 +230,7 @@ fn place_of(entries: &mut Vec<Entry>, account: &Arc<Account>) -> usize {
     })
 }
 
-/// What the process has. If that is more than `bytes`, freed memory is returned to the system first.
+/// Returns the process's resident size. If it exceeds `bytes`, freed memory is first returned to the operating system.
 pub(super) fn resident_bytes_within(bytes: usize) -> Option<usize> {
     resident_bytes().filter(|resident| *resident <= bytes).or_else(|| {
         allocator::purge();
@@ -231,7 +238,7 @@ pub(super) fn resident_bytes_within(bytes: usize) -> Option<usize> {
     })
 }
 
-/// Without pages of files, which the kernel can take back.
+/// Returns the process's resident size, excluding file-backed pages, which the kernel can reclaim.
 fn resident_bytes() -> Option<usize> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     Some(mappings::status_field(&status, "RssAnon:")? << 10)
@@ -243,7 +250,7 @@ mod tests {
     use super::State::{Failing, Running, Stuck};
     use super::*;
 
-    /// The first contender asks.
+    /// Checks the decision when the first contender requests memory.
     #[track_caller]
     fn check(contenders: &[(usize, State)], lacking_bytes: usize, expect: Decision) {
         let contenders = Vec::from_iter(contenders.iter().map(|&(bytes, state)| Contender { bytes, state }));

@@ -1,7 +1,8 @@
-//! When sessions are asked to evict their caches: plans, and whatever else they can rebuild (decision 89).
+//! Decides when sessions must evict their caches: plans, and anything else that they can rebuild (decision 89).
 //!
-//! No cache reports its size. What a session has gained between statements since its last eviction counts as cached. All
-//! sessions together may cache as much as is still free below the limit. A session evicts on its own task, so its caches need no lock.
+//! Caches do not report their size. Instead, the memory that a session has gained between statements since its last
+//! eviction counts as cached. All sessions together may cache as much as is still free below the limit. A session
+//! evicts on its own task, so its caches need no lock.
 
 use super::{Account, STEP_BYTES, budget, uncharged};
 use parking_lot::Mutex;
@@ -20,22 +21,22 @@ const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The accounts that have reported growth.
 static ACCOUNTS: Mutex<Vec<Weak<Account>>> = Mutex::new(Vec::new());
-/// What they have reported since the total was last checked.
+/// The total growth reported since the total cache size was last checked.
 static GROWTH_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// How many evictions have ended.
+/// The number of completed evictions.
 static EVICTIONS: AtomicUsize = AtomicUsize::new(0);
 
-/// The part of an account that is about its caches.
+/// The cache-related state of an account.
 #[derive(Default)]
 pub(super) struct Caches {
-    /// What the session held after its last eviction, or the least that it has held since.
+    /// The session's usage after its last eviction, or its lowest usage since then.
     floor_bytes: AtomicI64,
-    /// What it held at its last report.
+    /// The session's usage when it last reported growth.
     reported_bytes: AtomicI64,
     is_listed: AtomicBool,
     is_asked: AtomicBool,
-    /// Until when statements wait for it, if it is asked.
+    /// Until when statements wait for the session to perform a requested eviction.
     deadline: Mutex<Option<Instant>>,
 }
 
@@ -45,7 +46,7 @@ impl Caches {
         held_bytes.wrapping_sub(self.reported_bytes.load(Relaxed)) >= REPORT_BYTES
     }
 
-    /// Takes note of memory that the session has freed unasked.
+    /// Lowers the recorded sizes when the session has freed memory without an eviction request.
     pub(super) fn lower_to(&self, held_bytes: i64) {
         self.floor_bytes.fetch_min(held_bytes, Relaxed);
         self.reported_bytes.fetch_min(held_bytes, Relaxed);
@@ -74,7 +75,8 @@ impl Account {
     }
 }
 
-/// A statement has left its session with more than before. After each step of such growth, the total is checked.
+/// Records that a statement has increased its session's retained memory. The total is checked after each `STEP_BYTES`
+/// of such growth.
 #[cold]
 pub(super) fn report_growth(account: &Arc<Account>, held_bytes: i64) {
     let growth_bytes = (held_bytes - account.caches.reported_bytes.swap(held_bytes, Relaxed)).max(0) as usize;
@@ -97,8 +99,8 @@ pub(super) fn evictions() -> usize {
     EVICTIONS.load(SeqCst)
 }
 
-/// Asks sessions to evict for a statement that lacks so much. Returns whether it is worth waiting for them, or measuring again.
-/// `evictions_before` is [`evictions`] from before the last measurement.
+/// Requests cache evictions for a statement that is `lacking_bytes` short. Returns whether it is worth waiting for
+/// them, or measuring again. `evictions_before` is the value of [`evictions`] before the last measurement.
 pub(super) fn make_room(own: &Arc<Account>, lacking_bytes: usize, evictions_before: usize) -> bool {
     let (accounts, now) = (listed_accounts(), Instant::now());
     let can_answer = |account: &Arc<Account>| !Arc::ptr_eq(account, own) && account.is_idle();
@@ -115,8 +117,8 @@ pub(super) fn make_room(own: &Arc<Account>, lacking_bytes: usize, evictions_befo
     if cached_bytes < lacking_bytes / 2 {
         return false;
     }
-    // Plans share their pages with what stays, so not all that is freed returns to the system.
-    // Asking for an eighth at least keeps the rounds few for a statement that goes on growing.
+    // Plans share memory pages with data that stays allocated, so not all freed memory returns to the system.
+    // Requesting at least an eighth of the total keeps the number of rounds low for a statement that keeps growing.
     let (wanted_bytes, mut coming_bytes) = (lacking_bytes.saturating_mul(2).max(cached_bytes / 8), 0);
     for (bytes, account) in candidates {
         if ask(account) && can_answer(account) {
@@ -147,7 +149,8 @@ fn check_total(limit: usize) {
     }
 }
 
-/// How much is to be evicted. It is a quarter more than is needed, so that the next check finds room.
+/// Returns how many bytes to evict. The target is a quarter below the allowed size, so that the next check does not
+/// evict again.
 fn excess_bytes(cached_bytes: usize, resident_bytes: usize, limit: usize) -> usize {
     let allowed = limit.saturating_sub(resident_bytes).max(limit / MIN_SHARE_DIVISOR);
     if cached_bytes <= allowed { 0 } else { cached_bytes - allowed / 4 * 3 }
@@ -159,7 +162,8 @@ fn listed_accounts() -> Vec<Arc<Account>> {
     accounts.iter().filter_map(Weak::upgrade).collect()
 }
 
-/// The sessions that can be asked, with what they cache, the largest first. Those that have not answered are woken again.
+/// Returns the sessions that can be asked to evict, with their cached bytes, largest first. Sessions with a pending
+/// request are woken again.
 fn candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)> {
     let mut candidates = Vec::new();
     for account in accounts {
@@ -174,7 +178,8 @@ fn candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)> {
     candidates
 }
 
-/// Returns false if the session cannot be woken, as the server's own cannot.
+/// Asks a session to evict its caches. Returns false if it cannot be woken, as is the case for the server's internal
+/// sessions.
 fn ask(account: &Account) -> bool {
     *account.caches.deadline.lock() = Some(Instant::now() + EVICTION_TIMEOUT);
     account.caches.is_asked.store(true, SeqCst);

@@ -1,7 +1,9 @@
-//! Headroom: the memory between the process and the most that the machine can give it.
+//! Reservations of headroom, which is the difference between the process's size and the most memory that the machine
+//! can give it.
 //!
-//! A function may copy its arguments a few times before the next check, and so take the process beyond its limit. With a long
-//! argument it first reserves headroom for that, so that all such calls together fit the machine (decision 78).
+//! A function may copy its arguments a few times before the next interrupt check, and so take the process over its
+//! limit. For a large argument it first reserves headroom, so that all such calls together fit in the machine's memory
+//! (decision 78).
 
 use super::{Account, budget, mappings};
 use parking_lot::Mutex;
@@ -12,18 +14,19 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-/// How many times the size of an argument is reserved. The sweep fails a function that takes more without a check.
+/// The multiple of an argument's size that is reserved. The sweep test fails any function that uses more without an
+/// interrupt check.
 pub(super) const COPIES: usize = 8;
-/// A reservation serves further calls of its statement for so long, without a measurement.
+/// How long a reservation is reused for further calls in the same statement without a new measurement.
 const RENEW_AFTER: Duration = Duration::from_millis(100);
-/// One that is not renewed lapses after so long if its thread has blocked since. The call is then over, and its statement may be
-/// waiting for one that wants the headroom.
+/// A reservation that is not renewed expires after this time if its thread has blocked since. The call has then
+/// finished, and its statement may be waiting for another statement that needs the headroom.
 const LIFE: Duration = Duration::from_secs(5);
-/// A call that has waited so long is refused.
+/// A request that has waited this long fails.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
 static CEILING_BYTES: AtomicUsize = AtomicUsize::new(0);
-/// At most one for each thread, in the order in which they asked.
+/// The reservations in request order, at most one per thread.
 static RESERVATIONS: Mutex<Vec<Reservation>> = Mutex::new(Vec::new());
 
 thread_local! {
@@ -34,13 +37,14 @@ thread_local! {
 struct Reservation {
     account: Weak<Account>,
     bytes: usize,
-    /// What others leave to it: the most that was asked for while in use. A call may ask again for a part of its work.
+    /// The amount that counts against other requests: the largest size requested while in use. A call may make a
+    /// second, smaller request for part of its work.
     peak_bytes: usize,
-    /// Its thread has not blocked since it asked.
+    /// Whether the thread has not blocked since it made the request.
     is_in_use: bool,
     thread: ThreadId,
     is_granted: bool,
-    /// When it was granted, or began to wait.
+    /// When the reservation was granted, or when it began to wait.
     since: Instant,
 }
 
@@ -51,18 +55,18 @@ enum Answer {
     Refused,
 }
 
-/// Sets the most that the process can have; 0 is unknown.
+/// Sets the most memory that the machine can give the process. 0 means unknown.
 pub fn set_ceiling(bytes: usize) {
     CEILING_BYTES.store(bytes, Ordering::Relaxed);
 }
 
-/// Waits until the machine has room for so many bytes.
+/// Waits until the machine has `bytes` of headroom, and reserves it.
 pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
     let (ceiling, limit) = (CEILING_BYTES.load(Ordering::Relaxed), budget::limit_bytes());
     if ceiling == 0 || limit == 0 {
         return Ok(());
     }
-    // Whoever sets a higher limit than the default counts on swap, or on the shares of other instances.
+    // A user who sets a limit above the default relies on swap, or on the memory share of other instances.
     let ceiling = ceiling.max(limit + limit / 4);
     let error = loop {
         match ask(account, bytes, ceiling, Instant::now()) {
@@ -78,12 +82,13 @@ pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
     }))
 }
 
-/// Ends the reservations of the account's statement.
+/// Releases the reservations of the account's statement.
 pub(super) fn release(account: &Account) {
     RESERVATIONS.lock().retain(|reservation| !reservation.is_of(account));
 }
 
-/// Says that this thread is between two calls: it is about to block, or has done its piece of a statement's work.
+/// Marks this thread's reservation as no longer in use, because the thread is about to block or has finished its part
+/// of a statement's work.
 #[inline]
 pub fn pause() {
     #[cold]
@@ -130,7 +135,7 @@ fn ask(account: &Arc<Account>, bytes: usize, ceiling: usize, now: Instant) -> An
     });
     account.is_listed.store(true, Ordering::Relaxed);
     let Some(room) = ceiling.checked_sub(bytes) else { return Answer::Refused };
-    // What fits passes those that wait, until they have waited long.
+    // A request that fits may overtake waiting requests, unless they have waited for a long time.
     let overdue = all[..place].iter().filter(|other| !other.is_granted && now - other.since >= LIFE);
     let taken: usize =
         all.iter().filter(|other| other.is_granted).chain(overdue).map(|other| other.peak_bytes).sum();

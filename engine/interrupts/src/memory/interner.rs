@@ -1,16 +1,17 @@
-//! One copy of a value that many sessions keep.
+//! Interning, so that sessions share one copy of a value that many of them cache.
 
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// The table starts anew at this size, so that it keeps little that nobody uses. Values that are shared stay so.
+/// The table is cleared at this size, which bounds the memory of unused values. Values that are already shared remain
+/// shared.
 const MAX_BYTES: usize = 4 << 20;
-/// What an entry is taken to need besides its value.
+/// The estimated overhead of an entry, excluding its value.
 const ENTRY_BYTES: usize = 64;
 
-/// The values that were interned lately.
+/// A table of recently interned values.
 pub struct Interner<T: ?Sized>(Mutex<Option<Table<T>>>);
 
 struct Table<T: ?Sized> {
@@ -19,12 +20,12 @@ struct Table<T: ?Sized> {
 }
 
 impl<T: ?Sized + Eq + Hash> Interner<T> {
-    /// One without values.
+    /// Creates an empty interner.
     pub const fn empty() -> Self {
         Interner(Mutex::new(None))
     }
 
-    /// Replaces a value by an equal one that others use, or offers it to them.
+    /// Replaces `value` with an equal interned value if there is one, and otherwise adds it to the table.
     pub fn intern(&self, value: &mut Arc<T>) {
         let bytes = size_of_val(&**value) + ENTRY_BYTES;
         if bytes > MAX_BYTES {

@@ -1,17 +1,18 @@
-//! Room under `ulimit -d` and `ulimit -v`.
+//! Checks of the free address space under `ulimit -d` and `ulimit -v`.
 //!
-//! These count mapped memory, used or not: whole stacks, and the spare capacity of buffers. An allocation beyond them would
-//! end the process.
+//! These limits count mapped memory whether or not it is used, including whole stacks and the spare capacity of
+//! buffers. An allocation that exceeds them would abort the process.
 
 use super::{STEP_BYTES, allocator};
 use std::sync::OnceLock;
 
-/// Fields of the process's status, with their limits in bytes.
+/// The fields of `/proc/self/status` to check, each with its limit in bytes.
 static LIMITS: OnceLock<Vec<(&str, usize)>> = OnceLock::new();
 
-/// Statements leave one part in so many of a limit to storage and the like.
+/// Statements must leave the limit divided by this value free, for storage and other background work.
 const STATEMENTS_LEAVE: usize = 16;
-/// Stacks leave more. They last, and the buffer pool may not have grown to its quarter yet.
+/// Stacks must leave a larger share free, because they are long-lived and the buffer pool may not have grown to its
+/// quarter yet.
 const STACKS_LEAVE: usize = 4;
 
 /// Sets the limits on the process's data and on its address space, once. The allocator must unmap what it returns to the system.
@@ -20,22 +21,22 @@ pub fn set_mapping_limits([data, address_space]: [Option<u64>; 2]) {
     LIMITS.get_or_init(|| limits.filter_map(|(field, bytes)| Some((field, bytes? as usize))).collect());
 }
 
-/// Whether a statement may have a further stack of this size.
+/// Whether a statement may map an additional long-lived stack of this size.
 pub fn has_room_for_stack(bytes: usize) -> bool {
     lacking(bytes, STACKS_LEAVE) == 0
 }
 
-/// The same for a stack that goes when its call returns.
+/// Whether a statement may map a temporary stack of this size, which is unmapped when its call returns.
 pub fn has_room_for_call_stack(bytes: usize) -> bool {
     lacking_bytes(bytes) == 0
 }
 
-/// What the process lacks to map so much more for statements.
+/// Returns by how many bytes mapping `wanted_bytes` more for statements would exceed the limits.
 pub(super) fn lacking_bytes(wanted_bytes: usize) -> usize {
     lacking(wanted_bytes, STATEMENTS_LEAVE)
 }
 
-/// A number in the text of `/proc/self/status`.
+/// Parses the numeric value of a field from the text of `/proc/self/status`.
 pub(super) fn status_field(status: &str, field: &str) -> Option<usize> {
     status.split_once(field)?.1.split_whitespace().next()?.parse().ok()
 }
@@ -45,7 +46,7 @@ fn lacking(wanted_bytes: usize, parts: usize) -> usize {
     let measure = || {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let number = |field: &str| status_field(&status, field).unwrap_or(0);
-        // Each thread may grow by a step before it measures.
+        // Each thread may grow by `STEP_BYTES` before its next measurement.
         let growth = wanted_bytes + number("Threads:") * STEP_BYTES;
         let each = limits
             .iter()

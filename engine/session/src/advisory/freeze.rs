@@ -1,5 +1,5 @@
-//! Advisory locks while sessions move. Both instances are *frozen*: they grant none, from before the holders give theirs up on
-//! one until they have them again on the other.
+//! Transfers advisory locks when sessions move to another instance. Both instances are *frozen*: they grant no advisory
+//! locks from before the holders release theirs on the old instance until they have reacquired them on the new one.
 
 use crate::{Instance, Session};
 use parking_lot::{Condvar, Mutex};
@@ -10,10 +10,10 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// How often a waiting request looks for interrupts.
+/// How often a waiting lock request checks for interrupts.
 const LOOK_AROUND: Duration = Duration::from_millis(20);
 
-/// A lock, and how often its session has acquired it.
+/// A lock's tag and mode, and the number of times that its session has acquired it.
 pub(crate) type MovedLock = (LockTag, LockMode, u32);
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(crate) struct Freeze {
     thawed: Condvar,
 }
 
-/// The advisory locks at the beginning of the freeze.
+/// The advisory locks that were held when the freeze began.
 #[derive(Default)]
 struct Held {
     by_process: FxHashMap<i32, Vec<(LockTag, LockMode)>>,
@@ -31,7 +31,7 @@ struct Held {
 }
 
 impl Freeze {
-    /// Waits while it lasts.
+    /// Blocks while advisory locks are frozen.
     pub(super) fn wait(&self, backend: &Backend) -> PgResult<()> {
         let is_on = || self.is_on.load(Ordering::SeqCst);
         while is_on() {
@@ -44,7 +44,7 @@ impl Freeze {
 }
 
 impl Instance {
-    /// Has every request for an advisory lock wait, until [`Instance::thaw_advisory_locks`].
+    /// Blocks all advisory lock requests until [`Instance::thaw_advisory_locks`] is called.
     pub fn freeze_advisory_locks(&self) {
         self.advisory_freeze.is_on.store(true, Ordering::SeqCst);
         let mut held = Held::default();
@@ -55,14 +55,14 @@ impl Instance {
         *self.advisory_freeze.held.lock() = held;
     }
 
-    /// Grants advisory locks again.
+    /// Ends the freeze, so that advisory locks are granted again.
     pub fn thaw_advisory_locks(&self) {
         self.advisory_freeze.is_on.store(false, Ordering::SeqCst);
         *self.advisory_freeze.held.lock() = Held::default();
         self.advisory_freeze.thawed.notify_all();
     }
 
-    /// How many sessions hold advisory locks; nothing while any waits for one.
+    /// Returns the number of sessions that hold advisory locks, or `None` if any session is waiting for one.
     pub fn uncontended_advisory_holders(&self) -> Option<usize> {
         let holders = self.advisory_locks().map(|lock| lock.granted.then(|| lock.backend.pid()));
         Some(holders.collect::<Option<FxHashSet<_>>>()?.len())
@@ -75,12 +75,12 @@ impl Instance {
 }
 
 impl Session {
-    /// Whether it holds locks that outlast transactions.
+    /// Whether the session holds session-level locks.
     pub fn has_session_locks(&self) -> bool {
         self.facts.backend.has_session_locks()
     }
 
-    /// Releases and returns the locks that it had when its instance froze.
+    /// Releases and returns the advisory locks that the session held when the freeze began.
     pub(crate) fn give_up_advisory_locks(&self) -> Vec<MovedLock> {
         let held = self.instance.advisory_freeze.held.lock().by_process.remove(&self.process_id());
         let release = |(tag, mode)| {
@@ -91,8 +91,9 @@ impl Session {
         held.into_iter().flatten().map(release).filter(|(_, _, count)| *count > 0).collect()
     }
 
-    /// On a frozen instance. A lock that one of its own sessions held into the freeze is in the way even if it has been
-    /// released since, because its holder may have written under it.
+    /// Reacquires a moved session's advisory locks on the frozen target instance. A lock that a local session held when
+    /// the freeze began conflicts even if it has been released since, because its holder may have written data under
+    /// it.
     pub(crate) fn take_advisory_locks(&self, locks: &[MovedLock]) -> PgResult<()> {
         let taken =
             || PgError::new(code::LOCK_NOT_AVAILABLE, "advisory lock held by a session of the next instance");

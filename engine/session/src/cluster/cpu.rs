@@ -1,4 +1,4 @@
-//! How busy this process keeps the processors.
+//! Measures the CPU usage of this process.
 
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
@@ -13,8 +13,8 @@ struct Sample {
     percent: f32,
 }
 
-/// The share of the available cores that the process has used between the last two samples; 0 before the second.
-/// A call takes a sample if the last is a second old.
+/// Returns the percentage of the available cores that the process used between the last two samples, or 0 before the
+/// second sample. Takes a new sample if the last one is at least a second old.
 pub fn cpu_percent() -> f32 {
     static CORES: LazyLock<usize> =
         LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));

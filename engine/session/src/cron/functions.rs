@@ -1,4 +1,5 @@
-//! The functions of the schema `cron`. They change `cron.job` for roles that may not, so they check whose a job is.
+//! The functions of the schema `cron`. They modify `cron.job` on behalf of roles that cannot do so directly, so they
+//! check who owns each job.
 
 use super::tables::query;
 use crate::functions::{Family, session_functions};
@@ -19,7 +20,8 @@ pub(crate) const BUILTINS: Family = session_functions! {
     "pg_cron:reload_jobs": |env, _, _| reload_jobs(env);
 };
 
-/// Takes name, schedule and command, and perhaps database, role and whether it is active.
+/// Creates or updates a job. The arguments are name, schedule and command, optionally followed by database, role and
+/// the active flag.
 fn schedule(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
     const UPSERT: &str = "INSERT INTO cron.job (jobname, schedule, command, database, username, active)
         VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (jobname, username)
@@ -62,7 +64,7 @@ fn alter_job(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
 }
 
-/// A name means a job of the caller's, even for a superuser.
+/// Deletes a job by ID or by name. A name only matches the caller's own jobs, even for a superuser.
 fn unschedule(env: &Env<'_>, job: &Datum) -> PgResult<Datum> {
     let (column, shown, of_anybody) = match job {
         Datum::Int8(id) => ("jobid", id.to_string(), env.facts.superuser()),
@@ -79,7 +81,7 @@ fn unschedule(env: &Env<'_>, job: &Datum) -> PgResult<Datum> {
     rows.into_iter().flatten().next().ok_or_else(missing)
 }
 
-/// Has the scheduler read the jobs when this transaction has ended.
+/// Makes the scheduler reread the jobs when this transaction ends.
 fn reload_jobs(env: &Env<'_>) -> PgResult<Datum> {
     if env.tx.settings.borrow().preloads("pg_cron") {
         Session::of(env.tx).instance.cron.state.lock().changers.extend(env.facts.backend.top_xid());
@@ -105,7 +107,7 @@ fn check_may_act_for(env: &Env<'_>, user: &str) -> PgResult<()> {
     denied("must be superuser to create a job for another role")
 }
 
-/// Whether the caller may have a job run as a role in a database.
+/// Checks that the caller may schedule a job to run as `user` in `database`.
 fn check_login(env: &Env<'_>, database: &str, user: &str) -> PgResult<()> {
     check_may_act_for(env, user)?;
     let no_role = || PgError::new(code::UNDEFINED_OBJECT, format!("role \"{user}\" does not exist"));

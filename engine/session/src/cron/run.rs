@@ -1,4 +1,4 @@
-//! One run of a job, in a session of its role.
+//! Executes one run of a job, in a session of the job's role.
 
 use super::functions::check_superuser_jobs;
 use super::tables::{self, Job, Outcome};
@@ -11,7 +11,8 @@ use redoubt_statement::settings::Parameter;
 use redoubt_txn::Xid;
 use std::sync::Arc;
 
-/// Errors are those of keeping the records. The run is then settled as after a crash.
+/// Runs a job and records its outcome. Only fails if the bookkeeping tables cannot be updated; the run is then resolved
+/// as after a crash.
 pub(super) fn run(instance: &Arc<Instance>, job: &Job, due_us: i64) -> PgResult<()> {
     let opened = open(instance, job);
     let (pid, xid) =
@@ -30,11 +31,13 @@ pub(super) fn run(instance: &Arc<Instance>, job: &Job, due_us: i64) -> PgResult<
         }),
         Err(error) => Outcome::Failed(format!("{}:  {}", error.fields().severity.as_str(), error.message())),
     };
-    // A server that stops admits no session, so a run that it has cut off is left to the next writer.
+    // A server that is shutting down accepts no new session, so a run interrupted by shutdown is left for the next
+    // writer to resolve.
     tables::transaction(instance, |tx| tables::end_run(tx, run, &outcome)).map(drop)
 }
 
-/// The job's session. If the command cannot end transactions, its only one is begun, so that the claim can name it.
+/// Opens the job's session. If the command cannot end transactions, its single transaction is started here, so that its
+/// XID can be recorded with the run.
 fn open(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, Option<Xid>)> {
     if !matches!(&*job.host, "" | "localhost" | "127.0.0.1" | "::1") && !job.host.starts_with('/') {
         return Err(PgError::unsupported("a job on another server"));
@@ -61,7 +64,7 @@ pub(crate) fn execute(mut session: Session, command: &str) -> PgResult<String> {
     }
 }
 
-/// Keeps the last command tag or the error, and drops rows.
+/// A client that keeps the last command tag or error, and discards rows.
 struct LastAnswer(PgResult<String>);
 
 impl Client for LastAnswer {

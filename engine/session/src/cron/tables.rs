@@ -1,4 +1,4 @@
-//! The scheduler's statements on the tables of `engine/extensions/scripts/pg_cron.sql`.
+//! The SQL statements that the scheduler runs on the tables of `engine/extensions/scripts/pg_cron.sql`.
 
 use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
@@ -17,7 +17,7 @@ use redoubt_txn::{Xid, XidState};
 use std::sync::Arc;
 
 const BOOTSTRAP_SUPERUSER: Oid = 10;
-/// A job that brings the server down is not started for ever.
+/// The maximum number of attempts at one run, so that a job that crashes the server is not restarted forever.
 const MAX_ATTEMPTS: i32 = 3;
 
 pub(super) struct Job {
@@ -27,17 +27,18 @@ pub(super) struct Job {
     pub host: String,
     pub database: String,
     pub user: String,
-    /// Nothing while it is not active.
+    /// The time up to which the job's scheduled runs are done, or `None` while the job is inactive.
     pub done_until_us: Option<i64>,
 }
 
-/// How a run has ended, with its `return_message`.
+/// The result of a run, with its `return_message`.
 pub(super) enum Outcome {
     Succeeded(String),
     Failed(String),
 }
 
-/// Runs a statement as the superuser, without anybody's operators or triggers. NULL is a text.
+/// Runs a statement as the superuser, with user-defined operators and triggers disabled. A NULL parameter has type
+/// `text`.
 pub(super) fn query(tx: Transaction<'_>, sql: &str, values: &[Datum]) -> PgResult<Vec<Vec<Datum>>> {
     let types = Vec::from_iter(values.iter().map(|value| match value {
         Datum::Bool(_) => BOOL,
@@ -72,8 +73,8 @@ pub(super) fn connect(
     )
 }
 
-/// Does some work after all commits so far, and returns when it is durable. Without the extension it does nothing.
-/// No session stays open, for that would prevent a pause.
+/// Runs `work` in a transaction that sees all commits so far, and returns once it is durable. Does nothing if the
+/// extension is not installed. No session is kept open, because that would prevent the instance from pausing.
 pub(super) fn transaction<T>(
     instance: &Arc<Instance>,
     work: impl FnOnce(Transaction<'_>) -> PgResult<T>,
@@ -100,7 +101,7 @@ pub(super) fn transaction<T>(
     Ok(result)
 }
 
-/// All jobs. The times of one that is new, active again or has another schedule count from now.
+/// Returns all jobs. The schedule of a job that is new, reactivated or rescheduled starts at the current time.
 pub(super) fn jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job>> {
     const FORGET: &str = "DELETE FROM cron.job_progress p WHERE runid IS NULL AND NOT EXISTS
         (SELECT FROM cron.job j WHERE j.jobid = p.jobid AND j.schedule = p.schedule AND active AND $1)";
@@ -124,15 +125,17 @@ pub(super) fn jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job>> {
     query(tx, READ, &[])?.iter().map(job).collect()
 }
 
-/// A new writer makes up only for a failover or a wake-up. After a restore or a backtrack, older times look missed
-/// too, and their jobs may be just what was to be undone. A run that was cut off stays due.
+/// Skips runs that were missed more than a minute ago, so that a new writer only catches up after a failover or a
+/// resume from pause. After a restore or a backtrack, older runs look missed too, and those jobs may be exactly what
+/// was meant to be undone. An interrupted run stays due.
 pub(super) fn skip_old_times(tx: Transaction<'_>) -> PgResult<()> {
     const SKIP: &str = "UPDATE cron.job_progress SET done_until = now() - interval '1 minute'
         WHERE attempts = 0 AND done_until < now() - interval '1 minute'";
     query(tx, SKIP, &[]).map(drop)
 }
 
-/// Pulls back what was noted while the clock was ahead. A run that lies only a little ahead is not repeated.
+/// Resets progress timestamps that were recorded while the clock was ahead. A run that is only slightly in the future
+/// is not repeated.
 pub(super) fn forget_future_times(tx: Transaction<'_>) -> PgResult<()> {
     const AHEAD: &str = "SELECT jobid, schedule FROM cron.job_progress WHERE runid IS NULL AND done_until > clock_timestamp()";
     const PULL_BACK: &str = "UPDATE cron.job_progress
@@ -150,7 +153,8 @@ pub(super) fn forget_future_times(tx: Transaction<'_>) -> PgResult<()> {
     Ok(())
 }
 
-/// Claims the time at which a job is due, unless that is done or the job is gone. Returns the run's number.
+/// Marks the run that is due at `due_us` as started, unless it is already done or the job has been removed. Returns the
+/// run ID.
 pub(super) fn begin_run(
     tx: Transaction<'_>,
     job: &Job,
@@ -193,7 +197,8 @@ fn log_outcome(tx: Transaction<'_>, run: i64, outcome: &Outcome) -> PgResult<()>
     query(tx, LOG, &[Datum::Int8(run), Datum::text(status), Datum::text(&**message)]).map(drop)
 }
 
-/// Ends the runs that were claimed and that no thread is at. One that is known to have changed nothing is due again.
+/// Resolves runs that were started but that no thread is executing. A run that is known to have changed nothing becomes
+/// due again.
 pub(super) fn settle_lost_runs(tx: Transaction<'_>, is_running: impl Fn(i64) -> bool) -> PgResult<()> {
     const CLAIMED: &str = "SELECT jobid, runid, xid, attempts FROM cron.job_progress WHERE runid IS NOT NULL";
     let failed = Outcome::Failed("server restarted".into());

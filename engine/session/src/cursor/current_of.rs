@@ -1,4 +1,4 @@
-//! WHERE CURRENT OF: the row of a table that a cursor stands on.
+//! WHERE CURRENT OF: finds the table row on which a cursor is positioned.
 
 use super::{Cursor, Scroll};
 use crate::functions::{Family, session_functions};
@@ -14,7 +14,8 @@ pub(crate) const BUILTINS: Family = session_functions! {
     "cursor_row": cursor_row;
 };
 
-/// The version that the statement sees; NULL if the row is gone, or in another table of the same tree.
+/// Returns the TID of the version of the cursor's row that is visible to the statement. Returns NULL if the row was
+/// deleted, or belongs to another table of the same inheritance tree.
 fn cursor_row(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Datum::Text(name) = &args[0] else {
         return Err(PgError::new(code::UNDEFINED_OBJECT, "the cursor variable of WHERE CURRENT OF is null"));
@@ -29,7 +30,8 @@ fn cursor_row(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
 }
 
 impl Cursor {
-    /// Where its row was read. The inner error says why that is not known, and leaves the cursor usable.
+    /// Returns the TID from which the cursor's current row was read. The inner error explains why it is not available,
+    /// and leaves the cursor usable.
     fn place_in(
         &mut self,
         session: &Session,

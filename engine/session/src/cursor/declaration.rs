@@ -1,4 +1,4 @@
-//! The options of DECLARE, and how a cursor over a plan goes back.
+//! Validates the options of DECLARE, and chooses how a cursor scrolls backward.
 
 use super::Scroll;
 use redoubt_error::{PgError, PgResult, code};
@@ -6,7 +6,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan};
 use redoubt_sql::tree::DeclareCursor;
 use redoubt_statement::running::changes_rows;
 
-/// Refuses what does not go together, and decides how the cursor goes back.
+/// Rejects incompatible options, and chooses how the cursor scrolls backward.
 pub(super) fn check_declaration(declare: &DeclareCursor, plan: &Plan) -> PgResult<Scroll> {
     let has = |test: fn(&NodeKind) -> bool| plan.nodes.iter().any(|node| test(&node.kind));
     if changes_rows(plan) {
@@ -54,7 +54,7 @@ fn locking_words(declare: &DeclareCursor) -> &'static str {
     }
 }
 
-/// Whether PostgreSQL would run such a plan backward (its ExecSupportsBackwardScan).
+/// Whether PostgreSQL can run this plan backward (see its `ExecSupportsBackwardScan`).
 pub(super) fn runs_backward(plan: &Plan, id: NodeId) -> bool {
     match &plan.nodes[id.index()].kind {
         NodeKind::SeqScan(_)

@@ -1,5 +1,5 @@
-//! Cursors that routines open. They may read any statement that returns rows, and that of a FOR loop outlives the
-//! transactions that the loop's body ends.
+//! Cursors opened by routines. They can read from any statement that returns rows, and the cursor of a FOR loop
+//! survives commits and rollbacks in the loop's body.
 
 use super::declaration::how_to_scroll;
 use super::kept_rows::KeptRows;
@@ -25,7 +25,7 @@ impl Session {
     /// Opens a cursor for a function (`SPI_cursor_open`).
     ///
     /// # Errors
-    /// `42P03` when there is one of this name.
+    /// Fails with `42P03` if a cursor of this name already exists.
     pub(crate) fn open_cursor(
         &self,
         name: &str,
@@ -42,7 +42,7 @@ impl Session {
                 let locks = planned.plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::LockRows(_)));
                 how_to_scroll(scroll, &planned.plan, locks)
             }
-            // What has effects must not run twice.
+            // A statement with side effects must not run twice.
             _ if scroll == Some(true) => Scroll::Kept,
             _ => Scroll::Never,
         };
@@ -74,10 +74,10 @@ impl Session {
         }
     }
 
-    /// Moves a cursor for a function; gives its columns and how many rows were passed.
+    /// Moves a cursor on behalf of a function. Returns its columns and the number of rows fetched.
     ///
     /// # Errors
-    /// `34000` when there is none of this name; those of the query.
+    /// Fails with `34000` if there is no cursor of this name, or if the query fails.
     pub(crate) fn advance_cursor(
         &self,
         name: &str,
@@ -87,7 +87,8 @@ impl Session {
         self.with_cursor(name, |cursor| Ok((cursor.typed_columns(), cursor.go(self, direction, sink)?)))
     }
 
-    /// The columns of a utility statement that returns rows. Unlike a client, a routine is told of domains.
+    /// Returns the columns of a utility statement that returns rows. Unlike a client, a routine sees domain types
+    /// rather than their base types.
     pub(crate) fn describe_utility(
         &self,
         utility: &UtilityStatement,
@@ -121,9 +122,9 @@ impl Session {
         })
     }
 
-    /// Reads what is left of a cursor, which is one WITH HOLD from then on.
+    /// Stores a cursor's remaining rows and converts it to a WITH HOLD cursor.
     pub(crate) fn hold_cursor(&self, name: &str) -> PgResult<()> {
-        // It is taken out while it runs: its query may use other cursors.
+        // Remove the cursor from the table while it runs, because its query may use other cursors.
         let Some(mut cursor) = self.cursors.borrow_mut().remove(name) else { return Ok(()) };
         let kept = match cursor.query {
             CursorQuery::Change(..) if self.tx().refuses(Leniency::CommitInChangingLoop) => {
@@ -148,7 +149,8 @@ impl Cursor {
         }
     }
 
-    /// Runs its change to the end, if it has one that has not run. The change sees the rows and the tables as they are now.
+    /// Runs the cursor's data-modifying statement to completion, if it has one that has not run yet. The statement sees
+    /// the current rows and table definitions.
     pub(super) fn run_change(&mut self, session: &Session) -> PgResult<()> {
         let (CursorQuery::Change(old, dml, params), Some(definitions)) =
             (&self.query, self.definitions.take())
@@ -182,7 +184,7 @@ impl Cursor {
         tx.txn().advance_command()
     }
 
-    /// Runs its utility statement, if it has one that has not run, and keeps the rows.
+    /// Runs the cursor's utility statement, if it has one that has not run yet, and stores the rows.
     pub(super) fn run_utility(&mut self, session: &Session) -> PgResult<()> {
         let (CursorQuery::Utility(utility, params, columns), None) = (&self.query, self.count) else {
             return Ok(());
@@ -193,7 +195,8 @@ impl Cursor {
         session.tx().txn().advance_command()?;
         let (mut captured, bound) =
             (Captured::keeping_rows(session.tx().work()), Bound::named(params, &self.params));
-        // Whoever fetches, it is a routine's statement and may not end the transaction.
+        // Even if a client fetches from the cursor, the statement belongs to a routine and must not end the
+        // transaction.
         redoubt_routines::routine::on_stack(session.tx(), || {
             session.run_bound_utility(utility, &self.text, bound, &mut captured)
         })?;

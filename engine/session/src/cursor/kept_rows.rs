@@ -1,4 +1,4 @@
-//! The rows that a cursor keeps, to go back to them or to outlive its transaction.
+//! The rows that a cursor stores in order to scroll backward or to outlive its transaction.
 
 use redoubt_access::Tid;
 use redoubt_error::PgResult;
@@ -6,41 +6,41 @@ use redoubt_exec::{TupleStore, Work};
 use redoubt_functions::{Datum, Oid, TidValue};
 use redoubt_statement::running::RunningStatement;
 
-/// A place takes two values behind the row's own: the table, and the position in it.
+/// The number of extra values stored after a row for its location: the table OID and the TID.
 const PLACE_VALUES: usize = 2;
 
-/// Rows by their numbers in the cursor, which count from 1.
+/// A cursor's stored rows, addressed by their 1-based row numbers.
 #[derive(Default)]
 pub(super) struct KeptRows {
     store: TupleStore,
-    /// Rows before the first one that is kept.
+    /// The number of rows before the first stored row.
     skipped: u64,
-    /// Each row has its place, for WHERE CURRENT OF.
+    /// Whether each row is stored with its table OID and TID, for WHERE CURRENT OF.
     has_places: bool,
 }
 
 impl KeptRows {
-    /// All rows of a cursor.
+    /// Wraps a tuple store that holds all of a cursor's rows.
     pub(super) fn of(store: TupleStore) -> KeptRows {
         KeptRows { store, ..KeptRows::default() }
     }
 
-    /// None yet. The first will be the one after `skipped` rows.
+    /// Creates an empty store whose first row will be row number `skipped + 1`.
     pub(super) fn after(skipped: u64) -> KeptRows {
         KeptRows { skipped, ..KeptRows::default() }
     }
 
-    /// None yet. They will be kept with the places where they were read.
+    /// Creates an empty store that records the table OID and TID of each row.
     pub(super) fn with_places() -> KeptRows {
         KeptRows { has_places: true, ..KeptRows::default() }
     }
 
-    /// The number of the last row.
+    /// Returns the number of the last stored row.
     pub(super) fn end(&self) -> u64 {
         self.skipped + self.store.len() as u64
     }
 
-    /// Whether a row is kept.
+    /// Whether the row with this number is stored.
     pub(super) fn has(&self, row: u64) -> bool {
         self.skipped < row && row <= self.end()
     }
@@ -56,13 +56,13 @@ impl KeptRows {
         self.store.push_result(work, statement.row().iter().cloned().chain(place.into_iter().flatten()))
     }
 
-    /// The values of a row that is kept.
+    /// Returns the values of a stored row.
     pub(super) fn values(&mut self, row: u64) -> PgResult<&[Datum]> {
         let extra = if self.has_places { PLACE_VALUES } else { 0 };
         self.stored(row).map(|values| &values[..values.len() - extra])
     }
 
-    /// Where it was read.
+    /// Returns the table OID and TID from which a stored row was read.
     pub(super) fn place(&mut self, row: u64) -> PgResult<Option<(Oid, Tid)>> {
         let has_places = self.has_places;
         Ok(match self.stored(row)? {

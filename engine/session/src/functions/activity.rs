@@ -1,4 +1,5 @@
-//! Sessions and locks as others see them: `pg_stat_activity`, `pg_locks`, and ending a session's work.
+//! Functions that show and signal other sessions: `pg_stat_activity`, `pg_locks`, `pg_cancel_backend` and
+//! `pg_terminate_backend`.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use crate::activity::Activity;
@@ -45,7 +46,7 @@ fn cancel(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     signal(env, args[0].as_int4()?, Interrupt::Cancel)
 }
 
-/// `pg_terminate_backend(pid, timeout)`: with a timeout it waits until the session has gone.
+/// `pg_terminate_backend(pid, timeout)`. With a timeout, it waits until the session has exited.
 fn terminate(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let timeout_ms = args.get(1).map_or(Ok(0), Datum::as_int8)?;
     if timeout_ms < 0 {
@@ -80,15 +81,15 @@ fn signal(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
         check_may_signal(env, other.user, interrupt)?;
     }
     let is_told = Session::of(env.tx).instance.interrupt(pid, interrupt, None);
-    // Whoever has named himself is told at once.
+    // If the session has signaled itself, the interrupt takes effect immediately.
     env.facts.backend.check_for_interrupts()?;
     Ok(Datum::Bool(is_told))
 }
 
-/// Whether the current role may interrupt sessions of a user.
+/// Checks that the current role may interrupt the sessions of `user`.
 ///
 /// # Errors
-/// `42501` when it may not.
+/// Fails with `42501` if it may not.
 pub(crate) fn check_may_signal(env: &Env<'_>, user: Oid, interrupt: Interrupt) -> PgResult<()> {
     const SIGNAL_BACKEND: Oid = 4200;
     let (verb, done, object, objects) = match interrupt {
@@ -112,12 +113,12 @@ pub(crate) fn check_may_signal(env: &Env<'_>, user: Oid, interrupt: Interrupt) -
     Ok(())
 }
 
-/// A time that may be missing.
+/// Converts a timestamp to a datum, with 0 as NULL.
 fn time(us: i64) -> Datum {
     if us == 0 { Datum::Null } else { Datum::TimestampTz(us) }
 }
 
-/// Whether the details of another's session may be seen.
+/// Whether the current role may see the details of the sessions of `user`.
 pub(crate) fn may_see(env: &Env<'_>, user: Oid) -> PgResult<bool> {
     const READ_ALL_STATS: Oid = 3375;
     let own = env.facts.user_oid();
@@ -131,7 +132,7 @@ fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
         "CLUSTER" => Command::Cluster,
         "CREATE INDEX" => Command::CreateIndex,
         "COPY" => Command::Copy,
-        // No client can ask for one.
+        // Clients cannot request a base backup.
         "BASEBACKUP" => return Ok(all_rows(Vec::new())),
         _ => {
             let message = format!("invalid command name: \"{}\"", args[0].as_str()?);
@@ -151,7 +152,7 @@ fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
             continue;
         };
         if matches!(command, Command::Vacuum) && Behavior::DetailedStatistics.is_on() {
-            // The limit and the number of dead rows become bytes, and the number follows them.
+            // The limit and the number of dead rows are converted to bytes, and the number of rows follows them.
             let row_bytes = size_of::<redoubt_access::Tid>() as i64;
             [params[5], params[6], params[7]] = [params[5] * row_bytes, params[6] * row_bytes, params[6]];
         }
@@ -287,7 +288,7 @@ const ACTIVITY_COLUMNS: [(&str, Oid); 31] = [
     ("gss_delegation", types::BOOL),
 ];
 
-/// Sessions are numbered from 1, in order of process id.
+/// Returns the session with the backend ID in `args[0]`. Sessions are numbered from 1, in order of process ID.
 fn numbered(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(i32, Activity)>> {
     let mut all = Session::of(env.tx).instance.activities();
     let at = usize::try_from(args[0].as_int4()?).ok().and_then(|number| number.checked_sub(1));
@@ -331,7 +332,7 @@ fn backend_xact_start(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResul
     Ok(numbered(env, args)?.map_or(Datum::Null, |(_, seen)| time(seen.transaction_start_us)))
 }
 
-/// What a session's own people may know of it, NULL for others.
+/// Returns a field of a session's activity if the current role may see it, and NULL otherwise.
 fn private(
     env: &Env<'_>,
     args: &[Datum],
@@ -346,7 +347,7 @@ fn backend_client_address(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgR
     private(env, args, |_, seen| seen.client_address.map(|(address, _)| super::server::host(address)))
 }
 
-/// -1 for the Unix-domain socket.
+/// Returns the client's port, or -1 for a Unix-domain socket.
 fn backend_client_port(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     private(env, args, |_, seen| Some(Datum::Int4(seen.client_address.map_or(-1, |(_, port)| port.into()))))
 }
@@ -365,7 +366,7 @@ fn database_sessions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     Ok(Datum::Int4(all.iter().filter(|(_, seen)| seen.database == database).count() as i32))
 }
 
-/// The events that can occur here.
+/// `pg_get_wait_events`: lists the wait events that can occur in Redoubt.
 fn wait_events(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&["type", "name", "description"].map(|name| (name, types::TEXT)));
     let locks =

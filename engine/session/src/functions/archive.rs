@@ -45,7 +45,7 @@ fn switch_wal(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
         .unwrap_or_else(|| Datum::Lsn(Session::of(env.tx).instance.durable_end().get())))
 }
 
-/// Nothing when there is no archive.
+/// Archives the log written so far and returns its end LSN, or `None` if archiving is off.
 fn archive_now(env: &StatementEnv<'_>, point: Option<&str>) -> PgResult<Option<Datum>> {
     let Some(archiving) = Session::of(env.tx).instance.archiving.get() else { return Ok(None) };
     let check = || env.facts.backend.check_for_interrupts();

@@ -1,4 +1,5 @@
-//! Aurora's statistics (`docs/aurora.md`). Those that follow from views are in `engine/catalog/src/sql_bodies.rs`.
+//! Aurora's statistics functions (`docs/aurora.md`). Those that are defined in SQL over views are in
+//! `engine/catalog/src/sql_bodies.rs`.
 
 use super::objects::{outputs, results};
 use super::{SetFamily, extensions, row, session_sets};
@@ -18,12 +19,12 @@ pub(super) const SETS: SetFamily = session_sets! {
     };
 };
 
-/// The types that have events here, with Aurora's numbers.
+/// The wait event types that occur in Redoubt, with Aurora's type IDs.
 const WAIT_TYPES: [(i32, &str); 5] = [(3, "Lock"), (6, "Client"), (8, "IPC"), (9, "Timeout"), (10, "IO")];
 
 struct Event {
     type_id: i32,
-    /// Its highest byte is the type.
+    /// The event ID. Its highest byte is the type ID.
     id: i32,
     name: &'static str,
     totals: Option<&'static WaitTotals>,
@@ -34,7 +35,7 @@ impl Event {
         vec![Datum::Int4(self.type_id), Datum::Int4(self.id), Datum::text(self.name)]
     }
 
-    /// None for an event that is known not to have occurred.
+    /// Returns the event's count and total wait time, or `None` if the event is known not to have occurred.
     fn totals_row(&self) -> Option<Vec<Datum>> {
         let [count, time_us] = match self.totals {
             Some(totals) if totals.count() == 0 => return None,
@@ -61,7 +62,7 @@ fn events() -> Vec<Event> {
     events
 }
 
-/// The rows of `pg_stat_statements`. The columns that Aurora appends are not measured.
+/// Returns the rows of `pg_stat_statements`. The extra columns that Aurora adds are not measured and are NULL.
 fn statements(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let desc = outputs(env, call)?;
     let measured = desc.position("storage_blks_read").unwrap_or(desc.len());

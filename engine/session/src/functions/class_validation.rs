@@ -1,4 +1,5 @@
-//! `amvalidate`: whether an operator class has what its access method needs here.
+//! `amvalidate`: checks that an operator class has the operators and support functions that its access method needs in
+//! Redoubt.
 
 use super::{Family, session_functions};
 use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgOpfamily};
@@ -13,7 +14,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "amvalidate": validate;
 };
 
-/// Each fault is reported as INFO.
+/// Validates an operator class, reporting each problem as an INFO message.
 fn validate(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let Some(class) = env.catalog.opclass_by_oid(oid)? else {
@@ -48,7 +49,7 @@ fn validate(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -
     Ok(Datum::Bool(is_valid))
 }
 
-/// Whether a family has two types with no operator between them.
+/// Whether an operator family contains two types with no cross-type operator between them.
 fn lacks_pairs(operators: &[Arc<PgAmop>]) -> bool {
     let pairs =
         BTreeSet::from_iter(operators.iter().map(|member| [member.amoplefttype, member.amoprighttype]));
@@ -61,7 +62,7 @@ fn missing(class: &PgOpclass, operators: &[Arc<PgAmop>], procs: &[Arc<PgAmproc>]
     let has_operator = |pair: (Oid, Oid), strategy| {
         operators.iter().any(|of| (of.amoplefttype, of.amoprighttype) == pair && of.amopstrategy == strategy)
     };
-    // A hash class may have only the function with a seed, which partitions use.
+    // A hash class may provide only the seeded hash function, which partitioning uses.
     let numbers = if class.opcmethod == HASH { 1..=2 } else { 1..=1 };
     let has_proc = |pair: (Oid, Oid)| {
         procs

@@ -1,4 +1,4 @@
-//! The server's own times and transactions: `pg_postmaster_start_time`, `pg_current_xact_id`, `pg_sleep`.
+//! Functions for server times and transaction IDs: `pg_postmaster_start_time`, `pg_current_xact_id`, `pg_sleep`.
 
 use super::{Family, session_functions};
 use crate::session::Session;
@@ -26,13 +26,14 @@ fn export_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datu
     env.tx.txn().export_snapshot(env.scope.snapshot.clone(), env.facts.database).map(Datum::text)
 }
 
-/// Settings are read once, when the server starts.
+/// Returns the server's start time, for both `pg_postmaster_start_time` and `pg_conf_load_time`.
 fn start_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::TimestampTz(Session::of(env.tx).instance.started_us()))
 }
 
 fn xact_id(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    // A subtransaction answers with the transaction's own number, which it makes sure there is.
+    // In a subtransaction, return the top-level transaction's XID. Assigning the subtransaction's XID ensures that it
+    // exists.
     let txn = env.tx.txn();
     let own = txn.xid()?;
     Ok(number_of(context, txn.top_xid().unwrap_or(own)))
@@ -42,7 +43,8 @@ fn xact_id_if_assigned(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgR
     Ok(env.tx.txn().top_xid().map_or(Datum::Null, |xid| number_of(context, xid)))
 }
 
-/// A transaction's number: `xid8`, or for `txid_current` and its kin, which share these functions, `bigint`.
+/// Converts an XID to the function's result type: `xid8`, or `bigint` for the `txid_*` functions, which share these
+/// implementations.
 fn number_of(context: &Context<'_>, xid: redoubt_txn::Xid) -> Datum {
     match context.result_type {
         types::INT8 => Datum::Int8(xid.get() as i64),
@@ -51,7 +53,7 @@ fn number_of(context: &Context<'_>, xid: redoubt_txn::Xid) -> Datum {
 }
 
 fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    // `txid_status` has the same number as a bigint.
+    // `txid_status` passes the XID as a bigint.
     let number = match args[0] {
         Datum::Xid8(number) => number,
         Datum::Int8(number) => number as u64,
@@ -64,7 +66,8 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
     match number {
-        // As in PostgreSQL: 1 and 2 stand for what always was, and the making of the cluster has no status.
+        // As in PostgreSQL, XIDs 1 and 2 (bootstrap and frozen) count as committed, and the transaction that
+        // initialized the cluster has no status.
         1 | 2 => return Ok(Datum::text("committed")),
         0 | 3 => return Ok(Datum::Null),
         _ => {}
@@ -84,9 +87,9 @@ fn no(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Bool(false))
 }
 
-/// Sleeps on the session's interrupts, so that a cancel ends it at once.
+/// `pg_sleep`. It waits on the session's interrupts, so that a cancel ends it immediately.
 fn sleep(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    /// Longer than any session lives.
+    /// An upper bound that is longer than any session lasts.
     const MAX_SECONDS: f64 = 1e9;
     let seconds = args[0].as_float8()?;
     if seconds > 0.0 {

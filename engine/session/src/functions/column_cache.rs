@@ -1,4 +1,4 @@
-//! The column cache in SQL: what it holds, and filling it.
+//! SQL functions that list the contents of the column cache and prewarm it.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_error::{PgError, PgResult, code};

@@ -44,19 +44,20 @@ fn look_up(env: &StatementEnv<'_>, xid: &Datum) -> PgResult<Option<CommitTimesta
     if let Some((xid, found)) = known
         && let Some(timestamp) = found?
     {
-        // The answer tells of a commit, so it waits until that is durable.
+        // The result reveals a commit, so it must wait until that commit is durable.
         env.tx.txn().depend_on(xid);
         return Ok(Some(timestamp));
     }
     tracked(env).map(|_| None)
 }
 
-/// The latest transaction up to `next` that the type `xid` shows as `low_bits`.
+/// Converts a 32-bit `xid` value to the latest 64-bit XID, up to `next`, that has these low bits.
 fn widen(low_bits: u32, next: Xid) -> Option<Xid> {
     next.get().checked_sub(next.low_bits().wrapping_sub(low_bits).into()).map(Xid::new)
 }
 
-/// Fails while tracking is off. A reader follows its writer in that, whatever its own setting is.
+/// Returns the state of commit timestamp tracking, or fails if tracking is off. A reader follows the writer's setting
+/// and ignores its own.
 fn tracked(env: &StatementEnv<'_>) -> PgResult<TrackedCommits> {
     env.facts.shared.engine.txns().tracked_commits()?.ok_or_else(|| {
         let place = if env.tx.settings.bool(Parameter::InHotStandby) { " on the primary server" } else { "" };

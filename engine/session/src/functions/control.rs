@@ -1,4 +1,5 @@
-//! What monitoring reads from PostgreSQL's control file and WAL. Fields that have no counterpart here are NULL.
+//! Functions that monitoring tools use to read PostgreSQL's control file and WAL file names. Fields with no counterpart
+//! in Redoubt are NULL.
 
 use super::{Family, record, session_functions};
 use crate::session::Session;
@@ -25,12 +26,13 @@ pub(super) const BUILTINS: Family = session_functions! {
     };
 };
 
-/// A volume has one.
+/// The timeline ID. A volume has only one timeline.
 const TIMELINE: i32 = 1;
 /// `wal_segment_size` is 2 to this power.
 const SEGMENT_BITS: u32 = 24;
 
-/// `relfrozenxid` and `datfrozenxid` always hold the first number. Nothing ever needs freezing, so its age is 0.
+/// `age(xid)`. `relfrozenxid` and `datfrozenxid` always hold the first normal XID. Nothing ever needs freezing, so that
+/// XID's age is 0.
 fn transaction_age(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let now = env.tx.txn().top_xid().unwrap_or_else(|| env.facts.shared.engine.txns().next_xid());
     Ok(Datum::Int4(match Xid::new(args[0].as_oid()?.into()) {
@@ -58,7 +60,7 @@ fn layout(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgR
         setting("blocks_per_segment", Parameter::SegmentSize),
         setting("wal_block_size", Parameter::WalBlockSize),
         ("bytes_per_wal_segment", INT4, Datum::Int4(1 << SEGMENT_BITS)),
-        // With the terminating zero.
+        // Including the terminating NUL byte.
         (
             "max_identifier_length",
             INT4,
@@ -74,7 +76,8 @@ fn layout(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgR
     super::declared(env, context, all)
 }
 
-/// An instance never has to reach a position, or a backup's end, to be consistent.
+/// `pg_control_recovery`. An instance never has to reach a minimum LSN or a backup's end to be consistent, so all
+/// values are zero.
 fn recovery(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(record([
         ("min_recovery_end_lsn", PG_LSN, Datum::Lsn(0)),
@@ -85,7 +88,8 @@ fn recovery(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<
     ]))
 }
 
-/// A start replays nothing, so the durable position is what a checkpoint is to PostgreSQL.
+/// `pg_control_checkpoint`. Startup replays no log, so the durable LSN takes the role of PostgreSQL's checkpoint
+/// location.
 fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     let lsn = Datum::Lsn(Session::of(env.tx).instance.durable_end().get());
     let next = env.facts.shared.engine.txns().next_xid();
@@ -102,7 +106,8 @@ fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
         ("full_page_writes", BOOL, Datum::Bool(false)),
         ("next_xid", TEXT, Datum::text(format!("{}:{}", next.get() >> 32, next.low_bits()))),
         ("next_oid", OID, Datum::Null),
-        // As in a PostgreSQL that has never made a multixact. pganalyze's collector fails on NULL.
+        // Use the values of a PostgreSQL that has never created a multixact, because pganalyze's collector fails on
+        // NULL.
         ("next_multixact_id", XID, Datum::Oid(1)),
         ("next_multi_offset", XID, Datum::Oid(0)),
         ("oldest_xid", XID, Datum::Oid(Xid::FIRST_NORMAL.low_bits())),
@@ -120,7 +125,8 @@ fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
     ]))
 }
 
-/// The name that PostgreSQL gives a position's segment, and the offset in it. In 15, a boundary belongs to the one before.
+/// Returns the name of the WAL file that would contain an LSN in PostgreSQL, and the offset in that file. In version
+/// 15, an LSN on a boundary belongs to the previous file.
 fn place_in_segment(position: &Datum) -> PgResult<(Datum, Datum)> {
     let Datum::Lsn(lsn) = position else { return Err(position.mismatch("pg_lsn")) };
     let last = Behavior::WalBoundaryStartsSegment.choose(*lsn, lsn.wrapping_sub(1));
@@ -142,7 +148,7 @@ fn split_segment_name(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum])
     ]))
 }
 
-/// `summarize_wal` cannot be on.
+/// `pg_get_wal_summarizer_state`. The summarizer never runs, because `summarize_wal` cannot be enabled.
 fn summarizer(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(record([
         ("summarized_tli", INT8, Datum::Int8(0)),

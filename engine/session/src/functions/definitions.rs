@@ -1,4 +1,4 @@
-//! Definitions of objects as SQL: `pg_get_expr` and the `pg_get_*def` family.
+//! Functions that return the definitions of objects as SQL: `pg_get_expr` and the `pg_get_*def` family.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_analyze::query::{ColumnType, Expr};
@@ -50,12 +50,12 @@ pub(super) const SETS: SetFamily = session_sets! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-/// A printer whose names are qualified as far as the search path asks.
+/// Returns a deparse context that schema-qualifies the names that are not visible in the search path.
 fn printer<'a>(env: &'a StatementEnv<'_>, pretty: bool) -> DeparseContext<'a> {
     DeparseContext { catalog: env.catalog, env, path: env.path, pretty }
 }
 
-/// The `pretty` argument at a place, if there is one.
+/// Returns the optional `pretty` argument at index `at`, or false if it is absent.
 fn pretty(args: &[Datum], at: usize) -> bool {
     matches!(args.get(at), Some(Datum::Bool(true)))
 }
@@ -74,12 +74,12 @@ fn expression(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     if text == "<>" {
         return Ok(Datum::text(""));
     }
-    // Up to format 3 a partition's bound is kept as it is shown.
+    // Up to format 3, a partition bound is stored in its display form.
     if text == "DEFAULT" || text.starts_with("FOR VALUES ") {
         return Ok(Datum::text(text));
     }
     let printer = printer(env, pretty(args, 2));
-    // So are the defaults of a built-in function, in one list.
+    // The argument defaults of a built-in function are also stored in display form, as one list.
     let is_expression = |text: &str| {
         redoubt_error::unless_transient(redoubt_sql::parse_expression(text)).map(|parsed| parsed.is_ok())
     };
@@ -114,7 +114,8 @@ fn constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     }
 }
 
-/// A line width in the place of `pretty` asks for pretty printing too; lists are not broken by it.
+/// `pg_get_viewdef` by OID. A line width in place of `pretty` also selects pretty printing, but lists are not wrapped
+/// to that width.
 fn view_by_oid(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let pretty = pretty(args, 1) || matches!(args.get(1), Some(Datum::Int4(_)));
     view(env, args[0].as_oid()?, pretty)
@@ -134,7 +135,7 @@ fn view(env: &Env<'_>, oid: Oid, pretty: bool) -> PgResult<Datum> {
     }
 }
 
-/// Only the rule that makes a view a view is kept as something that can be printed.
+/// `pg_get_ruledef`: returns the CREATE RULE statement of a rule, or NULL if there is no such rule.
 fn rule(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let key = [args[0].clone()];
     let Some(row) = env.catalog.probe::<PgRewrite>(index_oids::REWRITE_OID, &key)?.pop() else {
@@ -306,7 +307,7 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
         _ => Expr::And(parts),
     };
     show_bounds_as_keys(&mut condition);
-    // A whole row in a key is one of the partitioned table.
+    // A whole-row reference in a partition key has the partitioned table's row type.
     redoubt_analyze::visit::rewrite(&mut condition, 0, &mut |node, _| {
         let is_row = matches!(node, Expr::Var(var) if var.attno == 0);
         if is_row {
@@ -317,7 +318,7 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
     Ok(Datum::text(deparse_expr(&condition, Some(&shape), printer(env, false))?))
 }
 
-/// The planner gives a bound the type of its operator class. It is shown with that of its key.
+/// Gives each partition bound the type of its key for display. The planner gives it the type of the operator class.
 fn show_bounds_as_keys(condition: &mut Expr) {
     let call = match condition {
         Expr::And(parts) | Expr::Or(parts) => return parts.iter_mut().for_each(show_bounds_as_keys),
@@ -377,7 +378,7 @@ fn statistics_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
         .filter(|(letter, _)| row.stxkind.contains(letter))
         .map(|(_, word)| *word)
         .collect();
-    // All of them is what CREATE STATISTICS makes when none is named.
+    // Omit the list if it has all kinds, which is the default of CREATE STATISTICS.
     let listed =
         if kinds.len() == 3 || kinds.is_empty() { String::new() } else { format!(" ({})", kinds.join(", ")) };
     let table = relation_must(env, row.stxrelid)?;
@@ -386,7 +387,7 @@ fn statistics_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     Ok(Datum::text(format!("CREATE STATISTICS {name}{listed} ON {columns} FROM {table}")))
 }
 
-/// The expressions alone, each as a text.
+/// Returns only the expressions of a statistics object, as an array of texts.
 fn statistics_expressions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(row) = statistics_row(env, args[0].as_oid()?)? else { return Ok(Datum::Null) };
     let Some(expressions) = &row.stxexprs else { return Ok(Datum::Null) };
@@ -398,7 +399,7 @@ fn statistics_expressions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgR
     Ok(Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, shown))))
 }
 
-/// The sequence that belongs to a column: the one that depends on it, automatically or internally.
+/// Returns the sequence owned by a column, which is the one with an automatic or internal dependency on it.
 fn serial_sequence(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (table, column) = (args[0].as_str()?, args[1].as_str()?);
     let oid = env.catalog.reg_lookup(RegKind::Class, table, env.path)?;
@@ -424,7 +425,7 @@ fn serial_sequence(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
 
 fn describe(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (class, object, sub) = (args[0].as_oid()?, args[1].as_oid()?, args[2].as_int4()?);
-    // Rows of pg_depend that describe nothing have zeros.
+    // `pg_depend` rows that refer to no object contain zeros.
     if class == 0 && object == 0 {
         return Ok(Datum::Null);
     }
@@ -435,13 +436,13 @@ fn describe(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text(env.catalog.describe_object(address, env.path)?))
 }
 
-/// Whether a publication may contain the relation: ordinary and partitioned tables of users that are logged.
+/// Whether a publication may contain the relation, which is true for logged ordinary and partitioned user tables.
 fn is_publishable(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(relation) = env.catalog.relation_by_oid(args[0].as_oid()?)? else { return Ok(Datum::Null) };
     Ok(Datum::Bool(relation.class.is_publishable()))
 }
 
-/// Options as catalogs keep them, `name=value`, one row each.
+/// `pg_options_to_table`: splits an array of `name=value` options, as stored in the catalogs, into one row per option.
 fn options(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&[("option_name", types::TEXT), ("option_value", types::TEXT)]);
     let array = args[0].as_array()?;
@@ -456,7 +457,8 @@ fn options(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     Ok(all_rows(rows))
 }
 
-/// Whether UPDATE, INSERT and DELETE are possible. The last argument says whether triggers count.
+/// Returns whether UPDATE, INSERT and DELETE are possible on a relation. The last SQL argument specifies whether
+/// triggers are considered.
 fn possible_changes(env: &Env<'_>, args: &[Datum], column: Option<i16>) -> PgResult<[bool; 3]> {
     let Some(relation) = env.catalog.relation_by_oid(args[0].as_oid()?)? else { return Ok([false; 3]) };
     let triggers = matches!(args.last(), Some(Datum::Bool(true)));

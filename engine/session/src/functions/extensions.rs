@@ -1,4 +1,4 @@
-//! Which extensions there are, and the functions of `pg_stat_statements`.
+//! Functions that list the available extensions, and the functions of `pg_stat_statements`.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets, text_or_null};
 use crate::session::Session;

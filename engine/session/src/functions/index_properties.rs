@@ -1,5 +1,6 @@
-//! What access methods, indexes and their columns can do: `pg_indexam_has_property` and its like (PostgreSQL's
-//! amutils.c). NULL answers questions that make no sense, of what is not there, or that are put to the wrong function.
+//! Properties of access methods, indexes and index columns: `pg_indexam_has_property` and related functions
+//! (PostgreSQL's amutils.c). The result is NULL if the property is unknown or does not apply to the function called, or
+//! if the object does not exist.
 
 use super::{Family, session_functions};
 use redoubt_catalog::{BTREE, GIST, Index, IndexMethod, SPGIST};
@@ -44,7 +45,7 @@ fn of_index(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     answer(match property.as_str() {
         "clusterable" => Some(method.can_cluster),
         "index_scan" => Some(method.gives_rows),
-        // Every method makes bitmaps.
+        // Every access method supports bitmap scans.
         "bitmap_scan" => Some(true),
         "backward_scan" => Some(method.can_go_backward),
         _ => None,
@@ -80,9 +81,10 @@ fn of_column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> 
     })
 }
 
-/// Whether an operator class orders rows by an operator's result. Only methods that indexes can be made with matter.
+/// Whether an operator family supports ordering by a distance operator. Only access methods for which indexes can be
+/// created are considered.
 fn orders_by_distance(env: &Env<'_>, method: Oid, family: Oid) -> PgResult<bool> {
-    /// GiST's support function for that.
+    /// The number of GiST's distance support function.
     const DISTANCE: i16 = 8;
     match method {
         GIST => Ok(env.catalog.procs_of_family(family)?.iter().any(|row| row.amprocnum == DISTANCE)),
@@ -91,15 +93,15 @@ fn orders_by_distance(env: &Env<'_>, method: Oid, family: Oid) -> PgResult<bool>
     }
 }
 
-/// Whether the index gives the column's values back.
+/// Whether the index can return the column's values (the `returnable` property).
 fn gives_back(env: &Env<'_>, method: Oid, family: Oid, is_key: bool) -> PgResult<bool> {
-    /// GiST's support functions: what makes a stored key of a value, and a value of a stored key.
+    /// The numbers of GiST's support functions that convert a value to a stored key, and a stored key back to a value.
     const COMPRESS: i16 = 3;
     const FETCH: i16 = 9;
     match method {
         BTREE => Ok(true),
         GIST | SPGIST if !is_key => Ok(true),
-        // Classes that store something else than the values have a type for it.
+        // Operator classes that store something other than the values themselves declare a key type.
         SPGIST => {
             let classes = env.catalog.opclasses_of(SPGIST)?;
             Ok(classes.iter().any(|class| class.opcfamily == family && class.opckeytype == 0))
@@ -114,7 +116,7 @@ fn gives_back(env: &Env<'_>, method: Oid, family: Oid, is_key: bool) -> PgResult
 }
 
 fn summarize(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    // The greatest number stands for all blocks.
+    // The maximum block number means all blocks.
     let block = args.get(1).map(block_number).transpose()?.filter(|block| *block != u32::MAX);
     let index = owned_index(env, &args[0], redoubt_catalog::BRIN, "BRIN")?;
     summarize_ranges(env.tx, &index, block).map(|ranges| Datum::Int4(ranges as i32))
@@ -133,7 +135,8 @@ fn block_number(value: &Datum) -> PgResult<u32> {
     })
 }
 
-/// An index that the user may maintain. GIN has no pending list, so that this check is all there is to do for it.
+/// Returns the index after checking its access method and that the user may maintain it. GIN has no pending list in
+/// Redoubt, so `gin_clean_pending_list` only makes this check.
 fn owned_index(
     env: &Env<'_>,
     index: &Datum,

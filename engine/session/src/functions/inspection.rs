@@ -1,4 +1,4 @@
-//! The symbols of `amcheck`, `pg_buffercache`, `pg_prewarm`, `pgrowlocks` and `pgstattuple`.
+//! The built-in functions of `amcheck`, `pg_buffercache`, `pg_prewarm`, `pgrowlocks` and `pgstattuple`, by C symbol.
 
 use super::objects::results;
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
@@ -42,7 +42,7 @@ fn relation(env: &Env<'_>, args: &[Datum]) -> PgResult<Oid> {
     }
 }
 
-/// The output parameters of the function that is called.
+/// Returns the tuple descriptor of the called function's output parameters.
 fn outputs(env: &Env<'_>, call: &CallContext<'_>) -> PgResult<TupleDesc> {
     let function = env.catalog.row_by_oid::<PgProc>(call.function)?;
     let names = function.proargnames.iter().flatten().map(|name| &**name);

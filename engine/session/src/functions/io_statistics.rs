@@ -1,4 +1,5 @@
-//! Pages read and log written, by kind of session and by session. An instance writes no pages; what is not counted is NULL.
+//! Statistics of pages read and log written, per backend type and per session. An instance writes no pages. Values that
+//! are not tracked are NULL.
 
 use super::statistics::{milliseconds, number, time};
 use super::{Family, SetFamily, all_rows, declared, may_see, record, session_functions, session_sets};
@@ -29,7 +30,7 @@ pub(super) const SETS: SetFamily = session_sets! {
     };
 };
 
-/// Counters that were never reset began with the instance.
+/// Uses the instance's start time as the reset time of counters that were never reset.
 pub(super) fn since_start(env: &Env<'_>, total: Total) -> Total {
     Total { reset_us: total.reset_us.or(Some(Session::of(env.tx).instance.started_us())), ..total }
 }
@@ -94,7 +95,7 @@ fn io_rows(kind: &str, Total { used, reset_us }: &Total) -> [Datum; 2] {
     )
 }
 
-/// Storage nodes write and flush the log.
+/// Builds a row of `pg_stat_wal`. Its write and sync counters are 0, because storage nodes write and flush the log.
 fn wal_row(total: &Total) -> Datum {
     record([
         ("wal_records", INT8, number(total.used[Count::RedoRecords])),

@@ -1,4 +1,4 @@
-//! Languages' handlers, by the C symbols of PostgreSQL's.
+//! The call handlers and validators of procedural languages, under PostgreSQL's C symbols.
 
 use super::{Family, SetFamily, session_functions, session_sets};
 use crate::session::Session;

@@ -1,4 +1,4 @@
-//! The `lo_*` functions, and the descriptors that a transaction has open.
+//! The `lo_*` functions, and a transaction's open large object descriptors.
 
 use super::{Family, session_functions};
 use crate::session::Session;
@@ -46,24 +46,24 @@ pub(super) const BUILTINS: Family = session_functions! {
 const INV_WRITE: i32 = 0x2_0000;
 const INV_READ: i32 = 0x4_0000;
 const SEEK_SET: i32 = 0;
-/// The longest `bytea`.
+/// The maximum length of a `bytea`.
 const MAX_READ_BYTES: u64 = (1 << 30) - 5;
-/// How much is moved between two looks for a cancel request.
+/// The number of bytes transferred between two checks for interrupts.
 const STEP_BYTES: u64 = 1 << 18;
 
 type Env<'a> = StatementEnv<'a>;
 
-/// The open large objects of a transaction, by number.
+/// A transaction's open large objects, indexed by descriptor number.
 #[derive(Default)]
 pub(crate) struct Descriptors(Vec<Option<Open>>);
 
 impl Descriptors {
-    /// Closes those of this subtransaction and the ones inside it; with 0, all.
+    /// Closes the descriptors opened at this subtransaction level or deeper. Level 0 closes all.
     pub(crate) fn close_from(&mut self, level: usize) {
         self.close_where(|object| object.level >= level);
     }
 
-    /// Hands those of a subtransaction that ends well to the one around it.
+    /// Reassigns the descriptors of a committed subtransaction to its parent.
     pub(crate) fn release(&mut self, level: usize) {
         self.0.iter_mut().flatten().for_each(|object| object.level = object.level.min(level - 1));
     }
@@ -78,7 +78,8 @@ struct Open {
     oid: Oid,
     number: i32,
     position: u64,
-    /// A reader stays with the commits that it saw when it was opened; a writer has no snapshot and sees the latest.
+    /// A read-only descriptor keeps the snapshot from when it was opened. A writable one has no snapshot and sees the
+    /// latest commits.
     snapshot: Option<Snapshot>,
     level: usize,
 }
@@ -154,7 +155,7 @@ impl Open {
         Ok(Datum::Int4(0))
     }
 
-    /// Writers of one object take turns.
+    /// Modifies the large object under an exclusive lock, which serializes its writers.
     fn change(
         &self,
         env: &Env<'_>,
@@ -195,7 +196,7 @@ impl Open {
     }
 }
 
-/// Changes catalogs in the middle of a statement, which then goes on as the command that it was.
+/// Modifies the catalogs in the middle of a statement, then restores the statement's command ID.
 fn change<T>(env: &Env<'_>, function: &str, run: impl FnOnce(Ddl<'_>) -> PgResult<T>) -> PgResult<T> {
     check_writable(env, function)?;
     let (txn, scope) = (env.tx.txn(), StatementScope::new(env.tx, env.scope.snapshot.clone())?);
@@ -301,7 +302,7 @@ fn close(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Int4(0))
 }
 
-/// Works with the descriptor that the first argument names.
+/// Runs a closure on the descriptor whose number is the first argument.
 fn with<T>(env: &Env<'_>, args: &[Datum], run: impl FnOnce(&mut Open) -> PgResult<T>) -> PgResult<T> {
     let (number, mut descriptors) = (args[0].as_int4()?, Session::of(env.tx).large_objects.borrow_mut());
     let found = usize::try_from(number).ok().and_then(|at| descriptors.0.get_mut(at)?.as_mut());

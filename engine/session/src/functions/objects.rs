@@ -1,4 +1,5 @@
-//! Functions about objects of any kind: their identities, what event triggers are told, what publications contain.
+//! Functions that apply to objects of any kind: object identities, event trigger data, and the contents of
+//! publications.
 
 use super::{Family, SetFamily, all_rows, row, session_functions, session_sets, text_or_null};
 use redoubt_catalog::common_combinations::CommonCombinations;
@@ -48,7 +49,7 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_stats_ext_mcvlist_items": common_combinations;
 };
 
-/// The output parameters of the function that is being called.
+/// Returns the tuple descriptor of the called function's output parameters.
 pub(super) fn outputs(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<TupleDesc> {
     let function: PgProc = env.catalog.row_by_oid(context.function)?;
     let all = function.proargnames.into_iter().flatten().zip(function.proallargtypes.into_iter().flatten());
@@ -72,7 +73,7 @@ pub(super) fn texts(array: &Datum) -> PgResult<Vec<&str>> {
     array.elems.iter().map(|text| if text.is_null() { Err(null()) } else { text.as_str() }).collect()
 }
 
-/// The kind of an object, and the rest if it exists.
+/// Returns an object's type, and its identity if the object exists.
 fn identity(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<(Datum, Option<Identity>)> {
     let whole = ObjectAddress::new(args[0].as_oid()?, args[1].as_oid()?);
     if let Some(found) = env.catalog.identify(ObjectAddress { sub: args[2].as_int4()?, ..whole })? {

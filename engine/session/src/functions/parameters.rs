@@ -1,4 +1,5 @@
-//! Settings, search path, encodings: `current_setting`, `set_config`, `pg_settings`' rows.
+//! Functions for settings, the search path and encodings: `current_setting`, `set_config`, and the rows of
+//! `pg_settings`.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets, text_or_null};
 use crate::session::Session;
@@ -32,7 +33,7 @@ pub(super) const SETS: SetFamily = session_sets! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-/// Reads the configuration again; the server's log says how that went.
+/// `pg_reload_conf`: reloads the configuration. The outcome is reported in the server log.
 fn reload_configuration(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Session::of(env.tx).instance.reload();
     Ok(Datum::Bool(true))
@@ -49,7 +50,8 @@ fn current_setting(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
     }
 }
 
-/// `set_config(name, value, is_local)`. A NULL value is the default, a NULL `is_local` false.
+/// `set_config(name, value, is_local)`. A NULL value resets the setting to its default, and a NULL `is_local` means
+/// false.
 fn set_config(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     if args[0].is_null() {
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"));
@@ -62,9 +64,9 @@ fn set_config(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     Ok(Datum::text(session.settings.show(name)?))
 }
 
-/// The schema that unqualified new objects go to.
+/// Returns the schema in which new objects with unqualified names are created.
 fn current_schema(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    // Nothing is made there, but it is the current one.
+    // Objects cannot be created in `pg_catalog`, but it still counts as the current schema.
     if let Some(first) = env.tx.settings.search_path().first().filter(|name| *name == "pg_catalog") {
         return Ok(Datum::text(first.as_str()));
     }
@@ -79,7 +81,7 @@ fn current_schema(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum
     Ok(env.catalog.namespace_by_oid(oid)?.map_or(Datum::Null, |schema| Datum::Text(schema.nspname.clone())))
 }
 
-/// The schemas searched; those that are searched without having been named only if asked for.
+/// Returns the schemas in the search path. Implicitly searched schemas are only included if the argument is true.
 fn current_schemas(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let implicit = args[0].as_bool()?;
     let (named, user) = (env.tx.settings.search_path(), env.facts.current_user());
@@ -96,7 +98,7 @@ fn current_schemas(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
     Ok(Datum::Array(Arc::new(ArrayValue::from_elems(types::NAME, names))))
 }
 
-/// What the client has sent.
+/// Returns the query string that the client sent.
 fn current_query(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text(Session::of(env.tx).sent_text()))
 }
@@ -121,17 +123,17 @@ fn encoding_length(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
     Ok(encoding(args)?.map_or(Datum::Null, |encoding| Datum::Int4(encoding.longest_bytes())))
 }
 
-/// The number of an encoding, -1 if unknown.
+/// Returns the number of an encoding, or -1 if it is unknown.
 fn encoding_number(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Int4(encoding_by_name(args[0].as_str()?).unwrap_or(-1)))
 }
 
-/// The number of an encoding, whose name may be written in any case and with any punctuation.
+/// Returns the number of an encoding. Case and punctuation in the name are ignored.
 fn encoding_by_name(name: &str) -> Option<i32> {
     Encoding::named(name).map(Encoding::number)
 }
 
-/// How a setting is treated otherwise than others.
+/// `pg_settings_get_flags`: returns the flags of a setting.
 fn setting_flags(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match Parameter::by_name(args[0].as_str()?) {
         Some(parameter) => {

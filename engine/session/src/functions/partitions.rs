@@ -1,4 +1,5 @@
-//! Functions about partitioned tables and indexes: their trees, and whose rows are whose.
+//! Functions for partitioned tables and indexes: partition trees, and testing whether a row belongs to a hash
+//! partition.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_catalog::rows::PgInherits;
@@ -23,7 +24,7 @@ pub(super) const SETS: SetFamily = session_sets! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-/// The relation, if it has a place in a tree of partitions.
+/// Returns the relation if it is a partition or is partitioned.
 fn in_tree(env: &Env<'_>, oid: Oid) -> PgResult<Option<Arc<Relation>>> {
     let found = env.catalog.relation_by_oid(oid)?;
     Ok(found.filter(|relation| relation.class.relispartition || matches!(relation.kind, 'p' | 'I')))
@@ -38,7 +39,8 @@ fn parent_of(env: &Env<'_>, relation: &Relation) -> PgResult<Option<Oid>> {
     Ok(rows.first().filter(|row| !row.inhdetachpending).map(|row| row.inhparent))
 }
 
-/// The partition and its parents, innermost first; nothing for what is in no partition tree.
+/// Returns the partition and its ancestors, innermost first. The result is empty if the relation is not in a partition
+/// tree.
 fn ancestors(env: &Env<'_>, oid: Oid) -> PgResult<Vec<Oid>> {
     let mut chain = Vec::new();
     let mut next = Some(oid);
@@ -58,7 +60,7 @@ fn partition_root(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Da
     Ok(ancestors(env, args[0].as_oid()?)?.last().map_or(Datum::Null, |oid| Datum::Oid(*oid)))
 }
 
-/// A relation and its partitions at all levels: each with its parent, whether it is cut no further, and its level.
+/// Lists a relation and its partitions at all levels, each with its parent, whether it is a leaf, and its level.
 fn partition_tree(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&[
         ("relid", types::REGCLASS),
@@ -83,7 +85,7 @@ fn partition_tree(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Ro
     Ok(all_rows(rows))
 }
 
-/// Whether a key's hash code has this remainder.
+/// `satisfies_hash_partition`: whether a key's hash has the given remainder for the given modulus.
 fn satisfies_hash(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     if args[..3].iter().any(Datum::is_null) {
         return Ok(Datum::Bool(false));

@@ -1,5 +1,5 @@
-//! Who may do what: `has_*_privilege`, `pg_has_role`, and access control lists as values
-//! (PostgreSQL's src/backend/utils/adt/acl.c).
+//! Privilege inquiry functions: `has_*_privilege`, `pg_has_role`, and functions on ACL values (PostgreSQL's
+//! src/backend/utils/adt/acl.c).
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_catalog::acl::{Acl, AclItem, AclObject, PARAMETER_OWNER, Privileges};
@@ -70,13 +70,13 @@ pub(super) const SETS: SetFamily = session_sets! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-/// One of the privileges that a text names.
+/// One entry of the privilege list passed to a `has_*_privilege` function.
 struct Wanted {
     privileges: Privileges,
     grantable: bool,
 }
 
-/// Reads a list of privileges separated by commas; any of them will do.
+/// Parses a comma-separated list of privileges. Holding any one of them satisfies the check.
 fn wanted(text: &str, kind: AclObject) -> PgResult<Vec<Wanted>> {
     let one = |word: &str| {
         let upper = word.trim().to_ascii_uppercase();
@@ -84,7 +84,7 @@ fn wanted(text: &str, kind: AclObject) -> PgResult<Vec<Wanted>> {
             Some(name) => (name.trim_end(), true),
             None => (upper.as_str(), false),
         };
-        // RULE is a privilege of old that nobody has.
+        // RULE is an obsolete privilege that no role has.
         if name == "RULE" && kind == AclObject::Table && !Behavior::NoRulePrivilege.is_on() {
             return Ok(Wanted { privileges: Privileges::NONE, grantable });
         }
@@ -122,7 +122,7 @@ fn privilege_named(name: &str) -> Option<Privileges> {
     NAMES.iter().find(|(known, _)| *known == name).map(|(_, privileges)| *privileges)
 }
 
-/// The role that is asked about, by name or OID; without one the current user.
+/// Resolves the role argument, given by name or OID. It defaults to the current user.
 fn role(env: &Env<'_>, arg: Option<&Datum>) -> PgResult<Oid> {
     match arg {
         None => Ok(env.facts.user_oid()),
@@ -138,7 +138,7 @@ fn role(env: &Env<'_>, arg: Option<&Datum>) -> PgResult<Oid> {
     }
 }
 
-/// What a role may do with an object, and what it may grant.
+/// Returns the privileges that a role has on an object, and those that it may grant.
 fn held(
     env: &Env<'_>,
     role: Oid,
@@ -180,7 +180,7 @@ fn any_held(wanted: &[Wanted], (privileges, options): (Privileges, Privileges)) 
     })
 }
 
-/// The arguments of the usual form: role (or none), object, privileges.
+/// Splits the standard argument list into the optional role, the object and the privileges.
 fn usual(args: &[Datum]) -> (Option<&Datum>, &Datum, &Datum) {
     match args {
         [object, privileges] => (None, object, privileges),
@@ -189,7 +189,7 @@ fn usual(args: &[Datum]) -> (Option<&Datum>, &Datum, &Datum) {
     }
 }
 
-/// The object by OID (`None` when there is none) or by name (which must exist).
+/// Resolves an object argument. An OID is returned unchecked, and a name must exist.
 fn object(env: &Env<'_>, kind: RegKind, arg: &Datum) -> PgResult<Oid> {
     match arg {
         Datum::Oid(oid) => Ok(*oid),
@@ -205,7 +205,7 @@ fn relation_held(env: &Env<'_>, role: Oid, relation: &Relation) -> PgResult<(Pri
     let kind = if relation.kind == 'S' { AclObject::Sequence } else { AclObject::Table };
     let (own, options) = held(env, role, kind, relation.owner, relation.class.relacl.as_ref())?;
     let own = if role == 0 { own } else { env.catalog.privileges_on_relation(role, relation)? };
-    // The owner has what ALL leaves out without an entry.
+    // The owner has the privileges that ALL does not include, without needing an ACL entry.
     Ok((own.union(options.minus(kind.all())), options))
 }
 
@@ -302,7 +302,7 @@ fn column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
 }
 
-/// An owner and a list, as every kind of object has them.
+/// An object's owner and ACL.
 type Owned = (Oid, Option<Acl>);
 
 fn check(
@@ -393,7 +393,7 @@ fn type_(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     check(env, args, AclObject::Type, |arg| {
         let oid = object(env, RegKind::Type, arg)?;
         let Some(mut row) = env.catalog.type_by_oid(oid)? else { return Ok(None) };
-        // An array is used by whoever may use its elements.
+        // An array type has the privileges of its element type.
         if let Some(element) = env.catalog.array_element(oid)? {
             row = env.catalog.type_must(element)?;
         }
@@ -444,7 +444,8 @@ fn large_object(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
     Ok(if is_open && !answer.is_null() { Datum::Bool(true) } else { answer })
 }
 
-/// `pg_has_role`: MEMBER belongs to the role, SET may take it, USAGE has its privileges, with ADMIN OPTION grants it.
+/// `pg_has_role`. MEMBER tests membership, SET the right to SET ROLE, USAGE the inheritance of privileges, and WITH
+/// ADMIN OPTION the right to grant the role.
 fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, of, list) = usual(args);
     let (who, of) = (role(env, who)?, role(env, Some(of))?);
@@ -472,7 +473,7 @@ fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Bool(false))
 }
 
-/// Whether a table's policies bind the current role.
+/// Whether a table's row-level security policies apply to the current role.
 fn row_security(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = object(env, RegKind::Class, &args[0])?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Bool(false)) };
@@ -564,7 +565,7 @@ fn obsolete(_: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum> 
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "aclinsert is no longer supported"))
 }
 
-/// One row per privilege: grantor, grantee, its name, whether it may be granted on.
+/// `aclexplode`: returns one row per privilege, with its grantor, grantee, name and whether it is grantable.
 fn explode(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&[
         ("grantor", types::OID),

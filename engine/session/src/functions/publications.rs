@@ -8,7 +8,7 @@ use redoubt_functions::{CallContext, Datum, Rows};
 use redoubt_statement::env::StatementEnv;
 use redoubt_version::Behavior;
 
-/// Of one publication, or of an array of them.
+/// Lists the tables of one publication, or of an array of publications.
 pub(super) fn published_tables(
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
@@ -34,7 +34,8 @@ pub(super) fn published_tables(
         let table = env.scope.relation(table.oid)?;
         let shown = publications.iter().map(|publication| env.catalog.published_as(publication, &table));
         let shown = shown.collect::<PgResult<Vec<_>>>()?;
-        // If one of them sends a partition under an ancestor's name, a subscriber must not copy it again.
+        // If any of the publications publishes a partition under an ancestor's name, a subscriber must not copy the
+        // partition again.
         if shown.iter().flatten().any(|shown| shown.oid != table.oid) {
             continue;
         }
@@ -43,7 +44,7 @@ pub(super) fn published_tables(
                 continue;
             }
             let (prpubid, prrelid) = (publication.oid, table.oid);
-            // With its schema a table is published whole.
+            // A table that is published through its schema has no row filter or column list.
             let is_whole = env.catalog.published_schema(prpubid, table.namespace)?.is_some();
             let member = env.catalog.published_table(prpubid, prrelid)?.filter(|_| !is_whole);
             let mut member =

@@ -1,4 +1,4 @@
-//! The symbols of `aws_s3` and `dblink`.
+//! The built-in functions of `aws_s3` and `dblink`, by C symbol.
 
 use super::objects::{outputs, results, texts};
 use super::{Family, SetFamily, all_rows, row, session_functions, session_sets};
@@ -43,7 +43,8 @@ pub(super) const SETS: SetFamily = session_sets! {
     "dblink:query": |env, call, args| remote_rows(env, call, || Call::new(env, args, 1)?.query());
 };
 
-/// Runs a function as one in SQL would be: audited, a level deeper, and under its SECURITY DEFINER and SET.
+/// Runs a built-in as if it were a SQL function: audited, one call level deeper, and with its SECURITY DEFINER and SET
+/// options applied.
 fn as_routine<T>(env: &Env<'_>, call: &CallContext<'_>, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     deeper(env.tx, &*called(env, call)?, run)
 }

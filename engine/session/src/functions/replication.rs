@@ -1,4 +1,5 @@
-//! Positions in the log, roles and streams: PostgreSQL's functions of a hot standby, and Aurora's.
+//! Functions that report LSNs, instance roles and log streams: PostgreSQL's hot standby functions and their Aurora
+//! counterparts.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use crate::cluster::{ClusterStatus, Goal, Member, Pause, Role, cpu_percent, now_us};
@@ -35,7 +36,7 @@ pub(super) const SETS: SetFamily = session_sets! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-/// A server without readers is a cluster of one.
+/// Returns the cluster's status. A server without readers is reported as a cluster with one member.
 fn status(env: &Env<'_>) -> ClusterStatus {
     let instance = &Session::of(env.tx).instance;
     if let Some(cluster) = instance.cluster() {
@@ -87,7 +88,8 @@ fn durable_position(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Dat
     Ok(Datum::Lsn(session.instance.durable_end().get()))
 }
 
-/// On a reader: what snapshots see, unless `ahead` knows of more.
+/// On a reader, returns the LSN given by `ahead`, or by default the LSN visible to snapshots. Returns NULL on other
+/// instances.
 fn position(env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
     let status = status(env);
     if status.own.role == Role::Reader {
@@ -141,7 +143,7 @@ fn senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(all_rows(rows.chain(crate::replication::functions::senders(env)?).collect()))
 }
 
-/// A volume has one timeline, and the stream no slot and no connection string.
+/// `pg_stat_get_wal_receiver`. A volume has a single timeline, and the stream has no slot or connection string.
 fn receiver(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     let status = status(env);
     let Some(receiver) = status.receiver else { return Ok(Datum::Null) };

@@ -1,4 +1,4 @@
-//! Definitions of functions: `pg_get_functiondef` and its parts (PostgreSQL's ruleutils.c).
+//! Functions that return function definitions: `pg_get_functiondef` and related functions (PostgreSQL's ruleutils.c).
 
 use super::{Family, session_functions};
 use redoubt_analyze::DeparseContext;
@@ -46,20 +46,20 @@ fn result(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// Which of a function's arguments are listed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shown {
-    /// All but the columns of RETURNS TABLE, with defaults.
+    /// All arguments except the columns of RETURNS TABLE, with their defaults.
     WithDefaults,
-    /// The same without defaults, as statements name a function.
+    /// Like `WithDefaults` but without defaults, as used to identify a function in statements.
     Identity,
     /// The columns of RETURNS TABLE.
     TableColumns,
 }
 
-/// One argument as `pg_proc` has it.
+/// One argument of a function, as described in `pg_proc`.
 struct Argument<'a> {
     type_oid: Oid,
     mode: char,
     name: Option<&'a str>,
-    /// Its position among the arguments that a call gives.
+    /// The argument's position among the input arguments, or `None` if it is output only.
     input: Option<usize>,
 }
 
@@ -84,7 +84,7 @@ fn argument_list(env: &Env<'_>, row: &PgProc, shown: Shown) -> PgResult<String> 
     let all = arguments_of(row);
     let defaults = if shown == Shown::WithDefaults { default_texts(env, row)? } else { Vec::new() };
     let first_default = usize::try_from(row.pronargs).unwrap_or(0).saturating_sub(defaults.len());
-    // An ordered-set aggregate's arguments are direct ones, then those of WITHIN GROUP.
+    // An ordered-set aggregate lists its direct arguments first, then those of WITHIN GROUP.
     let order_by_at = match env.catalog.aggregate(row.oid)?.filter(|_| row.prokind == 'a') {
         Some(aggregate) if matches!(aggregate.aggkind, 'o' | 'h') => {
             Some(usize::try_from(aggregate.aggnumdirectargs).unwrap_or(0))
@@ -129,7 +129,7 @@ fn argument_list(env: &Env<'_>, row: &PgProc, shown: Shown) -> PgResult<String> 
         printed += 1;
         again = Some((argument.mode, text));
     }
-    // A variadic direct argument stands for the ones that are sorted by, too.
+    // A variadic direct argument also represents the ORDER BY arguments.
     if let (Some(at), Some(('v', text))) = (order_by_at, &again)
         && at == printed
     {
@@ -138,7 +138,7 @@ fn argument_list(env: &Env<'_>, row: &PgProc, shown: Shown) -> PgResult<String> 
     Ok(out)
 }
 
-/// The defaults of the last arguments, printed.
+/// Returns the deparsed default expressions of the trailing arguments.
 fn default_texts(env: &Env<'_>, row: &PgProc) -> PgResult<Vec<String>> {
     let defaults = redoubt_statement::stored_text::with_analysis(env.scope, |context| {
         analyze_parameter_defaults(row, context)
@@ -215,7 +215,7 @@ fn definition(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     }
     for setting in row.proconfig.iter().flatten() {
         let (name, value) = setting.split_once('=').unwrap_or((setting, ""));
-        // Settings that are lists of names hold them quoted already.
+        // Settings that are lists of names are stored with the names already quoted.
         let list = matches!(
             name,
             "search_path" | "temp_tablespaces" | "local_preload_libraries" | "session_preload_libraries"
@@ -248,7 +248,7 @@ fn definition(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     Ok(Datum::text(out))
 }
 
-/// Everything about a function that differs from what CREATE FUNCTION would assume.
+/// Returns the function's options that differ from the defaults of CREATE FUNCTION.
 fn option_words(env: &Env<'_>, row: &PgProc) -> PgResult<Vec<String>> {
     let mut words: Vec<String> = Vec::new();
     let mut add = |word: &str| words.push(word.to_string());

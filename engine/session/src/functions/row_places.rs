@@ -1,4 +1,4 @@
-//! `currtid2`: where a row that was at a place is now. ODBC's updatable cursors ask for it.
+//! `currtid2`: returns the current TID of the row that was at a given TID. ODBC's updatable cursors use it.
 
 use super::{Family, session_functions};
 use redoubt_access::Tid;
@@ -53,7 +53,7 @@ fn follow(env: &StatementEnv<'_>, relid: Oid, place: TidValue) -> PgResult<TidVa
     Ok(seen.map_or(place, |tid| TidValue { block: tid.block, slot: tid.slot }))
 }
 
-/// The table whose `ctid` a view shows under that name.
+/// Returns the table whose `ctid` a view exposes as its own `ctid` column.
 fn table_of_view(env: &StatementEnv<'_>, view: &Relation) -> PgResult<Oid> {
     let at = view.desc.attrs.iter().position(|column| &*column.name == "ctid");
     let at = at.ok_or_else(|| refusal("currtid cannot handle views with no CTID"))?;

@@ -1,7 +1,7 @@
-//! What the server is and has, apart from its data: addresses, its log, snapshots as values.
+//! Functions that describe the server itself: addresses, its log file, and snapshots as values.
 //!
-//! What PostgreSQL lists of parts that Redoubt does not have (shared memory segments, memory contexts, SLRU caches, WAL
-//! files, relations' files, temporary files with names) is empty: there are none.
+//! PostgreSQL's listings of things that Redoubt does not have (shared memory segments, memory contexts, SLRU caches,
+//! WAL files, relation files, named temporary files) are empty.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use crate::log::files::{self, Format};
@@ -53,7 +53,7 @@ pub(super) const SETS: SetFamily = session_sets! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-/// An address of one host as `inet`.
+/// Converts a host address to an `inet` value.
 pub(super) fn host(address: IpAddr) -> Datum {
     let mut bytes = [0; 16];
     let (is_v6, bits) = match address.to_canonical() {
@@ -69,7 +69,8 @@ pub(super) fn host(address: IpAddr) -> Datum {
     Datum::Inet(Inet { is_v6, bits, address: bytes })
 }
 
-/// Over the Unix-domain socket there is none, and neither is there of the other three.
+/// Returns the client's address. Like the other three address and port functions, it returns NULL for a Unix-domain
+/// socket.
 fn client_address(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(env.facts.client_address.map_or(Datum::Null, |(address, _)| host(address)))
 }
@@ -86,19 +87,21 @@ fn server_port(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(env.facts.server_address.map_or(Datum::Null, |(_, port)| Datum::Int4(port.into())))
 }
 
-/// The statement's snapshot; `txid_current_snapshot` is the same function.
+/// Returns the statement's snapshot. It also implements `txid_current_snapshot`.
 fn current_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     let snapshot = &env.scope.snapshot;
     let own = env.tx.txn().top_xid();
     let others = snapshot.in_progress().into_iter().filter(|xid| Some(*xid) != own);
     let in_progress: Vec<u64> = others.map(|xid| xid.get()).collect();
-    // What its own lower bound is depends on when old transactions are forgotten; PostgreSQL's is the first that runs.
+    // The snapshot's own xmin depends on when old transactions are cleaned up. Report the oldest running XID, as
+    // PostgreSQL does.
     let xmax = snapshot.xmax().get();
     let xmin = in_progress.iter().copied().chain(own.map(|xid| xid.get())).fold(xmax, u64::min);
     Ok(Datum::text(SnapshotValue { xmin, xmax, in_progress }.to_text()))
 }
 
-/// Several may lock a row without a multixact, so that none was ever made and the next is the first.
+/// `mxid_age`. Redoubt shares row locks without multixacts, so none is ever created and the next multixact ID is
+/// always 1.
 fn multixact_age(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Int4(match args[0].as_oid()? {
         0 => i32::MAX,
@@ -106,7 +109,8 @@ fn multixact_age(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
     }))
 }
 
-/// The log goes to standard error; what becomes of it there the server does not know.
+/// `pg_current_logfile`: returns the current log file of the requested format, or NULL if the server only logs to
+/// standard error.
 fn log_file(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let name = args.first().filter(|name| !name.is_null()).map(Datum::as_str).transpose()?;
     let is_meant = |format: &Format| name.is_none_or(|name| name == format.name());
@@ -143,7 +147,7 @@ fn database_version(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<
         .map_or(Datum::Null, Datum::Text))
 }
 
-/// What is known of how this program was built and where it lies.
+/// `pg_config`: returns the directory and the version of this program.
 fn configuration(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&[("name", types::TEXT), ("setting", types::TEXT)]);
     let program = std::env::current_exe().ok();
@@ -199,7 +203,7 @@ fn databases_of_tablespace(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
     Ok(Box::new(inside.map(|row| Ok(Datum::Oid(row.oid)))))
 }
 
-/// How `version()` begins.
+/// Returns the first part of the `version()` string.
 pub(super) fn product() -> String {
     let release = redoubt_version::PostgresVersion::current().release();
     format!("PostgreSQL {release} (Redoubt {})", env!("CARGO_PKG_VERSION"))

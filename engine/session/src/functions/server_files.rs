@@ -1,4 +1,5 @@
-//! Reading the files of the instance's machine: `pg_read_file`, `pg_stat_file`, `pg_ls_dir` and their kin.
+//! Functions that read files on the instance's machine: `pg_read_file`, `pg_stat_file`, `pg_ls_dir` and related
+//! functions.
 
 use super::{Family, SetFamily, all_rows, record, session_functions, session_sets};
 use redoubt_commands::copy::file_error;
@@ -46,7 +47,7 @@ fn log_directory(env: &Env<'_>) -> PathBuf {
     data_directory(env).join(&*env.tx.settings.text(Parameter::LogDirectory))
 }
 
-/// Without `pg_read_server_files`, a path must stay in the data or the log directory.
+/// Resolves a path. Without `pg_read_server_files`, it must be inside the data directory or the log directory.
 fn permitted_path(env: &Env<'_>, name: &str) -> PgResult<PathBuf> {
     let (given, data) = (Path::new(name), data_directory(env));
     let path = data.join(given);
@@ -107,7 +108,7 @@ fn read_text(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResu
     Encoding::UTF8.decode(&bytes).map(Datum::text)
 }
 
-/// `pg_read_file_old`, on which everybody has EXECUTE.
+/// `pg_read_file_old`. It checks for a superuser itself, because every role has EXECUTE on it.
 fn read_text_as_superuser(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if !env.facts.superuser() {
         return Err(PgError::new(
@@ -154,7 +155,7 @@ fn list(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     Ok(all_rows(names.into_iter().flatten().map(Datum::text).collect()))
 }
 
-/// Of the files of `logging_collector`, only this instance's are listed.
+/// `pg_ls_logdir`. Only this instance's `logging_collector` files are listed.
 fn list_logs(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let directory = log_directory(env);
     let names = unless_missing(names_in(&directory), Some(&Datum::Bool(true)), "open the log directory")?;

@@ -1,4 +1,4 @@
-//! Sizes on storage and how they are written: `pg_relation_size` and its kin, `pg_size_pretty`.
+//! Functions that report and format storage sizes: `pg_relation_size` and related functions, and `pg_size_pretty`.
 
 use super::{Family, session_functions};
 use redoubt_catalog::acl::{AclObject, Privileges};
@@ -32,10 +32,10 @@ pub(super) const BUILTINS: Family = session_functions! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-/// Bytes of a page, which is also the unit that storage grows by.
+/// The page size, which is also the unit in which storage grows.
 const PAGE_BYTES: i64 = 8192;
 
-/// Pages of a relation's main fork; a view has none.
+/// Returns the number of pages in a relation's main fork. A view has none.
 fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     if relation.kind == 't' {
         return env
@@ -55,7 +55,7 @@ fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     Ok(i64::from(env.scope.blocks_of(relation)?))
 }
 
-/// With the long values.
+/// Returns the number of pages of a relation, including its TOASTed values.
 fn pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     let long = if matches!(relation.kind, 'r' | 'm') { env.scope.overflow_blocks_of(relation)? } else { 0 };
     Ok(main_pages(env, relation)? + i64::from(long))
@@ -70,7 +70,7 @@ fn relation_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
     let Some(relation) = relation(env, args)? else { return Ok(Datum::Null) };
     match fork {
         "main" => Ok(Datum::Int8(main_pages(env, &relation)? * PAGE_BYTES)),
-        // Free space and visibility are kept in the main fork's own pages; nothing is unlogged.
+        // Free space and visibility are stored in the main fork's own pages, and no relation is unlogged.
         "fsm" | "vm" | "init" => Ok(Datum::Int8(0)),
         _ => Err(PgError::new(code::INVALID_PARAMETER_VALUE, "invalid fork name")
             .hint("Valid fork names are \"main\", \"fsm\", \"vm\", and \"init\".")),
@@ -127,7 +127,7 @@ fn database_size_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRe
     }
 }
 
-/// The relations of a database that are its own.
+/// Returns the total size of a database's relations, excluding shared catalogs.
 fn database_size(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
     const READ_ALL_STATS: Oid = 3375;
     if oid != env.facts.database
@@ -177,12 +177,12 @@ fn tablespace_size_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
     }
 }
 
-/// The size is told as far as it is the current database's.
+/// Returns the size of a tablespace, counting only the current database's relations.
 fn tablespace_size(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
     sum_sizes(env, in_tablespace(env, oid)?).map(Datum::Int8)
 }
 
-/// Tablespaces are names only: all is in one volume.
+/// Returns an empty location. Tablespaces are only names, since all data is in one volume.
 fn tablespace_location(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     if oid != 0 && env.catalog.tablespace_by_oid(oid)?.is_none() {
@@ -206,7 +206,7 @@ fn filenode_relation(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     Ok(found.map_or(Datum::Null, |class| Datum::Oid(class.oid)))
 }
 
-/// Relations whose `relfilenode` is 0 are found by their OIDs.
+/// Returns a relation's filenode, which is its OID if `relfilenode` is 0.
 fn filenode_of(class: &PgClass) -> Option<Oid> {
     (has_storage(class.relkind) || class.relkind == 't').then_some(if class.relfilenode == 0 {
         class.oid
@@ -221,21 +221,21 @@ fn in_tablespace(env: &Env<'_>, tablespace: Oid) -> PgResult<impl Fn(&PgClass) -
     Ok(move |class: &PgClass| class.reltablespace == tablespace || is_default && class.reltablespace == 0)
 }
 
-/// The units of `pg_size_pretty`, and beyond which number of the unit before the next one is used.
+/// The units of `pg_size_pretty`, each with the base-2 logarithm of its size in bytes.
 const UNITS: [(&str, u32); 6] = [("bytes", 0), ("kB", 10), ("MB", 20), ("GB", 30), ("TB", 40), ("PB", 50)];
-/// A number below this (20 kB less one half) stays in its unit.
+/// A number below this limit is shown in its current unit rather than the next larger one.
 const PRETTY_LIMIT: i128 = 10 * 1024;
 
 fn size_pretty(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text(pretty(i128::from(args[0].as_int8()?))))
 }
 
-/// Rounds half away from zero, one unit after another, as dbsize.c does.
+/// Formats a size with a unit. It rounds half away from zero, one unit at a time, as dbsize.c does.
 fn pretty(size: i128) -> String {
     if size.abs() < PRETTY_LIMIT {
         return format!("{size} bytes");
     }
-    // From here on numbers are twice the size in the unit, so that halves are exact.
+    // From here on, `size` is twice the size in the current unit, so that halves are exact.
     let mut size = size / (1 << 9);
     for (at, (unit, _)) in UNITS.iter().enumerate().skip(1) {
         if at == UNITS.len() - 1 || size.abs() < 2 * PRETTY_LIMIT - 1 {
@@ -252,7 +252,7 @@ fn size_pretty_numeric(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
     let text = size.to_string();
     let whole = text.split('.').next().unwrap_or_default();
     match whole.parse::<i128>() {
-        // Below the first limit the fraction is shown as it is.
+        // Below the limit for bytes, the fraction is shown unchanged.
         Ok(number) if number.abs() < PRETTY_LIMIT => Ok(Datum::text(format!("{text} bytes"))),
         Ok(number) => Ok(Datum::text(pretty(number))),
         Err(_) => Err(PgError::unsupported("pg_size_pretty of so large a number")),
@@ -286,7 +286,7 @@ fn size_bytes(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<
     to_int8(context, &[bytes])
 }
 
-/// How many bytes at the start are a number: digits, a point, an exponent.
+/// Returns the length in bytes of the number at the start of `text`: digits, a decimal point and an exponent.
 fn number_length(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     let digits = |from: usize| bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();

@@ -1,4 +1,4 @@
-//! `sslinfo`.
+//! The functions of the `sslinfo` extension.
 
 use super::activity::serial_number;
 use super::objects::results;
@@ -11,7 +11,8 @@ use redoubt_statement::facts::EncryptionFacts;
 const SUBJECT: usize = 0;
 const ISSUER: usize = 1;
 
-/// The names of a field. The first is its label in a distinguished name, which for rare ones is the OID in hexadecimal.
+/// The accepted names of each X.509 field. The first is its label in a distinguished name, which for rare fields is the
+/// OID in hexadecimal.
 const FIELDS: &[&[&str]] = &[
     &["C", "countryName"],
     &["CN", "commonName"],

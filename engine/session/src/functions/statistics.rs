@@ -1,5 +1,5 @@
-//! The cumulative statistics system's functions. What cannot happen here (checkpoints, writes of pages) is 0; what is not
-//! counted is NULL.
+//! The functions of the cumulative statistics system. Counters of events that cannot occur in Redoubt (checkpoints,
+//! page writes) are 0, and values that are not tracked are NULL.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use crate::instance::statistics::{Total, Totals};
@@ -143,7 +143,7 @@ pub(super) fn time(at_us: Option<i64>) -> Datum {
     at_us.map_or(Datum::Null, Datum::TimestampTz)
 }
 
-/// How a table has changed.
+/// Returns the modification counters of a table.
 fn counted(env: &Env<'_>, args: &[Datum]) -> PgResult<Counted> {
     let table = env.catalog.relation_by_oid(args[0].as_oid()?)?;
     Ok(table.map(|table| env.facts.shared.counters.of((table.database, table.oid))).unwrap_or_default())
@@ -161,7 +161,7 @@ fn called(env: &Env<'_>, args: &[Datum], field: impl FnOnce(&Calls) -> Datum) ->
         .map_or(Datum::Null, field))
 }
 
-/// The calls of this transaction.
+/// Returns a statistic of a function's calls in the current transaction.
 fn called_here(env: &Env<'_>, args: &[Datum], field: impl FnOnce(&Calls) -> Datum) -> PgResult<Datum> {
     Ok(env.tx.state.ledger.borrow().called.get(&args[0].as_oid()?).map_or(Datum::Null, field))
 }
@@ -185,7 +185,8 @@ fn scanned(env: &Env<'_>, args: &[Datum]) -> PgResult<redoubt_exec::Scanned> {
     Ok(relation.map(|relation| env.tx.state.ledger.borrow().scans.of(relation.node)).unwrap_or_default())
 }
 
-/// Storage that nobody has opened has not been read.
+/// Calls `look` with a relation's read counters. Returns `None` if its storage has never been opened, and therefore
+/// never read.
 fn with_reads<T>(env: &Env<'_>, relation: Oid, look: impl FnOnce(&Reads) -> T) -> PgResult<Option<T>> {
     let key = match env.catalog.relation_by_oid(relation)? {
         Some(toast) if toast.kind == 't' => {
@@ -227,7 +228,8 @@ fn reset_time(env: &Env<'_>, of: fn(&Totals) -> Total) -> Datum {
     time(super::io_statistics::since_start(env, total).reset_us)
 }
 
-/// A relation or a database has counters as long as it exists, a function from its first tracked call.
+/// `pg_stat_have_stats`. A relation or database has statistics as long as it exists, and a function from its first
+/// tracked call.
 fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (kind, database) = (args[0].as_str()?, args[1].as_oid()?);
     let object = match &args[2] {
@@ -260,7 +262,7 @@ fn reset_relation(env: &Env<'_>, database: Oid, relation: Oid) -> PgResult<()> {
     with_reads(env, relation, |reads| reads.copy_from(&Reads::default())).map(drop)
 }
 
-/// This also counts as a reset in the row of its database, which is 0 for a shared catalog.
+/// Resets a relation's counters, and updates the reset time of its database, which is 0 for a shared catalog.
 fn reset_one_relation(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let database = env.catalog.relation_by_oid(oid)?.map_or(env.facts.database, |table| table.database);
@@ -290,7 +292,7 @@ fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
             format!("unrecognized reset target: \"{other}\""),
         ));
     }
-    // The archiver's numbers are also those of `/metrics`, and stay.
+    // The archiver's counters are not reset, because `/metrics` also reports them.
     let mut totals = Session::of(env.tx).instance.totals();
     let Totals { wal, buffers, checkpointer, io, .. } = &mut *totals;
     let all = io.iter_mut().map(|total| ("io", total)).chain([
@@ -314,7 +316,7 @@ fn null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Null)
 }
 
-/// Counters are always current, and there are none of SLRU caches.
+/// Does nothing: the counters are always current, and there are no SLRU counters to reset.
 fn nothing(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
 }

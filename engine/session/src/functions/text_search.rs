@@ -1,4 +1,4 @@
-//! Text search functions that need the session: for `default_text_search_config`, or to run a query.
+//! Text search functions that need the session, to read `default_text_search_config` or to run a query.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_catalog::regnames::split_name;
@@ -43,7 +43,8 @@ pub(super) const SETS: SetFamily = session_sets! {
     "ts_token_type_byname": |env, context, args| with_parser("ts_token_type_byname", env, context, args);
 };
 
-/// A user's parser is made of the default one's functions, so that one stands in for it.
+/// Calls a parser function. A user-defined parser consists of the default parser's functions, so the default parser is
+/// substituted for it.
 fn with_parser(
     function: &str,
     env: &StatementEnv<'_>,
@@ -68,7 +69,7 @@ fn with_parser(
 }
 
 fn current(env: &StatementEnv<'_>) -> PgResult<Datum> {
-    // `set_config` earlier in the same statement counts already.
+    // Read the setting now, so that a `set_config` earlier in the same statement takes effect.
     let name = env.tx.settings.text(Parameter::DefaultTextSearchConfig).to_string();
     let found = env.reg_lookup(RegKind::Config, &name)?;
     let found = found.ok_or_else(|| {
@@ -78,7 +79,7 @@ fn current(env: &StatementEnv<'_>) -> PgResult<Datum> {
     Ok(Datum::Oid(found))
 }
 
-/// Calls the function that takes a configuration before the text.
+/// Calls a function with the default text search configuration prepended to its arguments.
 fn with_current(
     function: &str,
     env: &StatementEnv<'_>,
@@ -125,7 +126,8 @@ fn rewrite_by_query(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[D
     Ok(Datum::TsQuery(rewrite_by_rules(context, query, rules)?.into()))
 }
 
-/// `ts_stat`: for each lexeme, in how many documents it stands and how often, perhaps with certain weights only.
+/// `ts_stat`: for each lexeme, counts the documents that contain it and its occurrences, optionally only those with
+/// certain weights.
 fn statistics(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let letters = args.get(1).map_or(Ok(""), Datum::as_str)?.to_ascii_uppercase();
     let wanted = ['D', 'C', 'B', 'A'].map(|letter| letters.contains(letter));

@@ -1,4 +1,5 @@
-//! Functions that tell about types and the catalogs' shape, and those of the suite's library `regress`.
+//! Functions that describe types and the structure of the catalogs, and the functions of the regression suite's
+//! `regress` library.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_access::compression::{pglz_compress, pglz_decompress};
@@ -16,7 +17,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "get_columns_length": columns_length;
     "overpaid": overpaid;
     "set_ttdummy": |env, _, args| Ok(Datum::Int4((!crate::session::Session::of(env.tx).caller().routines.history_off.replace(args[0].as_int4()? == 0)).into()));
-    // It declares that the class has no options.
+    // This function declares that the operator class has no options.
     "test_opclass_options_func": |_, _, _| Ok(Datum::Null);
     "reverse_name": |_, _, args| Ok(Datum::text(args[0].as_str()?.chars().rev().collect::<String>()));
 };
@@ -25,7 +26,8 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_get_catalog_foreign_keys": catalog_foreign_keys;
 };
 
-/// The length of a type that has a fixed one, else the bytes of the value in a row here.
+/// `pg_column_size`: returns the length of a fixed-length type, or otherwise the size of the value as Redoubt stores it
+/// in a row.
 fn column_size(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let len = env.catalog.type_info_must(context.arg_type(0)?)?.len;
     if len > 0 {
@@ -40,7 +42,7 @@ fn binary_coercible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum])
     env.catalog.is_binary_coercible(args[0].as_oid()?, args[1].as_oid()?).map(Datum::Bool)
 }
 
-/// The bytes of columns of these types, each aligned as `pg_type` says.
+/// Returns the total length in bytes of columns of these types, each aligned as specified in `pg_type`.
 fn columns_length(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Datum::Array(array) = &args[0] else { return Err(args[0].mismatch("array")) };
     let mut bytes = 0_usize;
@@ -65,7 +67,7 @@ fn overpaid(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRe
     }
 }
 
-/// The references between catalogs, which are those of PostgreSQL 15.
+/// Lists the foreign key relationships between the catalogs, as in PostgreSQL 15.
 fn catalog_foreign_keys(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&[
         ("fktable", types::REGCLASS),
@@ -86,7 +88,8 @@ fn catalog_foreign_keys(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) 
     Ok(all_rows(lines.map(|line| row(&desc, line.split('\t').enumerate().map(value).collect())).collect()))
 }
 
-/// The analyzer adds where the value is stored, if it is a table's column.
+/// `pg_column_compression`. If the argument is a table column, the analyzer passes its table, TID and column name as
+/// extra arguments.
 fn column_compression(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let [_, Datum::Oid(table), Datum::Tid(row), Datum::Text(column)] = args else { return Ok(Datum::Null) };
     let Some(at) = env.scope.relation(*table)?.desc.position(column) else { return Ok(Datum::Null) };

@@ -1,4 +1,4 @@
-//! Functions that take a type as an argument: `pg_input_is_valid` and its kin.
+//! Functions that take a type as an argument: `pg_input_is_valid` and related functions.
 
 use super::{Family, columns, row, session_functions, text_or_null};
 use redoubt_catalog::type_names::parse_type_name;
@@ -13,7 +13,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "to_regtypemod": type_modifier;
 };
 
-/// Why the first argument is no value of the type that the second names.
+/// Returns the error, if any, from parsing the first argument as the type named by the second.
 fn input_error(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Option<PgError>> {
     let name = args[1].as_str()?;
     let (type_oid, typmod) = parse_type_name(&env.catalog, name, env.path)?

@@ -1,4 +1,4 @@
-//! Names of objects: `format_type`, `pg_get_userbyid`, and the `pg_*_is_visible` family.
+//! Functions for object names: `format_type`, `pg_get_userbyid`, and the `pg_*_is_visible` family.
 
 use super::{Family, session_functions};
 use redoubt_catalog::rows::{
@@ -85,13 +85,13 @@ fn operator_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datu
     answer(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
 }
 
-/// The object found first along a path, of several with one name in different schemas.
+/// Of several objects with the same name in different schemas, returns the one that comes first in the search path.
 fn first_in_path(path: &[Oid], namesakes: Vec<(Oid, Oid)>) -> Option<Oid> {
     path.iter()
         .find_map(|schema| namesakes.iter().find(|(namespace, _)| namespace == schema).map(|(_, oid)| *oid))
 }
 
-/// Visibility of the kinds of object that few look up by name: their catalogs are read.
+/// Defines visibility functions that scan the whole catalog, for kinds of object that are rarely looked up by name.
 macro_rules! visible_by_scan {
     ($($function:ident: $row:ty, $schema:ident, $name:ident $(, $method:ident)?;)*) => {$(
         fn $function(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -117,7 +117,7 @@ visible_by_scan! {
     ts_config_is_visible: PgTsConfig, cfgnamespace, cfgname;
 }
 
-/// The session's own temporary schema, 0 while it has none.
+/// Returns the OID of the session's temporary schema, or 0 if it has none.
 fn my_temp_schema(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Oid(own_temp_schema(env)?.unwrap_or(0)))
 }

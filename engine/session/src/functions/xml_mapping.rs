@@ -1,4 +1,5 @@
-//! `table_to_xml` and its kin: queries, cursors, tables, schemas and databases as XML. All is read with the caller's rights.
+//! `table_to_xml` and related functions, which map queries, cursors, tables, schemas and databases to XML. All data is
+//! read with the caller's privileges.
 
 mod schema;
 
@@ -30,7 +31,8 @@ pub(super) const BUILTINS: Family = session_functions! {
     "database_to_xml_and_xmlschema": |env, context, args| map(env, context, args, database, Parts::Both);
 };
 
-/// Escaping a namespace takes up to so many times its size. So does writing the escaped one into the tags.
+/// The most memory needed to escape a namespace, as a multiple of its size. The same factor applies to writing the
+/// escaped namespace into the tags.
 const NAMESPACE_COPIES: usize = 12;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -49,9 +51,9 @@ struct Mapping<'a> {
     namespace: String,
 }
 
-/// What is mapped.
+/// The query, cursor, table, schema or database that is mapped to XML.
 struct Object {
-    /// The XML names of its database, its schema and itself, as far as it has them.
+    /// The XML names of the object's database, its schema and the object itself, where these apply.
     path: Vec<String>,
     columns: Vec<(String, Oid)>,
     content: Content,
@@ -88,7 +90,8 @@ fn map(
     out.into_datum()
 }
 
-/// Periods join the parts of a type's name.
+/// Escapes an identifier for use in an XML type name. Periods are escaped too, because they separate the parts of the
+/// name.
 fn name_part(identifier: &str) -> String {
     name_of(identifier, true).replace('.', "_x002E_")
 }
@@ -120,7 +123,7 @@ fn table(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<Object> {
     let missing = || PgError::new(code::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist"));
     let relation = mapping.env.scope.catalog().relation_by_oid(oid)?.ok_or_else(missing)?;
     let text = format!("TABLE {}", io::output_string(&args[0], types::REGCLASS, mapping.env)?);
-    // A query's description has no domains.
+    // Take the column types from the table, because a query's description replaces domains with their base types.
     let columns = relation
         .desc
         .attrs

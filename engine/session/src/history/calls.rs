@@ -1,7 +1,8 @@
-//! Calls, time and rows of statements, counted while the history is observed.
+//! Counts the calls, time and rows of statements while the history has an observer.
 //!
-//! Each session counts for itself, and the sampler adds it up. A session recognizes a statement by its plan or by its
-//! shape, so it lexes each only once for this. The text is the one that samples see, so both agree on what a statement is.
+//! Each session keeps its own counts, and the sampler sums them. A session recognizes a statement by its plan or by its
+//! shape, so it lexes each statement only once for this purpose. It uses the same text as the samples, so both group
+//! statements identically.
 
 use super::latencies::SessionLatencies;
 use super::observing::{Observation, ObservedPlan};
@@ -17,19 +18,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A session that knows more statements forgets them all.
+/// A session clears its cache of statements when it reaches this size.
 const MAX_PER_SESSION: usize = 256;
-/// Further new statements between two samples count as [`Statement::default`].
+/// The maximum number of new statements between two samples. Further ones are counted under [`StatementKey::default`].
 const MAX_NEW: usize = 2000;
-/// So many new statements between two samples leave their plans unasked.
+/// The maximum number of new statements between two samples whose plans are captured without a request.
 const MAX_NEW_PLANS: usize = 16;
 
-/// An instance's counters. The sampler drops those that no session remembers.
+/// An instance's per-statement counters. The sampler drops those that no session refers to.
 #[derive(Default)]
 pub(crate) struct Calls {
     pub(super) is_on: AtomicBool,
     table: Mutex<Table>,
-    /// Since the last sample.
+    /// The number of failed statements since the last sample.
     errors: AtomicU64,
     deadlocks: AtomicU64,
 }
@@ -40,24 +41,25 @@ struct Table {
     new: usize,
 }
 
-/// Calls, their time in microseconds, rows, waits for a write quorum, and their time.
+/// The number of calls, their time in microseconds, the number of rows, the number of waits for a write quorum, and the
+/// time of those waits.
 type Counts<T> = [T; 5];
 
-/// What sessions have published since the last sample.
+/// The counts that sessions have published for one statement since the last sample.
 #[derive(Default)]
 struct Counters {
     text: Arc<str>,
     counts: Counts<AtomicU64>,
-    /// The next call is to leave its plan.
+    /// Whether the next call must store its plan in `plan`.
     wants_plan: AtomicBool,
     plan: Mutex<Option<Arc<Plan>>>,
 }
 
-/// The statements that one session has run.
+/// One session's counts for the statements that it has run.
 #[derive(Default)]
 pub(crate) struct SessionCalls {
     known: Vec<Known>,
-    /// By address.
+    /// Indexes into `statements`, keyed by the address of the plan.
     by_plan: FxHashMap<usize, usize>,
     by_shape: FxHashMap<u64, usize>,
     last: usize,
@@ -68,7 +70,7 @@ pub(crate) struct SessionCalls {
 struct Known {
     shared: Arc<Counters>,
     unpublished: Counts<u64>,
-    /// Its last one. The reference keeps the address from being used again.
+    /// The statement's last plan. The weak reference prevents the address from being reused.
     plan: Weak<Plan>,
 }
 
@@ -84,7 +86,7 @@ impl Calls {
         }
     }
 
-    /// Moves what was counted into an observation.
+    /// Moves the accumulated counts into an observation.
     pub(super) fn drain(&self, into: &mut Observation) {
         (into.errors, into.deadlocks) = (self.errors.swap(0, Relaxed), self.deadlocks.swap(0, Relaxed));
         let mut table = self.table.lock();
@@ -104,7 +106,7 @@ impl Calls {
         });
     }
 
-    /// Also says whether the counters are the statement's own.
+    /// Returns the counters for the running statement, and whether they are its own rather than the overflow counters.
     fn counters_of(&self, running: &Activity) -> (Arc<Counters>, bool) {
         let (id, text) = redact::statement(running.statement());
         let statement = Statement { database: running.database, user: running.user, id };
@@ -122,7 +124,7 @@ impl Calls {
 }
 
 impl SessionCalls {
-    /// The last statement's answer was held for so long, until a write quorum had the commit.
+    /// Records how long the last statement's response was delayed until a write quorum had its commit.
     pub(crate) fn count_commit_wait(&mut self, wait: Duration) {
         let wait_us = wait.as_micros() as u64;
         self.count_for_last([0, 0, 0, 1, wait_us]);
@@ -181,7 +183,7 @@ impl SessionCalls {
 }
 
 impl Session {
-    /// Counts the running statement, or one fetch of it.
+    /// Counts a call of the running statement, or one fetch from it.
     pub(crate) fn count_call(&self, rows: u64, is_complete: bool) {
         let running = self.registration.activity.lock();
         if running.is_observer {
@@ -198,7 +200,7 @@ impl Session {
         known.latencies.count(time_us);
     }
 
-    /// Counts an error that the client is told of.
+    /// Counts an error that is sent to the client.
     #[cold]
     pub(crate) fn count_error(&self, error: &PgError) {
         let calls = &self.instance.calls;

@@ -1,10 +1,11 @@
-//! A histogram of the times of statements, with four buckets for each power of two.
+//! A histogram of statement latencies, with four buckets per power of two.
 
-/// Counts by bucket. It is only as long as its last used bucket needs.
+/// The count of each bucket. The vector ends at the last bucket in use.
 #[derive(Default)]
 pub struct Latencies(Vec<u64>);
 
-/// One session's. A statement's time includes the wait for its commit, so the last statement is held back.
+/// One session's latency histogram. A statement's latency includes the wait for its commit, so the last statement is
+/// not counted until that wait is over.
 #[derive(Default)]
 pub(crate) struct SessionLatencies {
     counted: Latencies,
@@ -12,7 +13,8 @@ pub(crate) struct SessionLatencies {
 }
 
 impl Latencies {
-    /// Each used bucket's middle in microseconds, and its count. A time is within an eighth of that middle.
+    /// Returns the midpoint in microseconds and the count of each non-empty bucket. A latency differs from its bucket's
+    /// midpoint by at most an eighth.
     pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
         (0_u64..).zip(&self.0).filter(|(_, count)| **count > 0).map(|(bucket, count)| {
             let shift = (bucket / 4).saturating_sub(1);
@@ -56,7 +58,8 @@ impl SessionLatencies {
         }
     }
 
-    /// Moves the counts to the instance's. The last statement stays while it waits for its commit.
+    /// Moves the counts into the instance's histogram. The last statement is left out while it is waiting for its
+    /// commit.
     pub(crate) fn publish(&mut self, into: &mut Latencies, waits_for_commit: impl FnOnce() -> bool) {
         if let Some(last_us) = self.last_us.filter(|_| !waits_for_commit()) {
             self.last_us = None;

@@ -1,4 +1,4 @@
-//! What the sampler hands on each second, for the console's history. No text here has constants.
+//! The data that the sampler passes to the console's history each second. Constants are redacted from all texts.
 
 use super::{Latencies, Statement, plan_lines, redact};
 use crate::activity::Activity;
@@ -13,60 +13,60 @@ use std::hash::BuildHasher;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Runs on the sampler's thread, and must not wait.
+/// A callback that receives each observation. It runs on the sampler's thread and must not block.
 pub type Observer = Box<dyn FnMut(&Instance, Observation) + Send>;
 
-/// One sample, and what was counted since the one before.
+/// One sample of the active sessions, and the counts accumulated since the previous sample.
 #[derive(Default)]
 pub struct Observation {
     /// The active sessions.
     pub sessions: Vec<ObservedSession>,
-    /// Their statements, and those that have ended.
+    /// The statements of the active sessions, and those that have finished since the previous sample.
     pub statements: FxHashMap<Statement, ObservedStatement>,
-    /// Transactions committed.
+    /// The number of transactions committed.
     pub commits: u64,
-    /// Answers that waited for a write quorum.
+    /// The number of responses that waited for a write quorum.
     pub commit_waits: u64,
-    /// How long they waited.
+    /// The total time of the waits for a write quorum.
     pub commit_wait_us: u64,
-    /// The times of the statements that have succeeded.
+    /// The latencies of successful statements.
     pub latencies: Latencies,
-    /// Statements that have failed.
+    /// The number of failed statements.
     pub errors: u64,
-    /// Those of them that were ended by a deadlock.
+    /// The number of statements that failed because of a deadlock.
     pub deadlocks: u64,
-    /// Clients' sessions, also idle ones.
+    /// The number of client sessions, including idle ones.
     pub connections: u64,
 }
 
 /// An active session.
 pub struct ObservedSession {
-    /// What it runs.
+    /// The statement that the session is running.
     pub statement: Statement,
     /// `wait_event_type` and `wait_event`.
     pub wait: Option<(&'static str, &'static str)>,
     /// `application_name`.
     pub application: String,
-    /// None for a Unix-domain socket or a worker.
+    /// The client's address, or `None` for a Unix-domain socket or a worker.
     pub client: Option<IpAddr>,
 }
 
-/// A statement between two samples.
+/// A statement's statistics for the interval between two samples.
 #[derive(Default)]
 pub struct ObservedStatement {
-    /// Its text.
+    /// The statement's text, with constants redacted.
     pub text: Arc<str>,
-    /// How often it has succeeded.
+    /// The number of successful calls.
     pub calls: u64,
-    /// Their time, with planning and the wait for a write quorum.
+    /// The total time of the calls, including planning and the wait for a write quorum.
     pub time_us: u64,
     /// Rows returned or changed.
     pub rows: u64,
-    /// If it was sampled, is new, or [`Instance::ask_for_plan`] has asked.
+    /// The statement's plan, if the statement was sampled, is new, or was requested with [`Instance::request_plan`].
     pub plan: Option<ObservedPlan>,
 }
 
-/// For [`Instance::print_plan`]. Dropping it takes a stack like a session's.
+/// A captured plan, for [`Instance::print_plan`]. Dropping it needs a stack as large as a session's.
 pub struct ObservedPlan(pub(super) Arc<Plan>);
 
 impl Observation {
@@ -88,15 +88,16 @@ impl Observation {
 }
 
 impl Instance {
-    /// Has the statement's next call leave its plan for an observation.
+    /// Makes the statement's next call capture its plan for an observation.
     pub fn ask_for_plan(&self, statement: &Statement) {
         self.calls.ask_for_plan(statement);
     }
 
-    /// A plan's text, after a hash of it that leaves out the estimates. Nothing if its database is gone.
+    /// Returns a hash of the plan that ignores the estimates, and the plan's text. Returns `None` if its database no
+    /// longer exists.
     ///
     /// # Errors
-    /// Those of reading the catalogs, where an object of the plan may be missing.
+    /// Fails if the catalogs cannot be read, or if an object used by the plan no longer exists.
     pub fn print_plan(
         self: &Arc<Self>,
         of: &Statement,
@@ -104,7 +105,7 @@ impl Instance {
     ) -> PgResult<Option<(u64, String)>> {
         let Some(mut session) = Session::start_worker(self, USER, of.database)? else { return Ok(None) };
         session.begin_work();
-        // The database's default may wait for other transactions, or be refused on a reader.
+        // The database's default isolation level may wait for other transactions, or be rejected on a reader.
         session.tx().start_transaction("read committed")?;
         let lines = StatementScope::current(session.tx()).and_then(|scope| plan_lines(&scope.env(), &plan.0));
         session.commit()?;
@@ -115,7 +116,7 @@ impl Instance {
 }
 
 impl Session {
-    /// Leaves this session out of observations, so that looking at the history does not fill it.
+    /// Excludes this session from observations, so that viewing the history does not add to it.
     pub fn mark_as_observer(&self) {
         self.registration.activity.lock().is_observer = true;
     }

@@ -1,15 +1,15 @@
-//! Statements and plans without their constants.
+//! Removes constants from statements and plans.
 //!
 //! `pg_stat_statements` keeps comments and the constants of utility statements, as PostgreSQL does. The history keeps
-//! neither. What the lexer cannot read, such as a string that was cut, is dropped.
+//! neither. Text that the lexer cannot read, such as a truncated string, is dropped.
 
 use redoubt_extensions::query_id;
 use redoubt_sql::lexer::{byte_range, lex};
 
-/// What follows a node's title in a plan.
+/// The text that starts the estimates after a node's title in a plan.
 const ESTIMATES: &str = "  (cost=";
 
-/// A message's query id, and its text with parameters in place of constants.
+/// Returns the query ID of a query string, and its text with constants replaced by parameters.
 pub(super) fn statement(text: &str) -> (i64, String) {
     let mut tokens = tokens(text);
     while tokens.pop_if(|(_, token)| *token == ";").is_some() {}
@@ -28,7 +28,8 @@ pub(super) fn statement(text: &str) -> (i64, String) {
             before = token;
         }
     }
-    // Otherwise the id would be a hash of the constants, which can be guessed.
+    // Other texts are hashed after redaction. Otherwise the ID would be a hash of the constants, which could be guessed
+    // from it.
     let is_planned = |(_, first): &(_, &str)| {
         is_any(first, &["select", "insert", "update", "delete", "merge", "with", "values", "table", "("])
     };
@@ -36,7 +37,7 @@ pub(super) fn statement(text: &str) -> (i64, String) {
     (query_id(if is_plain { text } else { &redacted }).unwrap_or(0), redacted)
 }
 
-/// A line of EXPLAIN with `?` in place of constants.
+/// Returns a line of EXPLAIN output with constants replaced by `?`.
 pub(super) fn plan_line(line: &str) -> String {
     let (body, estimates) = split_estimates(line);
     let (mut redacted, mut before) = (String::new(), "");
@@ -49,12 +50,12 @@ pub(super) fn plan_line(line: &str) -> String {
     redacted + estimates
 }
 
-/// A line of EXPLAIN, and the planner's estimates at its end.
+/// Splits a line of EXPLAIN output into its body and the trailing planner estimates.
 pub(super) fn split_estimates(line: &str) -> (&str, &str) {
     line.split_at(line.rfind(ESTIMATES).filter(|at| !line[*at..].contains(['\'', '"'])).unwrap_or(line.len()))
 }
 
-/// Each token after the white space before it. A comment becomes a blank.
+/// Returns each token together with the white space that precedes it. A comment is replaced by a space.
 fn tokens(text: &str) -> Vec<(&str, &str)> {
     let mut end = 0;
     let ranges = lex(text).tokens.into_iter().map(|token| byte_range(token.span));
@@ -75,7 +76,7 @@ fn is_constant(before: &str, token: &str) -> bool {
         || (is_any(token, &["true", "false", "null"]) && !is_any(before, &["is", "not", ".", "as", "set"]))
 }
 
-/// Finds the values that are written as names: that of a setting, and a password in the wrong quotes.
+/// Detects values that are written as identifiers: the value of a setting, and a password in the wrong kind of quotes.
 struct BareValues {
     may_set: bool,
     is_about_role: bool,
@@ -94,7 +95,7 @@ impl BareValues {
         }
     }
 
-    /// Takes each token in turn.
+    /// Whether `token` is such a value. Must be called for every token, in order.
     fn is_value(&mut self, before: &str, token: &str) -> bool {
         self.in_setting = self.may_set && (self.in_setting || is_any(before, &["set"])) && token != "(";
         let begins = self.in_setting && is_any(before, &["=", "to"]);

@@ -1,12 +1,13 @@
-//! Recognizes a text that has come before with other literals, in one pass and without allocating.
+//! Hashes a statement's text without its literals, in one pass and without allocating, to recognize repeated
+//! statements.
 
 use std::hash::Hasher;
 
-/// Texts with one hash have one query id. Numbers, plain strings and block comments are left out, up to the first
-/// thing that only the lexer can read.
+/// Hashes a text such that texts with the same hash have the same query ID. Numbers, plain strings and block comments
+/// are ignored, up to the first construct that needs the real lexer.
 pub(super) fn hash(text: &str, mut hasher: impl Hasher) -> u64 {
     let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
-    // Numbers after ORDER BY and GROUP BY name columns.
+    // Numbers after ORDER BY and GROUP BY are column positions, so they are hashed.
     let (bytes, mut hashed, mut at, mut in_positions) = (text.as_bytes(), 0, 0, false);
     while at < bytes.len() {
         let rest = &bytes[at..];
@@ -38,7 +39,7 @@ pub(super) fn hash(text: &str, mut hasher: impl Hasher) -> u64 {
         };
         if is_left_out {
             hasher.write(&bytes[hashed..at]);
-            // Its kind, and whether it is a string that was cut.
+            // Hash only the token's kind, and whether it is a truncated string.
             hasher.write(&[0, rest[0].min(b'0'), u8::from(length > 1 && rest[length - 1] == b'\'')]);
             hashed = at + length;
         }

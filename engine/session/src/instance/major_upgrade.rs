@@ -1,4 +1,4 @@
-//! The transaction of a major upgrade: one session that visits every database.
+//! Runs a major version upgrade as one transaction, in a session that visits every database.
 
 use super::{Durability, Instance};
 use crate::login;
@@ -17,24 +17,24 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 impl Instance {
-    /// An instance that serves no clients.
+    /// Creates an instance that serves no clients.
     pub fn offline(engine: &Arc<Engine>) -> Arc<Self> {
         Self::new(engine.clone(), Catalog::new(), Settings::default(), Box::new(Blocking(engine.clone())))
     }
 
-    /// Reads what every login needs: the roles and the databases.
+    /// Checks that the catalogs that every login needs, the roles and the databases, can be read.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn check_logins(&self) -> PgResult<()> {
         login::databases(self, SCHEMA_OWNER).map(drop)
     }
 
-    /// Moves the catalogs to a later version, unless something is in the way, which is returned. The process must run no
-    /// other session, and the instance is of no use afterwards.
+    /// Upgrades the catalogs to a later PostgreSQL version, or returns the problems that block the upgrade. The process
+    /// must run no other session, and the instance cannot be used afterwards.
     ///
     /// # Errors
-    /// Those of reading and writing pages.
+    /// Fails if a page cannot be read or written.
     pub fn upgrade_catalogs(self: Arc<Self>, to: PostgresVersion) -> PgResult<Vec<String>> {
         let (engine, (user, _)) = (&self.shared.engine, login::databases(&self, SCHEMA_OWNER)?);
         let databases = login::read_shared(&self, |catalog| catalog.scan::<PgDatabase>())?;
@@ -60,7 +60,7 @@ impl Instance {
 }
 
 impl Session {
-    /// Goes on with its transaction in another database, and forgets all that it has looked up.
+    /// Switches to another database within the same transaction, and discards all cached lookups.
     fn move_to(&mut self, database: &PgDatabase) {
         (self.facts.database, self.facts.database_name) = (database.oid, database.datname.clone());
         self.catalog = Catalog::new().session(database.oid);
@@ -68,7 +68,7 @@ impl Session {
     }
 }
 
-/// Waits on the caller's thread.
+/// A [`Durability`] that waits by blocking the calling thread.
 struct Blocking(Arc<Engine>);
 
 impl Durability for Blocking {

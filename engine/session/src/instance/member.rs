@@ -1,4 +1,4 @@
-//! What its cluster does to an instance's sessions.
+//! The operations that the cluster performs on an instance and its sessions.
 
 use super::{Instance, Registration, raise};
 use crate::CancelSecret;
@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Registration {
-    /// The cancel key, and the row of `pg_stat_activity`. The lifeline has this instance's statistics and interrupts.
+    /// Returns the cancel key and the `pg_stat_activity` row. The session handle does not move, because its statistics
+    /// and interrupts belong to this instance.
     pub(crate) fn describe_for_move(&self) -> ((i32, CancelSecret), MovedActivity) {
         let Registration { process_id, secret, activity, lifeline: _, waker: _, instance: _ } = self;
         ((*process_id, *secret), activity.lock().describe_for_move())
@@ -22,28 +23,30 @@ impl Registration {
 }
 
 impl Instance {
-    /// Makes it one of several, before it has sessions. They only read until [`Instance::end_recovery`].
+    /// Makes the instance a cluster member. Must be called before it has sessions. Sessions are read-only until
+    /// [`Instance::end_recovery`].
     pub fn join_cluster(&self, cluster: Arc<dyn Cluster>) {
         self.choose_process_ids(cluster.status().own.run);
         self.cluster.get_or_init(|| cluster);
         self.set_recovery("on");
     }
 
-    /// Sessions keep their process ids when they move, so an instance that may receive some counts from a random place.
+    /// Starts process IDs at a random value. Sessions keep their process IDs when they move, so an instance that may
+    /// receive sessions must avoid collisions.
     pub fn choose_process_ids(&self, random: u64) {
         self.next_process_id.store((random % u64::from(super::PROCESS_IDS)) as u32, Ordering::Relaxed);
     }
 
-    /// The process ids of the sessions that have been told to end.
+    /// Returns the process IDs of the sessions that have been told to terminate.
     pub fn terminated_sessions(&self) -> Vec<i32> {
         let sessions = self.sessions.lock();
         sessions.iter().filter(|(_, session)| session.lifeline.is_terminated()).map(|(pid, _)| *pid).collect()
     }
 
-    /// Sends the log up to `lsn`, and waits until that is durable.
+    /// Sends the log up to `lsn`, and waits until it is durable.
     ///
     /// # Errors
-    /// When this writer is fenced or has failed.
+    /// Fails if this writer is fenced or has failed.
     pub async fn flush_log(&self, lsn: Lsn) -> PgResult<()> {
         if self.durable_end() >= lsn {
             return Ok(());
@@ -52,24 +55,26 @@ impl Instance {
         self.durability.wait(lsn).await
     }
 
-    /// Lets it divide queries among the readers, and run parts for other instances of the same `version`.
+    /// Allows the instance to distribute queries across the readers, and to run query fragments for other instances of
+    /// the same `version`.
     pub fn share_queries(&self, readers: Arc<dyn Readers>, version: &str) {
         self.shared.share_queries(readers, version, &self.settings());
     }
 
-    /// Runs the parts of queries that come over a socket from another instance.
+    /// Runs the query fragments that another instance sends over a socket.
     pub fn run_tasks(&self, socket: UnixStream) {
         if let Some(peers) = self.shared.peers.get() {
             peers.serve(socket);
         }
     }
 
-    /// Its way to the other instances, if there can be any.
+    /// Returns the interface to the other instances, if this instance is in a cluster.
     pub fn cluster(&self) -> Option<&dyn Cluster> {
         self.cluster.get().map(Arc::as_ref)
     }
 
-    /// The process ids and names of its replication connections, or of its other clients.
+    /// Returns the process IDs and names of the replication connections if `replication` is set, and otherwise those of
+    /// the other client sessions.
     pub fn client_sessions(&self, replication: bool) -> Vec<(i32, String)> {
         let sessions = self.sessions.lock();
         let clients =
@@ -81,12 +86,12 @@ impl Instance {
         clients.collect()
     }
 
-    /// False while it is a writer whose lease has run out.
+    /// Whether responses may be sent to clients. False while this is a writer whose lease has expired.
     pub fn may_answer(&self) -> bool {
         self.durability.may_answer()
     }
 
-    /// It is the writer now. Sessions may write from their next transaction on.
+    /// Marks the instance as the writer. Sessions may write from their next transaction on.
     pub fn end_recovery(&self) {
         self.set_recovery("off");
     }
@@ -99,19 +104,20 @@ impl Instance {
         self.reloads.fetch_add(1, Ordering::Release);
     }
 
-    /// Cancels a statement of one of this instance's sessions, if the secret is the session's own.
+    /// Cancels a statement in one of this instance's sessions, if `secret` matches. The request is not forwarded.
     pub fn cancel_here(&self, process_id: i32, secret: CancelSecret) {
         self.interrupt(process_id, Interrupt::Cancel, Some(secret));
     }
 
-    /// Ends sessions whose locks keep replay waiting.
+    /// Terminates sessions whose locks block replay.
     pub fn end_conflicting(&self, process_ids: &[i32]) {
         for process_id in process_ids {
             self.interrupt(*process_id, Interrupt::RecoveryConflict, None);
         }
     }
 
-    /// Ends the sessions in the databases among `locked`: the writer has dropped or renamed those.
+    /// Terminates the sessions in the databases whose locks are in `locked`, because the writer has dropped or renamed
+    /// them.
     pub fn vacate_databases(&self, locked: &[LockTag]) {
         for session in self.sessions.lock().values() {
             if locked.contains(&database_lock(session.activity.lock().database)) {
@@ -120,7 +126,7 @@ impl Instance {
         }
     }
 
-    /// On a reader that has lost its stream for good: ends the sessions that have snapshots.
+    /// Terminates the sessions that hold snapshots, on a reader that has permanently lost its log stream.
     pub fn expire_snapshots(&self) {
         let engine = &self.shared.engine;
         for backend in engine.txns().backends() {
@@ -130,12 +136,12 @@ impl Instance {
         }
     }
 
-    /// Has `tell` called whenever a session has ended. Only the first call counts.
+    /// Sets a callback that runs whenever a session ends. Only the first call has an effect.
     pub fn on_session_left(&self, tell: impl Fn() + Send + Sync + 'static) {
         self.on_session_left.get_or_init(|| Box::new(tell));
     }
 
-    /// Makes all sessions that wait for their clients look around.
+    /// Wakes all sessions that are waiting for their clients, so that they check for pending work.
     pub fn wake_all(&self) {
         for session in self.sessions.lock().values() {
             session.waker.lock().iter().for_each(|wake| wake());

@@ -1,4 +1,4 @@
-//! Bringing the databases of older formats up to date.
+//! Migrates databases from older formats to the current one.
 
 use super::Instance;
 use crate::login;
@@ -10,7 +10,7 @@ use redoubt_statement::older_formats::Migration;
 use redoubt_statement::temporary::SCHEMA_OWNER;
 use std::sync::Arc;
 
-/// These override what has been set for the server, a database or the role.
+/// Settings of the migration sessions. They override those of the server, the database and the role.
 const SETTINGS: [(&str, &str); 10] = [
     ("default_transaction_read_only", "off"),
     ("default_transaction_isolation", "read committed"),
@@ -21,16 +21,16 @@ const SETTINGS: [(&str, &str); 10] = [
     ("lc_monetary", "C"),
     ("statement_timeout", "0"),
     ("transaction_timeout", "0"),
-    // Only a prepared transaction can be in the way, and nobody can end it before the server has started.
+    // Only a prepared transaction can hold a conflicting lock, and it cannot be finished before the server has started.
     ("lock_timeout", "1s"),
 ];
 
 impl Instance {
-    /// Makes the migrations that are pending. To be called before sessions write. What fails is logged, and is tried
-    /// again at the next start.
+    /// Runs the pending migrations. Must be called before any session writes. A migration that fails is logged and
+    /// retried at the next start.
     ///
     /// # Errors
-    /// Those of reading and writing pages.
+    /// Fails if a page cannot be read or written.
     pub fn migrate(self: &Arc<Self>) -> PgResult<()> {
         let mut pending =
             Migration::ALL.into_iter().filter(|migration| migration.is_pending(&self.shared.engine));
@@ -41,7 +41,7 @@ impl Instance {
         let engine = &self.shared.engine;
         let (user, _) = login::databases(self, SCHEMA_OWNER)?;
         let databases = login::read_shared(self, |catalog| catalog.scan::<PgDatabase>())?;
-        // A prepared transaction may have made definitions that cannot be seen yet.
+        // A prepared transaction may have created objects that are not visible yet.
         let mut is_complete = engine.txns().prepared_transactions().is_empty();
         for database in databases.iter().map(|row| &*row.datname) {
             is_complete &= self.migrate_database(&user, database, migration).unwrap_or_else(|error| {
@@ -54,7 +54,7 @@ impl Instance {
                 false
             });
         }
-        // Whoever finds it complete must see its work, and so must the next one.
+        // The migration's changes must be visible to anything that finds it marked complete, and to the next migration.
         engine.pool().wait_durable(engine.txns().last_commit())?;
         if is_complete { migration.complete(engine) } else { Ok(()) }
     }
@@ -83,7 +83,8 @@ impl Instance {
         session.tx().ensure_transaction()?;
         let indexes = outdated_indexes(session.tx(), migration)?;
         session.commit()?;
-        // A transaction for each: duplicates in one must not leave the others with keys that no search finds.
+        // Use one transaction per index, so that duplicates in one index do not leave the others with old keys that
+        // searches cannot find.
         for (table, index) in indexes {
             session.tx().ensure_transaction()?;
             if let Err(error) = rebuild_outdated(session.tx(), table, index) {

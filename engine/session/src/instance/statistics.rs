@@ -1,4 +1,5 @@
-//! What sessions do and have done. Each counts for itself; whoever asks adds it up.
+//! Current activity and cumulative statistics of sessions. Each session keeps its own counters, which are summed on
+//! demand.
 
 use super::Instance;
 use crate::Lifeline;
@@ -9,7 +10,7 @@ use redoubt_buffer::{Count, Usage};
 use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
 
-/// Counters that can be reset together.
+/// A group of counters that are reset together.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Total {
     pub used: Usage,
@@ -19,24 +20,24 @@ pub(crate) struct Total {
 #[derive(Default)]
 pub(crate) struct Totals {
     pub databases: FxHashMap<Oid, Total>,
-    /// Of all databases, for `pg_stat_wal`.
+    /// The totals over all databases, for `pg_stat_wal`.
     pub wal: Total,
-    /// The same for `pg_stat_bgwriter`.
+    /// The totals over all databases, for `pg_stat_bgwriter`.
     pub buffers: Total,
-    /// For `pg_stat_io`, in the order of [`BACKEND_TYPES`].
+    /// The totals for `pg_stat_io`, in the order of [`BACKEND_TYPES`].
     pub io: [Total; BACKEND_TYPES.len()],
-    /// There are no checkpoints, so only the time of its reset counts.
+    /// The checkpointer's totals. There are no checkpoints, so only the reset time is used.
     pub checkpointer: Total,
-    /// Since the history last took them.
+    /// The number of commits since the history's last sample.
     pub unobserved_commits: u64,
     pub unobserved_latencies: Latencies,
 }
 
-/// The kinds of sessions that `pg_stat_io` tells apart.
+/// The backend types that `pg_stat_io` distinguishes.
 pub(crate) const BACKEND_TYPES: [&str; 4] =
     ["client backend", "background worker", "autovacuum worker", "walsender"];
 
-/// A position in [`BACKEND_TYPES`].
+/// Returns a session's index into [`BACKEND_TYPES`].
 pub(crate) fn backend_type(activity: &Activity) -> usize {
     [activity.applies, activity.automatic, activity.sender.is_some()]
         .iter()
@@ -72,7 +73,7 @@ impl Totals {
 }
 
 impl Instance {
-    /// The totals up to each session's last message.
+    /// Collects and returns the totals, up to the last message that each session has processed.
     pub(crate) fn totals(&self) -> MutexGuard<'_, Totals> {
         let sessions = self.sessions.lock();
         let mut totals = self.totals.lock();
@@ -80,13 +81,13 @@ impl Instance {
         totals
     }
 
-    /// Clients' sessions, without the console's.
+    /// Returns the number of client sessions, excluding the console's.
     pub(crate) fn client_count(&self) -> usize {
         let sessions = self.sessions.lock();
         sessions.values().filter(|session| !session.is_worker && !session.activity.lock().is_observer).count()
     }
 
-    /// One session, with its own total brought up to its last message.
+    /// Returns a session's activity and handle, after updating its totals up to its last message.
     pub(crate) fn counted_session(&self, pid: i32) -> Option<(Activity, Lifeline)> {
         drop(self.totals());
         self.sessions
@@ -95,12 +96,13 @@ impl Instance {
             .map(|session| (session.activity.lock().clone(), session.lifeline.clone()))
     }
 
-    /// What each session does, in order of process id.
+    /// Returns the activity of every session, in order of process ID.
     pub(crate) fn activities(&self) -> Vec<(i32, Activity)> {
         self.list_activities(true)
     }
 
-    /// The same for those that run a statement. Idle sessions' rows are not copied.
+    /// Like [`Instance::activities`], but only for sessions that are running a statement. Idle sessions' rows are not
+    /// copied.
     pub(crate) fn running_activities(&self) -> Vec<(i32, Activity)> {
         self.list_activities(false)
     }

@@ -1,4 +1,4 @@
-//! One entry of the log, as text, CSV or JSON.
+//! Formats one log entry as text, CSV or JSON.
 
 use super::files::{self, Format};
 use chrono::{DateTime, FixedOffset};
@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(super) const SECOND_US: i64 = 1_000_000;
-/// From 1970 to 2000.
+/// The microseconds from 1970-01-01 to 2000-01-01.
 const UNIX_EPOCH_US: i64 = 946_684_800 * SECOND_US;
 const IN_SECONDS: &str = "%F %T %Z";
 const IN_MILLISECONDS: &str = "%F %T%.3f %Z";
 
-/// A session's lines of text, and its entries in CSV and JSON.
+/// A session's log line counters: one for text lines, and one for CSV and JSON entries.
 #[derive(Default)]
 pub(super) struct LineNumbers {
     lines: AtomicU64,
@@ -39,7 +39,7 @@ impl LineNumbers {
     }
 }
 
-/// Who writes an entry, and what it is doing.
+/// The process that writes a log entry, and its current activity.
 #[derive(Default)]
 pub(super) struct Origin {
     pub pid: i32,
@@ -48,14 +48,14 @@ pub(super) struct Origin {
     pub client: Option<Client>,
     pub virtual_xid: Option<(u32, u32)>,
     pub xid: u32,
-    /// Shown in place of the command tag of `running`.
+    /// A label shown instead of the command tag of `running`.
     pub phase: Option<&'static str>,
     /// The beginning of the running statement.
     pub running: String,
     pub is_waiting: bool,
 }
 
-/// The names are empty while they are not known.
+/// The client that a log entry refers to. The names are empty until they are known.
 pub(super) struct Client {
     pub user: Arc<str>,
     pub database: Arc<str>,
@@ -72,7 +72,7 @@ impl Client {
 pub(super) struct Entry<'a> {
     settings: &'a Settings,
     report: &'a Report,
-    /// The text in which the report's position counts. It may be empty.
+    /// The text that the report's position refers to. It may be empty.
     statement: &'a str,
     numbers: &'a LineNumbers,
     origin: Origin,
@@ -86,14 +86,14 @@ fn reaches(severity: Severity, level: &str) -> bool {
     rank(severity.as_str()) >= rank(level)
 }
 
-/// The seconds that `log_timezone` is ahead of UTC at a time, and its abbreviation.
+/// Returns the offset of `log_timezone` from UTC in seconds at a given time, and its abbreviation.
 pub(super) fn zone_at(settings: &Settings, at_us: i64) -> (i32, String) {
     let zone = zone_by_name(settings.text(Parameter::LogTimezone));
     let unix_s = (at_us + UNIX_EPOCH_US).div_euclid(SECOND_US);
     zone.map_or((0, "GMT".into()), |zone| zone.offset_and_abbreviation(unix_s))
 }
 
-/// A time in `log_timezone`, by a pattern of `strftime`. A pattern with an unknown escape stands for itself.
+/// Formats a time in `log_timezone` with a `strftime` pattern. A pattern with an unknown escape is returned unchanged.
 pub(super) fn format_time(settings: &Settings, at_us: i64, pattern: &str) -> String {
     let (offset_s, abbreviation) = zone_at(settings, at_us);
     let time = DateTime::from_timestamp_micros(at_us + UNIX_EPOCH_US).zip(FixedOffset::east_opt(offset_s));
@@ -104,13 +104,13 @@ pub(super) fn format_time(settings: &Settings, at_us: i64, pattern: &str) -> Str
     }
 }
 
-/// The number of the character at a byte of a text, from 1.
+/// Converts a byte offset in a text to a 1-based character position.
 fn character_at(text: &str, byte: Option<usize>) -> Option<usize> {
     text.get(..byte?).map(|before| before.chars().count() + 1)
 }
 
 impl<'a> Entry<'a> {
-    /// None if `log_min_messages` leaves the report out.
+    /// Creates an entry, or returns `None` if `log_min_messages` suppresses the report.
     pub(super) fn new(
         settings: &'a Settings,
         report: &'a PgError,
@@ -129,19 +129,19 @@ impl<'a> Entry<'a> {
         })
     }
 
-    /// Writes it to each destination. What no file takes goes to standard error, as text.
+    /// Writes the entry to each destination. If it cannot be written to a file, it goes to standard error as text.
     pub(super) fn write(&self) {
         let is_written = match self.settings.bool(Parameter::LoggingCollector) {
             true => self.write_to_files(),
             false => self.settings.text(Parameter::LogDestination).is_empty(),
         };
         if !is_written {
-            // A log that cannot be written is no reason to fail a statement.
+            // A failure to write the log must not fail the statement.
             let _written = std::io::stderr().write_all(self.text().as_bytes());
         }
     }
 
-    /// Whether every file has taken it.
+    /// Writes the entry to the log files, and returns whether every write succeeded.
     pub(super) fn write_to_files(&self) -> bool {
         let number = self.numbers.entries.fetch_add(1, Ordering::Relaxed) + 1;
         let mut is_written = true;
@@ -160,7 +160,7 @@ impl<'a> Entry<'a> {
         let (report, mut out) = (self.report, String::new());
         let mut line = |label: &str, text: &str| {
             let number = self.numbers.lines.fetch_add(1, Ordering::Relaxed) + 1;
-            // No client can make up a line of its own.
+            // Indent continuation lines, so that a client cannot forge a log line.
             out += &format!("{}{label}:  {text}", self.prefix(number)).replace('\n', "\n\t");
             out.push('\n');
         };
@@ -230,7 +230,7 @@ impl<'a> Entry<'a> {
         })
     }
 
-    /// PostgreSQL's 26 columns.
+    /// Formats the entry as CSV, with PostgreSQL's 26 columns.
     fn csv(&self, number: u64) -> String {
         let (report, origin, client) = (self.report, &self.origin, self.origin.client.as_ref());
         let quoted = |text: Option<&str>| {
@@ -264,14 +264,15 @@ impl<'a> Entry<'a> {
             quoted(self.location().as_deref()),
             quoted(Some(client.map_or("", |client| &client.application))),
             quoted(Some(origin.backend_type)),
-            // There are no parallel workers, so nobody has a leader.
+            // There are no parallel workers, so `leader_pid` is always empty.
             String::new(),
             self.query_id().to_string(),
         ];
         columns.join(",") + "\n"
     }
 
-    /// PostgreSQL's keys in its order, by which tools recognize the format. Those without a value are left out.
+    /// Formats the entry as JSON, with PostgreSQL's keys in PostgreSQL's order, by which tools recognize the format.
+    /// Keys without a value are omitted.
     fn json(&self, number: u64) -> String {
         fn value(value: Option<impl Into<serde_json::Value>>) -> Option<serde_json::Value> {
             value.map(Into::into)
@@ -361,7 +362,8 @@ impl<'a> Entry<'a> {
         self.report.internal_query.as_ref().and_then(|(query, at)| character_at(query, *at))
     }
 
-    /// What PostgreSQL shows in a process's title. It is worked out here, so that statements need not note it.
+    /// Returns the command tag that PostgreSQL shows in the process title. It is computed here, so that statements need
+    /// not record it.
     fn command(&self) -> Option<String> {
         let origin = &self.origin;
         origin.client.as_ref()?;
@@ -379,7 +381,7 @@ impl<'a> Entry<'a> {
         Some(if origin.is_waiting { tag + " waiting" } else { tag })
     }
 
-    /// 0 if there is none, or only the beginning of the statement is at hand.
+    /// Returns the query ID, or 0 if there is none or only a truncated statement text is available.
     fn query_id(&self) -> i64 {
         let is_wanted = match self.settings.text(Parameter::ComputeQueryId) {
             "auto" => self.settings.preloads("pg_stat_statements"),

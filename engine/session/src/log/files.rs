@@ -1,4 +1,5 @@
-//! The files of `logging_collector`. Whoever logs appends to them, and first begins new ones if that is due.
+//! The log files of `logging_collector`. The thread that logs an entry appends it itself, after rotating the files if
+//! that is due.
 
 use super::entry::{SECOND_US, format_time, zone_at};
 use crate::instance::Instance;
@@ -12,7 +13,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// It belongs to the process, as do the server's own events. Nothing may use `tracing` while it is locked.
+/// The collector is process-wide, like the server's own events. `tracing` must not be used while it is locked.
 static COLLECTOR: Mutex<Option<Collector>> = Mutex::new(None);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub(crate) enum Format {
 impl Format {
     pub(crate) const ALL: [Format; 3] = [Format::Text, Format::Csv, Format::Json];
 
-    /// Its word in `log_destination`.
+    /// Returns the format's name in `log_destination`.
     pub(crate) fn name(self) -> &'static str {
         ["stderr", "csvlog", "jsonlog"][self as usize]
     }
@@ -38,11 +39,11 @@ impl Format {
 struct Collector {
     settings: Arc<Settings>,
     started_us: i64,
-    /// By [`Format`].
+    /// The open files, indexed by [`Format`].
     files: [Option<LogFile>; 3],
-    /// When the period of `log_rotation_age` began in which the files were opened.
+    /// The start of the `log_rotation_age` period in which the files were opened.
     period_us: Option<i64>,
-    /// When to try again, if a file could not be opened. The old ones stay in use meanwhile.
+    /// When to retry after a file could not be opened. The old files stay in use until then.
     retry_us: Option<i64>,
 }
 
@@ -54,7 +55,8 @@ struct LogFile {
 }
 
 impl LogFile {
-    /// Appends all of an entry or none of it. A part, as a full disk leaves it, would make the later entries unreadable.
+    /// Appends an entry completely or not at all. A partial entry, as left by a full disk, would make the later entries
+    /// unreadable.
     fn append(&mut self, entry: &[u8]) -> bool {
         let mut written = 0;
         while written < entry.len() {
@@ -65,7 +67,7 @@ impl LogFile {
                     if written > 0
                         && let Ok(metadata) = self.file.metadata()
                     {
-                        // A device cannot be cut.
+                        // Ignore failure, because a device cannot be truncated.
                         let _cut = self.file.set_len(metadata.len().saturating_sub(written as u64));
                     }
                     return false;
@@ -81,7 +83,7 @@ impl Instance {
     /// Opens the log files, if `logging_collector` is on.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Fails if a file or its directory cannot be created or opened.
     pub fn open_log_files(&self) -> PgResult<()> {
         let (settings, started_us) = (self.settings(), timestamp::now_us());
         if !settings.bool(Parameter::LoggingCollector) {
@@ -99,7 +101,7 @@ impl Instance {
     }
 }
 
-/// Whether the format has a file, and that has taken the text.
+/// Appends text to the file of a format. Returns false if there is no such file or the write failed.
 pub(super) fn append(format: Format, text: &str) -> bool {
     with_collector(|collector| {
         collector.rotate_if_due(format);
@@ -108,12 +110,12 @@ pub(super) fn append(format: Format, text: &str) -> bool {
     .unwrap_or(false)
 }
 
-/// The server's settings, and when it opened the first files.
+/// Returns the server's settings, and the time at which the collector started.
 pub(super) fn settings_and_start() -> Option<(Arc<Settings>, i64)> {
     with_collector(|collector| (collector.settings.clone(), collector.started_us))
 }
 
-/// The file that a format's next entry goes to.
+/// Returns the path of the file that a format's next entry is written to.
 pub(crate) fn current(format: Format) -> Option<String> {
     with_collector(|collector| {
         collector.rotate_if_due(format);
@@ -121,12 +123,12 @@ pub(crate) fn current(format: Format) -> Option<String> {
     })?
 }
 
-/// Begins new files. False without `logging_collector`.
+/// Rotates the log files. Returns false if `logging_collector` is off.
 pub(crate) fn rotate() -> bool {
     with_collector(|collector| collector.reopen(&Format::ALL, timestamp::now_us(), false)).is_some()
 }
 
-/// Takes over reloaded settings.
+/// Applies reloaded settings, reopening files as necessary.
 pub(crate) fn adopt(settings: &Arc<Settings>) {
     with_collector(|collector| {
         let (old, now_us) =
@@ -147,7 +149,8 @@ pub(crate) fn adopt(settings: &Arc<Settings>) {
     });
 }
 
-/// What the names of this instance's files begin with. Instances may share a directory, and their sessions' numbers overlap.
+/// Returns the prefix of this instance's log file names. Instances may share a directory, and their sessions' process
+/// IDs overlap.
 pub(crate) fn name_prefix(settings: &Settings) -> String {
     match settings.text(Parameter::InstanceName) {
         name if !name.is_empty() && settings.bool(Parameter::LoggingCollector) => format!("{name}-"),
@@ -159,13 +162,14 @@ fn with_collector<T>(act: impl FnOnce(&mut Collector) -> T) -> Option<T> {
     memory::uncharged(|| COLLECTOR.lock().as_mut().map(act))
 }
 
-/// The file that lists the current files.
+/// Returns the path of `current_logfiles`, which lists the current log files.
 fn list_path(settings: &Settings) -> PathBuf {
     let data = Path::new(settings.text(Parameter::DataDirectory));
     data.join(settings.text(Parameter::InstanceName)).join("current_logfiles")
 }
 
-/// The last multiple of `log_rotation_age` in local time, if files are rotated by age.
+/// Returns the start of the current `log_rotation_age` period, aligned to local time, or `None` if files are not
+/// rotated by age.
 fn period_us(settings: &Settings, now_us: i64) -> Option<i64> {
     let length_us =
         Some(settings.int(Parameter::LogRotationAge) * 60 * SECOND_US).filter(|length| *length > 0)?;
@@ -190,12 +194,12 @@ fn open_file(settings: &Settings, path: &Path, truncates: bool) -> io::Result<Lo
         .recursive(true)
         .mode(0o700)
         .create(data.join(settings.text(Parameter::LogDirectory)))?;
-    // The server must be able to write it, whatever the setting says.
+    // The server must be able to write the file, regardless of `log_file_mode`.
     let (whole, mode) = (data.join(path), (settings.int(Parameter::LogFileMode) as u32 | 0o200) & 0o666);
     let is_new = !whole.exists();
     let file = OpenOptions::new().create(true).append(true).mode(mode).open(whole)?;
     if is_new {
-        // The umask has taken its share.
+        // Set the mode again, because the umask may have cleared some bits.
         file.set_permissions(Permissions::from_mode(mode))?;
     } else if truncates {
         file.set_len(0)?;
@@ -236,7 +240,8 @@ impl Collector {
         }
     }
 
-    /// Opens the files of those formats that are wanted, under the names for a time, and closes the others.
+    /// Opens the files of those `formats` that are enabled, with names for the time `at_us`, and closes those of the
+    /// others.
     fn open(&mut self, formats: &[Format], at_us: i64, may_truncate: bool) -> PgResult<()> {
         for &format in formats {
             let (path, slot) = (file_path(&self.settings, format, at_us), &mut self.files[format as usize]);
@@ -257,7 +262,7 @@ impl Collector {
         );
         let path = list_path(&self.settings);
         let new = path.with_extension("tmp");
-        // Logging goes on without the list.
+        // Logging continues even if the list cannot be written.
         let _listed = fs::write(&new, list).and_then(|()| fs::rename(&new, &path));
         Ok(())
     }

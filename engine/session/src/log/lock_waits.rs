@@ -1,4 +1,4 @@
-//! The log's entries about long waits for locks, and about deadlocks.
+//! Log entries for long lock waits and deadlocks.
 
 use super::{Subject, entry};
 use crate::instance::Instance;
@@ -33,14 +33,16 @@ impl Session {
         self.facts.backend.log_long_waits(log);
     }
 
-    /// The client's text is too long for the activity, or is so no longer.
+    /// Updates the log context's copy of the full query text, which is kept when the text is too long for the activity
+    /// row.
     pub(crate) fn long_text_changed(&self) {
         if self.subject.logs_lock_waits.load(Ordering::Relaxed) {
             *self.subject.long_text.lock() = self.long_text.borrow().clone();
         }
     }
 
-    /// Logs an error. Only the log has the statements of the sessions in a deadlock, which the client may not see.
+    /// Logs an error. For a deadlock, the statements of the sessions involved are added only to the log, because the
+    /// client must not see them.
     pub(crate) fn log_error(&self, error: &PgError, statement: &str) {
         let cycle = error.fields().detail.as_ref().filter(|_| error.code() == code::T_R_DEADLOCK_DETECTED);
         let Some(cycle) = cycle else { return self.log(error, statement) };
@@ -65,7 +67,7 @@ impl Subject {
             report = report.detail(format!("{noun} holding the lock: {holders}. Wait queue: {queue}."));
         }
         if let Some(row) = wait.row {
-            // The session is asleep in the middle of a statement, so its own view of the catalogs is out of reach.
+            // The session is blocked in the middle of a statement, so its own catalog view cannot be used.
             let read =
                 || crate::login::read_database(instance, database, |catalog| relation_name(catalog, row));
             let name = interrupts::deferring(read).ok().flatten().unwrap_or_else(|| row.table.to_string());

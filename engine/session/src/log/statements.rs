@@ -1,4 +1,4 @@
-//! The log's entries about statements, their durations and their temporary files.
+//! Log entries for statements, their durations and their temporary files.
 
 use super::entry;
 use crate::session::Session;
@@ -12,25 +12,28 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
 
 const STATEMENTS: u8 = 1;
 const TEMPORARY_FILES: u8 = 2;
-/// A longer text is not searched for an EXECUTE: its parser would take a cancel that is meant for the statement.
+/// Longer texts are not searched for an EXECUTE, because parsing them could consume a cancel that is meant for the
+/// statement.
 const MAX_SEARCHED_BYTES: usize = 64 << 10;
 
 /// The name and the parameters of a statement of the extended protocol.
 type Bound = (String, Option<String>);
 
-/// Only the session's own thread uses this.
+/// A session's statement logging state. Only the session's own thread uses it.
 #[derive(Default)]
 pub(super) struct State {
-    /// Which of [`STATEMENTS`] and [`TEMPORARY_FILES`] may be logged. While it is 0, a statement reads nothing else.
+    /// A bit mask of [`STATEMENTS`] and [`TEMPORARY_FILES`], for what may be logged. While it is 0, a statement checks
+    /// nothing else.
     wanted: AtomicU8,
-    /// Whether `log_transaction_sample_rate` has chosen the transaction, and the time of the message at which it chose.
+    /// Whether `log_transaction_sample_rate` selected the transaction, and the timestamp of the message at which that
+    /// was decided.
     is_sampled: AtomicBool,
     sampled_us: AtomicI64,
-    /// When the last duration ended. An Execute that directly follows its Bind has no time of arrival of its own.
+    /// When the last logged duration ended. An Execute that directly follows its Bind has no arrival time of its own.
     timed_us: AtomicI64,
 }
 
-/// The values of `log_statement`; each logs what those before it do.
+/// The levels of `log_statement`. Each level includes the ones before it.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Logged {
     Ddl,
@@ -38,19 +41,20 @@ enum Logged {
     All,
 }
 
-/// True with this probability. The session's own generator must go on as `setseed` has left it.
+/// Returns true with probability `rate`. It does not use the session's random generator, whose sequence must stay as
+/// `setseed` left it.
 fn draw(rate: f64) -> bool {
     rate > 0.0 && f64::from(RandomState::new().hash_one(0) as u32) < rate * (f64::from(u32::MAX) + 1.0)
 }
 
 impl Session {
-    /// Whether a statement may come to be logged.
+    /// Whether the settings could cause any statement to be logged.
     #[inline]
     pub(crate) fn may_log_statements(&self) -> bool {
         self.subject.statements.wanted.load(Relaxed) & STATEMENTS != 0
     }
 
-    /// Runs what a client has sent, and logs it as the settings say.
+    /// Runs a client's statement, and logs it as the settings require.
     #[inline]
     pub(crate) fn logged(
         &mut self,
@@ -74,7 +78,7 @@ impl Session {
         self.log_step("PARSE", |before| entry(format!("{before}parse {name}: {text}")));
     }
 
-    /// Logs the duration of a Bind, and gives what the log needs of it at Execute.
+    /// Logs the duration of a Bind, and returns the information needed to log its Execute.
     #[cold]
     pub(crate) fn log_bind(&self, name: &str, portal: &str, text: &str, parameters: Option<String>) -> Bound {
         let name = if name.is_empty() { "<unnamed>" } else { name };
@@ -118,7 +122,7 @@ impl Session {
         state.wanted.store(if has_statements { STATEMENTS | files } else { files }, Relaxed);
     }
 
-    /// Decides whether all of a transaction is logged, if one begins with this message.
+    /// If a transaction begins with this message, decides whether all of its statements are logged.
     fn sample_transaction(&self) {
         let (state, now_us) = (&self.subject.statements, self.facts.statement_timestamp_us);
         let begins = self.is_between_transactions() || self.facts.transaction_timestamp_us.get() == now_us;
@@ -130,7 +134,7 @@ impl Session {
         }
     }
 
-    /// Logs a statement before it runs, and says whether it has.
+    /// Logs a statement before it runs if `log_statement` requires it, and returns whether it did.
     #[cold]
     fn log_start(&self, text: &str, bound: Option<&Bound>) -> PgResult<bool> {
         self.sample_transaction();
@@ -148,7 +152,8 @@ impl Session {
         self.subject.in_phase(Some(phase), || self.log_duration(false, with_text));
     }
 
-    /// `with_text` puts the statement behind a text, and is used unless the statement `is_logged` already.
+    /// Logs a statement's duration. `with_text` appends the statement to a prefix, and is used unless the statement
+    /// `is_logged` already.
     #[cold]
     fn log_duration(&self, is_logged: bool, with_text: impl FnOnce(&str) -> PgError) {
         if !self.may_log_statements() {
@@ -178,7 +183,7 @@ impl Session {
         detail.into_iter().fold(entry(message), PgError::detail)
     }
 
-    /// The PREPARE of the first EXECUTE in a text.
+    /// Returns the PREPARE text of the first statement that is run by EXECUTE in `text`.
     fn executed_definition(&self, text: &str) -> Option<String> {
         if text.len() > MAX_SEARCHED_BYTES {
             return None;
@@ -200,7 +205,7 @@ impl Session {
         };
         match redoubt_sql::parse(text) {
             Ok(statements) => Ok(statements.iter().any(|statement| self.logged_from(statement) <= level)),
-            // A cancel or a lack of memory may not come again, and the statement would then run without being logged.
+            // A cancel or an out-of-memory error may not recur, and the statement would then run without being logged.
             Err(error) if matches!(error.code().as_str().get(..2), Some("53" | "57")) => Err(error),
             Err(_) => Ok(false),
         }

@@ -1,4 +1,4 @@
-//! Who a moving session is, and where its client connects from.
+//! The identity and client address of a session that moves to another instance.
 
 use crate::session::SessionStart;
 use redoubt_error::{PgError, PgResult};
@@ -14,9 +14,10 @@ pub(super) struct MovedLogin {
     client_address: Option<(IpAddr, u16)>,
     server_address: Option<(IpAddr, u16)>,
     encryption: Option<MovedEncryption>,
-    /// The database, the user who logged in, and the current one: names may have passed to others since.
+    /// The OIDs of the database, the login user and the current user. The names may have been reassigned to other
+    /// objects since the login.
     identity: [Oid; 3],
-    /// Release 0.5.0 sends neither this nor the next.
+    /// Release 0.5.0 sends neither this field nor the next.
     session_user_oid: Option<Oid>,
     login_superuser: Option<bool>,
 }
@@ -46,18 +47,18 @@ impl MovedLogin {
             server_address,
             system_user,
             encryption,
-            // It is among the parameters.
+            // The database name is among the parameters.
             database_name: _,
             // See `Backend::position_for_move`.
             backend: _,
-            // These belong to this instance.
+            // These fields belong to this instance.
             shared: _,
             txns: _,
-            // Each statement sets these.
+            // Each statement sets these fields.
             transaction_timestamp_us: _,
             statement_timestamp_us: _,
         } = facts;
-        // The names are settings. Whether the current user is a superuser is read again.
+        // The names are stored as settings. Whether the current user is a superuser is looked up again.
         let Users { session_user_oid, user_oid, session_user: _, current_user: _, superuser: _ } =
             *users.borrow();
         Self {
@@ -72,7 +73,8 @@ impl MovedLogin {
         }
     }
 
-    /// The login at the next instance. With `keeps_user` it does not take the `role` that is stored now.
+    /// Returns the login request for the next instance. With `keeps_user`, the currently stored `role` setting is not
+    /// applied.
     pub(super) fn start(&self, keeps_user: bool) -> SessionStart {
         SessionStart {
             parameters: self.parameters.clone(),
@@ -85,7 +87,7 @@ impl MovedLogin {
         }
     }
 
-    /// Checks that the names still mean the same database and the same roles.
+    /// Checks that the names still refer to the same database and the same roles.
     pub(super) fn check_same(&self, facts: &SessionFacts) -> PgResult<()> {
         if self.identity != [facts.database, facts.login_oid, facts.user_oid()]
             || self.session_user_oid.is_some_and(|oid| oid != facts.session_user_oid())

@@ -1,4 +1,4 @@
-//! The prepared statements of a session that moves.
+//! The prepared statements of a session that moves to another instance.
 
 use crate::eviction::find_statement;
 use crate::extended::Prepared;
@@ -14,15 +14,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// It is planned again when it is used, and must then have the columns that the client was told.
+/// An exported prepared statement. It is replanned when it is used, and must then have the columns that were described
+/// to the client.
 #[derive(Serialize, Deserialize)]
 pub(super) struct MovedStatement {
     name: String,
     text: String,
-    /// Where in the text it is; nothing if that is empty.
+    /// The statement's byte range in `text`, or `None` for an empty query.
     range: Option<Range<usize>>,
     param_types: Vec<Oid>,
-    /// Name, table, attribute, type, its length and its modifier.
+    /// For each column: name, table OID, attribute number, type OID, type length and type modifier.
     columns: Vec<(String, Oid, i16, Oid, i16, i32)>,
     prepared_us: i64,
     from_sql: bool,
@@ -30,7 +31,7 @@ pub(super) struct MovedStatement {
     generic_plans: u64,
     #[serde(default)]
     custom_plans: u64,
-    /// If its constants would have other values when they are read again.
+    /// The context in which the statement's constants were parsed, if parsing them again could give different values.
     constants: Option<ConstantContext>,
 }
 
@@ -46,10 +47,10 @@ impl MovedStatement {
             generic_plans,
             custom_plans,
             analysis,
-            // These are parsed again from the text.
+            // These fields are rebuilt by parsing the text.
             utility: _,
             dml: _,
-            // Parse has turned these into `param_types`.
+            // Parse has resolved these into `param_types`.
             declared: _,
             // Caches.
             planned: _,
@@ -111,13 +112,14 @@ impl MovedStatement {
             let restored = analysis.restore_moved(scope, prepared.syntax_tree()?, &params, constants);
             restored.or_else(|error| if is_from_ddl(&error) { Ok(()) } else { Err(error) })?;
         }
-        // All sessions of a pool arrive at once, and their syntax trees may not fit.
+        // All sessions of a connection pool arrive at once, and their syntax trees may not fit in memory.
         prepared.evict();
         Ok((self.name, Arc::new(prepared)))
     }
 }
 
-/// Whether a statement that was valid no longer fits the catalogs. It fails when it is used, as it would without a move.
+/// Whether an error means that DDL has made a formerly valid statement invalid. Such a statement fails when it is used,
+/// as it would without a move.
 fn is_from_ddl(error: &PgError) -> bool {
     let state = error.code();
     state == code::INVALID_SCHEMA_NAME
@@ -125,7 +127,8 @@ fn is_from_ddl(error: &PgError) -> bool {
 }
 
 impl Session {
-    /// Runs a transaction of its own if some statement's constants depend on when they were read.
+    /// Exports the prepared statements. Runs a separate transaction if any statement's constants depend on when they
+    /// were parsed.
     pub(super) fn describe_statements(&mut self) -> PgResult<Vec<MovedStatement>> {
         let formats = self.settings.formats();
         let all = self.prepared.get_mut().iter();
@@ -142,7 +145,8 @@ impl Session {
         Ok(moved)
     }
 
-    /// A statement that DDL has invalidated would read its constants again here too.
+    /// Drops the constant context of statements that DDL has invalidated, because they would parse their constants
+    /// again on this instance too.
     fn forget_outdated_constants(&self, moved: &mut [MovedStatement]) -> PgResult<()> {
         self.tx().start_transaction("read committed")?;
         let (scope, all) = (StatementScope::current(self.tx())?, self.prepared.borrow());
@@ -153,7 +157,8 @@ impl Session {
         Ok(())
     }
 
-    /// Within a transaction, and under the session's settings and role.
+    /// Restores exported prepared statements. Must be called inside a transaction, with the session's settings and role
+    /// in effect.
     pub(super) fn restore_statements(&self, moved: Vec<MovedStatement>) -> PgResult<()> {
         let scope = StatementScope::current(self.tx())?;
         let parsed = moved.into_iter().map(|statement| statement.parse(&scope)).collect::<PgResult<_>>()?;

@@ -1,7 +1,8 @@
 //! Committed notifications that some listener has not read yet (decision 89).
 //!
-//! Each is stored once, with its channel, under a number that gives the order of all. A listener has a position in each of its
-//! channels. So one that does not read holds back only the channels that it listens to.
+//! Each notification is stored once, in its channel, with a sequence number that orders it across all channels. A
+//! listener has a read position in each of its channels, so a listener that does not read only causes a backlog in the
+//! channels that it listens on.
 
 use redoubt_functions::Oid;
 use redoubt_page::Lsn;
@@ -9,35 +10,36 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The listener that stands in for those that are on their way from another instance. No session has this process id.
+/// The process ID of a placeholder listener that represents the listeners moving here from another instance. No session
+/// has this ID.
 const RETAINER: i32 = 0;
 
-/// A database and a channel's name.
+/// A database OID and a channel name.
 type ChannelKey = (Oid, Arc<str>);
 
-/// A place in the order of all notifications.
+/// A position in the global order of notifications.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QueuePosition(u64);
 
 /// A notification, without its channel.
 #[derive(Clone, Debug)]
 pub(super) struct Notification {
-    /// The process id of its session.
+    /// The process ID of the sending session.
     pub sender: i32,
     pub payload: Arc<str>,
     pub commit: Lsn,
 }
 
-/// The channels that have listeners. Listeners are known by their process ids.
+/// The channels that have listeners. Listeners are identified by their process IDs.
 #[derive(Default)]
 pub(super) struct Queue {
     channels: FxHashMap<ChannelKey, Channel>,
     listeners: FxHashMap<i32, Listener>,
-    /// That of the next notification.
+    /// The position that the next notification will get.
     end: QueuePosition,
-    /// The memory of all entries.
+    /// The memory used by all entries.
     bytes: usize,
-    /// Whether [`RETAINER`] listens to every channel that is notified.
+    /// Whether [`PLACEHOLDER_LISTENER`] listens on every channel that is notified.
     is_retaining: bool,
 }
 
@@ -46,13 +48,13 @@ struct Channel {
     entries: VecDeque<Entry>,
     /// The listeners that have read all entries.
     caught_up: FxHashSet<i32>,
-    /// The others, each with the position of its first unread entry.
+    /// The listeners that have unread entries, each with the position of its first one.
     behind: FxHashMap<i32, QueuePosition>,
 }
 
 struct Entry {
     position: QueuePosition,
-    /// How many listeners have yet to read it.
+    /// The number of listeners that have not read the entry yet.
     readers: usize,
     notification: Notification,
 }
@@ -60,17 +62,17 @@ struct Entry {
 #[derive(Default)]
 struct Listener {
     channels: BTreeSet<ChannelKey>,
-    /// The channels that it is behind in, by its positions there.
+    /// The channels with unread entries, keyed by the position of the first unread entry in each.
     unread: BTreeMap<QueuePosition, ChannelKey>,
 }
 
 impl Queue {
     pub fn bytes(&self) -> usize {
-        // No session is charged for the retainer's channels.
+        // No session is charged for the placeholder listener's channels.
         self.bytes + self.channel_count(RETAINER) * super::LISTEN_BYTES as usize
     }
 
-    /// Keeps what is pushed from now on, for [`Queue::listen_with_retained`].
+    /// Retains all notifications pushed from now on, for [`Queue::listen_with_retained`].
     pub fn retain(&mut self) {
         self.release();
         self.is_retaining = true;
@@ -81,7 +83,7 @@ impl Queue {
         self.unlisten_all(RETAINER);
     }
 
-    /// As [`Queue::listen`], but a new listener of the channel first gets what has been retained of it.
+    /// Like [`Queue::listen`], but a new listener first receives the channel's retained notifications.
     pub fn listen_with_retained(&mut self, process_id: i32, key: ChannelKey) {
         let retained =
             self.channels.get_mut(&key).and_then(|channel| Some((*channel.behind.get(&RETAINER)?, channel)));
@@ -95,14 +97,14 @@ impl Queue {
         }
     }
 
-    /// The listener gets what is pushed from now on.
+    /// Adds a listener to a channel. It receives the notifications pushed from now on.
     pub fn listen(&mut self, process_id: i32, key: ChannelKey) {
         if self.listeners.entry(process_id).or_default().channels.insert(key.clone()) {
             self.channels.entry(key).or_default().caught_up.insert(process_id);
         }
     }
 
-    /// The listener also gives up what it has not read of the channel.
+    /// Removes a listener from a channel, discarding the notifications that it has not read.
     pub fn unlisten(&mut self, process_id: i32, key: &ChannelKey) {
         let Some(listener) = self.listeners.get_mut(&process_id) else { return };
         if !listener.channels.remove(key) {
@@ -134,7 +136,7 @@ impl Queue {
         self.listeners.get(&process_id).map_or(0, |listener| listener.channels.len())
     }
 
-    /// In the order of their names.
+    /// Returns a listener's channels, ordered by name.
     pub fn channels_of(&self, process_id: i32) -> Vec<ChannelKey> {
         self.listeners.get(&process_id).iter().flat_map(|listener| &listener.channels).cloned().collect()
     }
@@ -144,7 +146,7 @@ impl Queue {
         channel.flat_map(|channel| channel.caught_up.iter().chain(channel.behind.keys())).copied()
     }
 
-    /// Appends a notification, unless nobody listens to its channel.
+    /// Appends a notification, unless its channel has no listeners.
     pub fn push(&mut self, key: &ChannelKey, sender: i32, payload: &str, commit: Lsn) {
         if self.is_retaining {
             self.listen(RETAINER, key.clone());
@@ -152,7 +154,7 @@ impl Queue {
         let Some(channel) = self.channels.get_mut(key) else { return };
         let position = self.end;
         self.end.0 += 1;
-        // Draining takes time for the capacity, even if the set is empty.
+        // Draining takes time proportional to the capacity, even if the set is empty.
         if !channel.caught_up.is_empty() {
             for process_id in channel.caught_up.drain() {
                 channel.behind.insert(process_id, position);
@@ -167,12 +169,13 @@ impl Queue {
         channel.entries.push_back(entry);
     }
 
-    /// The end of the queue, if the listener has something to read before it.
+    /// Returns the end position of the queue, if the listener has unread notifications.
     pub fn end_of_unread(&self, process_id: i32) -> Option<QueuePosition> {
         self.listeners.get(&process_id).filter(|listener| !listener.unread.is_empty()).map(|_| self.end)
     }
 
-    /// The listener's next notifications before `end`, in order and with their channels, until they have `max_bytes`.
+    /// Returns the listener's next notifications before `end`, in order and with their channel names, until their size
+    /// reaches `max_bytes`.
     pub fn read(
         &mut self,
         process_id: i32,
@@ -185,7 +188,7 @@ impl Queue {
             && let Some(first) = listener.unread.first_entry().filter(|first| *first.key() < end)
         {
             let (position, key) = first.remove_entry();
-            // Up to here no other channel has anything for it.
+            // No other channel has a notification for this listener before `run_end`.
             let run_end = listener.unread.first_key_value().map_or(end, |(next, _)| end.min(*next));
             let channel = self.channels.get_mut(&key).expect("a channel stays while it has listeners");
             let mut index = channel.index_of(position);
@@ -219,7 +222,8 @@ impl Channel {
         self.entries.partition_point(|entry| entry.position < position)
     }
 
-    /// Returns their bytes. Listeners begin at the end and read in order, so these entries are the first ones.
+    /// Drops the entries that all listeners have read, and returns their size. Listeners start at the end and read in
+    /// order, so these entries are at the front.
     fn drop_read_entries(&mut self) -> usize {
         let count = self.entries.iter().take_while(|entry| entry.readers == 0).count();
         let bytes = self.entries.drain(..count).map(|entry| entry.bytes()).sum();
@@ -231,7 +235,7 @@ impl Channel {
 }
 
 impl Entry {
-    /// With the payload's reference counts.
+    /// Returns the entry's memory size, including the payload's reference counts.
     fn bytes(&self) -> usize {
         size_of::<Entry>() + 2 * size_of::<usize>() + self.notification.payload.len()
     }

@@ -1,4 +1,4 @@
-//! From the change log to an output plugin.
+//! Logical decoding: reads the change log and passes the changes to an output plugin.
 
 use redoubt_access::value::Values;
 use redoubt_error::{PgError, PgResult, code};
@@ -18,49 +18,49 @@ const MAX_MESSAGE_BYTES: usize = 1 << 30;
 /// How a plugin's output for a transaction is sent.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Framing {
-    /// With a beginning and a commit, unless nothing lies between them.
+    /// With begin and commit messages, unless the transaction produces no output.
     UnlessEmpty,
-    /// With both in any case.
+    /// Always with begin and commit messages.
     Always,
-    /// With neither.
+    /// Without begin and commit messages.
     Never,
-    /// With both, and all as one message.
+    /// As a single message that contains the begin, the changes and the commit.
     OneMessage,
 }
 
-/// Where a change is from.
+/// The commit, LSN and replication origin of a change.
 pub(super) struct Position<'a> {
     pub commit: &'a LoggedCommit,
     pub lsn: Lsn,
-    /// A replication origin or a subscription; 0 for a local change.
+    /// The ID of a replication origin or a subscription, or 0 for a local change.
     pub origin: Oid,
 }
 
-/// The form in which a client gets changes. Nothing is sent for a call that leaves `out` empty.
+/// An output plugin, which formats changes for a client. Nothing is sent for a call that leaves `out` empty.
 pub(super) trait Plugin {
     fn is_binary(&self) -> bool;
     fn framing(&self) -> Framing {
         Framing::UnlessEmpty
     }
-    /// Announces the next change, and says whether the plugin wants it.
+    /// Called before each change. Returns whether the plugin accepts it.
     fn admit(&mut self, position: &Position<'_>, scope: &StatementScope<'_>) -> PgResult<bool>;
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8>;
     fn commit(&self, commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<Vec<u8>>;
-    /// A table is met for the first time, or has changed. `description.tables` is not empty.
+    /// Called when a table is seen for the first time or its definition has changed. `description.tables` is not empty.
     fn describe(&mut self, description: Description, scope: &StatementScope<'_>) -> PgResult<()>;
-    /// Follows [`Plugin::describe`] if the log has details.
+    /// Called after [`Plugin::describe`] if the log contains column details.
     fn add_details(&mut self, _table: Oid, _details: Vec<ColumnDetails>) {}
-    /// The table has been described, and the rows have its columns.
+    /// Formats a row change. The table has already been described, and the rows match its columns.
     fn row(&mut self, change: RowChange, scope: &StatementScope<'_>, out: &mut Vec<Vec<u8>>) -> PgResult<()>;
     fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()>;
     fn message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>>;
 }
 
-/// Where a plugin's output goes.
+/// The destination of a plugin's output.
 pub(super) trait Sink {
-    /// `is_last` is false for what only prepares the client for the change at `lsn`.
+    /// Sends one message. `is_last` is false for messages that only prepare the client for the change at `lsn`.
     fn send(&mut self, lsn: Lsn, is_last: bool, commit: &LoggedCommit, data: Vec<u8>) -> PgResult<()>;
-    /// Called for every change, sent or not.
+    /// Called for every change, whether or not it is sent, so that the sink can do periodic work.
     fn attend(&mut self) -> PgResult<()> {
         Ok(())
     }
@@ -78,7 +78,7 @@ pub(super) fn plugin_named(name: &str) -> PgResult<Start> {
     }
 }
 
-/// The type that a column's values have in the log.
+/// Returns the type that a column's values have in the change log.
 pub(super) fn logged_type(column: &Column) -> Oid {
     if column.user_type.is_some() { types::TEXT } else { column.type_oid }
 }
@@ -98,7 +98,7 @@ impl Decoder {
         Ok(Decoder { reader: slot.reader()?, plugin, described: FxHashMap::default() })
     }
 
-    /// Sends the commit that the reader has just returned, unless the plugin has nothing to say of it.
+    /// Decodes and sends the commit that the reader has just returned, unless the plugin produces no output for it.
     pub(super) fn decode(
         &mut self,
         commit: &LoggedCommit,
@@ -167,7 +167,7 @@ impl Decoder {
     }
 }
 
-/// When a transaction has committed: in the session's time zone, and in ISO style whatever `DateStyle` is.
+/// Formats a transaction's commit time in the session's time zone, in ISO style regardless of `DateStyle`.
 pub(super) fn commit_time(commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<String> {
     let print = || io::output_string(&Datum::TimestampTz(commit.time_us), types::TIMESTAMPTZ, &scope.env());
     match scope.tx.settings.formats().date_format {
@@ -176,7 +176,7 @@ pub(super) fn commit_time(commit: &LoggedCommit, scope: &StatementScope<'_>) -> 
     }
 }
 
-/// The message of [`Framing::OneMessage`].
+/// A sink that collects the single message of [`Framing::OneMessage`].
 struct Concatenated(Vec<u8>);
 
 impl Sink for Concatenated {

@@ -1,4 +1,4 @@
-//! Slots from SQL, and the functions behind their views.
+//! SQL functions that manage replication slots, and those behind the slot views.
 
 use super::decoding::{Decoder, Sink};
 use super::{invalid, refuse_two_phase, retention_bytes};
@@ -41,7 +41,7 @@ pub(crate) const SETS: SetFamily = session_sets! {
     "pg_logical_slot_peek_binary_changes": |env, _, args| changes(env, args, false, true);
 };
 
-/// The session, if its role may use slots.
+/// Returns the session, after checking that its role may use replication slots.
 fn replicator<'a>(env: &Env<'a>) -> PgResult<&'a Session> {
     if env.catalog.may_replicate(env.facts.user_oid())? {
         return Ok(Session::of(env.tx));
@@ -59,7 +59,8 @@ fn status(env: &Env<'_>, name: &str) -> PgResult<SlotStatus> {
     })
 }
 
-/// NULL for a slot that is lost or gone, so that a listing does not fail beside a drop.
+/// Returns the bytes of log that a slot retains. Returns NULL for a slot that is invalidated or dropped, so that a
+/// listing does not fail during a concurrent drop.
 fn lag_bytes(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let retained = status(env, args[0].as_str()?).ok().and_then(|slot| slot.retained_bytes);
     Ok(retained.map_or(Datum::Null, |bytes| Datum::Int8(bytes.cast_signed())))
@@ -130,7 +131,7 @@ impl Sink for Gathered {
     fn send(&mut self, lsn: Lsn, _: bool, commit: &LoggedCommit, data: Vec<u8>) -> PgResult<()> {
         let data = match self.is_binary {
             true => Datum::Bytea(data.into()),
-            // A message may have any bytes.
+            // A logical message may contain arbitrary bytes.
             false => Datum::text(String::from_utf8_lossy(&data).replace('\0', "\u{fffd}")),
         };
         self.rows
@@ -181,7 +182,7 @@ fn plugin_options(array: &Datum) -> PgResult<Options> {
     array.elems.chunks(2).map(pair).collect()
 }
 
-/// A slot holds no row versions back, so it has no `xmin`.
+/// `pg_get_replication_slots`. A slot does not hold back the removal of row versions, so it has no `xmin`.
 fn slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let limit = retention_bytes(&env.tx.settings.borrow());
     let rows = Session::of(env.tx).txns().slots().into_iter().map(|slot| {
@@ -224,7 +225,8 @@ fn slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows
     declared_rows(env, context, rows.collect())
 }
 
-/// Decoding neither spills nor streams.
+/// `pg_stat_get_replication_slot`. Decoding never spills to disk or streams in-progress transactions, so those counters
+/// are 0.
 fn statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let counted = status(env, args[0].as_str()?).map(|slot| slot.statistics).unwrap_or_default();
     let count = |name, value: u64| (name, INT8, Datum::Int8(value as i64));
@@ -251,7 +253,7 @@ fn reset_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     Ok(Datum::Void)
 }
 
-/// The rows of replication connections for `pg_stat_get_wal_senders`.
+/// Returns the rows of the replication connections for `pg_stat_get_wal_senders`.
 pub(crate) fn senders(env: &Env<'_>) -> PgResult<Vec<Datum>> {
     let mut rows = Vec::new();
     for (pid, activity) in Session::of(env.tx).instance.activities() {

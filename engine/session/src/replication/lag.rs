@@ -1,14 +1,14 @@
-//! The lag columns of `pg_stat_replication`: how long after its commit a client has reported a transaction.
+//! The lag columns of `pg_stat_replication`: the time from a transaction's commit until the client confirmed it.
 
 use std::collections::VecDeque;
 
-/// Beyond this, each commit replaces the newest sample.
+/// The maximum number of samples. When it is reached, each new commit replaces the newest sample.
 const MAX_SAMPLES: usize = 1024;
 
-/// For one of the three positions that a client reports.
+/// Tracks the lag of one of the three LSNs (write, flush, apply) that a client reports.
 #[derive(Default)]
 pub(super) struct LagTracker {
-    /// End and commit time of transactions that are sent and not reported.
+    /// The end LSN and commit time of transactions that have been sent but not yet confirmed.
     samples: VecDeque<(u64, i64)>,
 }
 
@@ -20,7 +20,8 @@ impl LagTracker {
         self.samples.push_back((lsn, committed_us));
     }
 
-    /// The age of the last commit that a report covers, or else of the first that it lacks. An idle client has no lag.
+    /// Processes a reported LSN and returns the lag: the age of the last commit that it covers, or else of the first
+    /// that it does not cover. An idle client has no lag.
     pub(super) fn reported(&mut self, lsn: u64, now_us: i64) -> Option<i64> {
         let covered = self.samples.partition_point(|(sent, _)| *sent <= lsn);
         let sample = self.samples.get(covered.saturating_sub(1)).copied();

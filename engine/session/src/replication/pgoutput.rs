@@ -1,4 +1,4 @@
-//! The output plugin `pgoutput`: the changes of some publications, in the logical replication protocol.
+//! The output plugin `pgoutput`, which sends the changes of a set of publications in the logical replication protocol.
 
 use super::decoding::{Plugin, Position, logged_type};
 use super::{boolean, check_distinct, invalid, refuse_two_phase};
@@ -28,13 +28,13 @@ struct PgOutput {
     tables: FxHashMap<Oid, Published>,
 }
 
-/// How a table's changes are sent.
+/// How one table's changes are published.
 struct Published {
-    /// The table under whose name they are.
+    /// The table under whose name the changes are published.
     shown: Table,
-    /// Where each of that one's columns is in a logged row.
+    /// For each column of `published_as`, its index in a logged row.
     places: Vec<usize>,
-    /// Which of them are sent.
+    /// The indexes of the columns of `published_as` that are sent.
     sent: Vec<usize>,
     /// Each publication's actions and row filter.
     rules: Vec<(std::sync::Arc<str>, Option<RowEvaluator>)>,
@@ -57,7 +57,7 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
             }
             "binary" => sends_binary = boolean(name, value)?,
             "messages" => sends_messages = boolean(name, value)?,
-            // It allows the server to send what has not committed, which the server need not do.
+            // This option permits the server to send uncommitted changes, but does not require it to.
             "streaming" if Behavior::ParallelStreaming.is_on() && text.eq_ignore_ascii_case("parallel") => {
                 is_parallel = true
             }
@@ -128,7 +128,7 @@ impl Plugin for PgOutput {
         scope: &StatementScope<'_>,
     ) -> PgResult<()> {
         publications.retain(|member| self.publications.iter().any(|name| **name == *member.publication));
-        // Changes must not be passed over in silence because a name is mistyped.
+        // A mistyped publication name must not cause changes to be skipped silently.
         let existing = scope.catalog().publications()?;
         let known = || {
             existing
@@ -154,7 +154,8 @@ impl Plugin for PgOutput {
             tables.iter().rfind(|table| publications.iter().any(|member| member.shown_as == table.oid))
         {
             publications.retain(|member| member.shown_as == shown.oid);
-            // The client's idea of that name is about to be replaced.
+            // The client's schema for that table is about to be replaced, so other tables published under its name must
+            // send theirs again.
             self.tables
                 .values_mut()
                 .filter(|other| other.shown.oid == shown.oid)
@@ -171,7 +172,7 @@ impl Plugin for PgOutput {
         let mut passes = |row: &Option<Vec<Datum>>| {
             row.as_ref().map(|row| table.passes(change.action, row, scope)).transpose()
         };
-        // A row that enters or leaves the filter is inserted or deleted.
+        // An update that makes a row enter or leave the filter is sent as an insert or a delete.
         let (action, old, new) = match (passes(&old)?, passes(&new)?) {
             (None | Some(false), None | Some(false)) => return Ok(()),
             (Some(false), Some(true)) => (b'I', None, new),
@@ -204,7 +205,7 @@ impl Plugin for PgOutput {
     fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
         let mut oids = Vec::new();
         for oid in &change.tables {
-            // A partition that goes by its root's name cannot be emptied alone.
+            // The truncation of a partition that is published under its root's name is not sent.
             if let Some(table) = self.tables.get_mut(oid).filter(|table| table.shown.oid == *oid)
                 && table.rules.iter().any(|(actions, _)| actions.contains('T'))
             {
@@ -274,7 +275,7 @@ impl Published {
         })
     }
 
-    /// Whether some publication wants this action on this row.
+    /// Whether any publication publishes this action and its row filter accepts this row.
     fn passes(&mut self, action: u8, row: &[Datum], scope: &StatementScope<'_>) -> PgResult<bool> {
         for (_, filter) in self.rules.iter_mut().filter(|(actions, _)| actions.as_bytes().contains(&action)) {
             let Some(filter) = filter else { return Ok(true) };
@@ -286,7 +287,7 @@ impl Published {
         Ok(false)
     }
 
-    /// The messages Type and Relation, if the client has not had them.
+    /// Emits the Type and Relation messages, unless the client has already received them.
     fn announce(&mut self, encoding: Encoding, out: &mut Vec<Vec<u8>>) {
         if std::mem::replace(&mut self.is_announced, true) {
             return;

@@ -1,4 +1,4 @@
-//! START_REPLICATION: commits go out as they become durable, and the client's reports move its slot.
+//! START_REPLICATION: streams commits as they become durable, and advances the slot when the client confirms them.
 
 use super::decoding::{Decoder, Sink};
 use super::lag::LagTracker;
@@ -15,16 +15,17 @@ use redoubt_txn::{HeldSlot, LoggedCommit};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often a busy sender listens to its client, and an idle one tells it of commits that changed no published row.
+/// How often a busy sender reads its client's replies, and how often an idle one reports progress past commits that
+/// changed no published row.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// A sender's row in `pg_stat_replication`.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Progress {
-    /// Nothing before START_REPLICATION.
+    /// The sender's state, or `None` before START_REPLICATION.
     pub state: Option<&'static str>,
     pub sent_lsn: u64,
-    /// Written, flushed, applied; 0 for unknown.
+    /// The written, flushed and applied LSNs that the client reported. 0 means unknown.
     pub reported_lsns: [u64; 3],
     pub lags_us: [Option<i64>; 3],
     pub replied_us: Option<i64>,
@@ -40,7 +41,7 @@ struct Sender<'a> {
     listened: Instant,
     heard: Instant,
     has_asked: bool,
-    /// The client has ended its half of the stream.
+    /// Whether the client has ended its half of the stream.
     is_done: bool,
 }
 
@@ -88,7 +89,7 @@ impl Sender<'_> {
         if result.as_ref().is_err_and(|error| error.code() == code::CONNECTION_FAILURE) {
             let mut reports = Vec::new();
             self.client.read_arrived_copy(&mut reports);
-            // The lost connection is the error to report.
+            // Ignore a failure here, because the lost connection is the error to report.
             self.take_reports(&reports).ok();
         }
         result
@@ -122,7 +123,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Sends what has gathered, and takes the client's reports.
+    /// Flushes pending output, and processes the client's replies.
     fn listen(&mut self, patience: Duration) -> PgResult<()> {
         let mut data = Vec::new();
         self.session.registration.activity.lock().sender = Some(self.progress);
@@ -137,7 +138,7 @@ impl Sender<'_> {
             return Ok(());
         };
         if !std::mem::replace(&mut self.has_asked, true) {
-            // The time to answer runs from now, however long the sender was busy.
+            // The client's time to reply starts now, regardless of how long the sender was busy.
             self.heard = self.listened - timeout / 2;
             return self.keep_alive(true);
         }
@@ -162,7 +163,7 @@ impl Sender<'_> {
                     self.progress.replied_us = Some(data.get_i64());
                     wants_reply |= data.get_u8() != 0;
                 }
-                // It is about a physical standby's snapshots.
+                // Hot standby feedback only concerns a physical standby's snapshots, and is ignored.
                 b'h' if data.len() >= STANDBY_FEEDBACK_BYTES => data.advance(STANDBY_FEEDBACK_BYTES),
                 _ => {
                     return Err(PgError::report(
@@ -173,7 +174,7 @@ impl Sender<'_> {
                 }
             }
         }
-        // What the reader has yet to pass must stay.
+        // Do not confirm beyond what has been sent, because the log that the reader still needs must be retained.
         let flushed = Lsn::new(self.progress.reported_lsns[1].min(self.progress.sent_lsn));
         if flushed > self.slot.confirmed_lsn() {
             self.session.facts.backend.note_permanent(self.slot.confirm(flushed)?);

@@ -27,7 +27,8 @@ pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<d
             "include-xids" => plugin.hides_xids = !boolean(name, value)?,
             "include-timestamp" => plugin.shows_time = boolean(name, value)?,
             "force-binary" => plugin.is_binary = boolean(name, value)?,
-            // Empty transactions are not in the log, and none is sent before it has committed.
+            // These options have no effect: empty transactions are not in the log, and no transaction is sent before it
+            // has committed.
             "skip-empty-xacts" | "stream-changes" => drop(boolean(name, value)?),
             "only-local" => plugin.is_only_local = boolean(name, value)?,
             "include-rewrites" if !boolean(name, value)? => {}

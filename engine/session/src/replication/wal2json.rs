@@ -23,13 +23,13 @@ use std::cell::Cell;
 struct Wal2Json {
     options: JsonOptions,
     layout: Layout,
-    /// Those that the options let through.
+    /// The tables that pass the options' filters.
     tables: FxHashMap<Oid, (Table, Vec<ColumnDetails>)>,
-    /// The commit that is being decoded, and what the options want to know of it.
+    /// The LSN of the commit that is being decoded, and its JSON members selected by the options.
     commit_lsn: Option<Lsn>,
     transaction: Members,
     change_lsn: Lsn,
-    /// Whether format 1 has written a change of that commit.
+    /// Whether format 1 has already written a change of the current commit.
     has_change: Cell<bool>,
 }
 
@@ -167,7 +167,7 @@ impl Plugin for Wal2Json {
 }
 
 impl Wal2Json {
-    /// The members that every change begins with.
+    /// Returns the JSON members that every change begins with.
     fn head(&self, action: u8, lsn: Lsn) -> Members {
         let mut members = Members::default();
         if self.options.is_version_2 {
@@ -193,14 +193,14 @@ impl Wal2Json {
         [self.line_break(), tab, tab, comma, &self.layout.object(2, members)].concat().into()
     }
 
-    /// The beginning or the commit of a transaction in format 2.
+    /// Returns the begin or commit message of a transaction in format 2.
     fn boundary(&self, action: u8, commit: &LoggedCommit) -> Vec<u8> {
         let mut members = self.head(action, commit.lsn);
         members.add_if(self.options.include.lsn, "nextlsn", || lsn_text(commit.end_lsn()));
         self.change(&members)
     }
 
-    /// What comes before the changes in format 1.
+    /// Returns the text that precedes a transaction's changes in format 1.
     fn opening(&self, mut members: Members) -> Vec<u8> {
         members.add("change", "[");
         self.layout.open_object(0, &members).into()
@@ -210,7 +210,8 @@ impl Wal2Json {
         [self.line_break(), self.layout.tab, "]", self.layout.newline, "}"].concat().into()
     }
 
-    /// Clients put a line break between chunks themselves.
+    /// Returns the line break to write. It is empty when writing in chunks, because clients add their own between
+    /// chunks.
     fn line_break(&self) -> &'static str {
         if self.options.writes_chunks { "" } else { self.layout.newline }
     }

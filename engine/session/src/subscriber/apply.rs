@@ -1,4 +1,4 @@
-//! Applying the publisher's changes, each as a statement with parameters whose plan is kept.
+//! Applies the publisher's changes, each as a parameterized statement with a cached plan.
 
 use super::{
     Conflict,
@@ -22,14 +22,14 @@ use redoubt_txn::LockMode;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// The publisher's tables, and the local ones that take their rows.
+/// The publisher's tables, and the local tables that their changes are applied to.
 pub(super) struct Tables {
     subscription: Oid,
     run_as_owner: bool,
-    /// The subscription's tables, each with the position of its initial copy.
+    /// The subscription's tables, each with the LSN of its initial copy.
     copied_at: FxHashMap<Oid, u64>,
     described: FxHashMap<Oid, Published>,
-    /// Those that the local transaction has locked; nothing for one that is not subscribed.
+    /// The target tables that the local transaction has locked, or `None` for a table that is not subscribed.
     targets: FxHashMap<Oid, Option<Target>>,
     /// The publisher's table whose change is being applied.
     pub current: Option<Oid>,
@@ -38,20 +38,20 @@ pub(super) struct Tables {
 struct Published {
     schema: String,
     name: String,
-    /// Names, and whether they are part of the replica identity.
+    /// Each column's name, and whether it is part of the replica identity.
     columns: Vec<(String, bool)>,
 }
 
 struct Target {
     relation: Arc<Relation>,
     name: String,
-    /// In the publisher's order.
+    /// The local columns, in the publisher's order.
     columns: Vec<Attribute>,
-    /// The columns that find a row, each with its equality operator if they are a unique key.
+    /// The columns that identify a row, each with its equality operator if they form a unique key.
     key: Vec<(usize, Option<String>)>,
 }
 
-/// Nothing stands for a large value that has not changed.
+/// A replicated row. `None` represents an unchanged TOASTed value.
 type Row = Vec<Option<Datum>>;
 
 #[derive(Default)]
@@ -73,7 +73,7 @@ impl Tables {
         }
     }
 
-    /// After an error: the publisher's OID and name of the table that has caused it.
+    /// After an error, returns the OID and name, on the publisher, of the table that caused it.
     pub(super) fn failed(&self) -> Option<(Oid, String)> {
         let (oid, Published { schema, name, .. }) = self.described.get_key_value(&self.current?)?;
         Some((*oid, format!("{schema}.{name}")))
@@ -83,7 +83,7 @@ impl Tables {
         self.targets.clear();
     }
 
-    /// The message Relation.
+    /// Handles a Relation message.
     pub(super) fn describe(&mut self, mut message: Fields<'_>) -> PgResult<()> {
         let (oid, schema, name, _identity) =
             (message.u32()?, message.string()?.into(), message.string()?.into(), message.u8()?);
@@ -96,7 +96,7 @@ impl Tables {
         Ok(())
     }
 
-    /// The messages Insert, Update, Delete and Truncate. A row that is not there is passed over.
+    /// Applies an Insert, Update, Delete or Truncate message. A change to a row that does not exist is skipped.
     pub(super) fn apply(
         &mut self,
         tx: Transaction<'_>,
@@ -122,7 +122,8 @@ impl Tables {
         changed.map(drop)
     }
 
-    /// What CASCADE has reached on the publisher is listed. Tables that only the subscriber has are never emptied.
+    /// Applies a Truncate message. It already lists the tables that CASCADE reached on the publisher, so tables that
+    /// exist only on the subscriber are never truncated.
     fn truncate(&mut self, tx: Transaction<'_>, mut message: Fields<'_>, final_lsn: u64) -> PgResult<()> {
         let (count, flags, mut names) = (message.u32()?, message.u8()?, Vec::new());
         let (run_as_owner, mut tables) = (self.run_as_owner, Vec::new());
@@ -138,7 +139,7 @@ impl Tables {
             if flags & 2 != 0 { "RESTART" } else { "CONTINUE" }
         );
         let Some(first) = tables.first() else { return Ok(()) };
-        // Foreign keys allow only one statement for all, which has one role.
+        // Because of foreign keys, all tables must be truncated in one statement, which runs as a single role.
         let is_mixed = !run_as_owner && tables.iter().any(|table| table.owner != first.owner);
         if is_mixed {
             check_no_owners_code(tx, &tables)?;
@@ -148,13 +149,14 @@ impl Tables {
         })
     }
 
-    /// Where a change goes, unless the table is not subscribed or its initial copy has the change.
+    /// Returns the local table for a change, or `None` if the table is not subscribed or its initial copy already
+    /// includes the change.
     fn target(&mut self, tx: Transaction<'_>, oid: Oid, final_lsn: u64) -> PgResult<Option<&Target>> {
         self.current = Some(oid);
         if !self.targets.contains_key(&oid) {
             let published = self.described.get(&oid).ok_or_else(violation)?;
             let relation = local_table(tx, &published.schema, &published.name, LockMode::RowExclusive)?;
-            // Changes from before a copy may have columns that are gone.
+            // Changes from before the initial copy may have columns that no longer exist.
             if self.copied_at.get(&relation.oid).is_some_and(|copied_at| final_lsn < *copied_at) {
                 return Ok(None);
             }
@@ -203,7 +205,8 @@ impl Target {
                 Some((identity().find(|at| columns[*at].name == column.name)?, part.input_type))
             });
             let Some(parts) = parts.collect::<Option<Vec<_>>>() else { continue };
-            // The search path is empty, and an extension has its operators beside its type.
+            // Qualify the operator: the search path is empty, and an extension's operators are in the same schema as
+            // its type.
             let operator = |(at, type_oid)| {
                 let schema =
                     catalog.row_by_oid::<PgNamespace>(catalog.type_must(type_oid)?.row.typnamespace)?.nspname;
@@ -218,7 +221,7 @@ impl Target {
         Ok(Target { name: format!("{}.{}", quoted(schema), quoted(name)), relation, columns, key })
     }
 
-    /// Says how many rows it has changed.
+    /// Applies one row change, and returns the number of rows changed.
     fn change(&self, tx: Transaction<'_>, action: u8, mut message: Fields<'_>) -> PgResult<u64> {
         let (scope, mut parameters) = (StatementScope::current(tx)?, Parameters::default());
         let first = self.read_row(&scope, &mut message)?;
@@ -280,7 +283,7 @@ impl Target {
         )
     }
 
-    /// The condition that one row with the identity of `row` meets.
+    /// Returns a WHERE condition that matches one row with the same replica identity as `row`.
     fn finding(&self, row: &Row, parameters: &mut Parameters) -> PgResult<String> {
         if self.key.is_empty() || self.key.iter().any(|(at, _)| row[*at].is_none()) {
             let message = format!("publisher did not send the replica identity of relation {}", self.name);
@@ -291,7 +294,7 @@ impl Target {
                 (quoted(&self.columns[*at].name), parameters.add(&self.columns[*at], &row[*at]));
             match operator {
                 Some(operator) => format!("{name} {operator} {value}"),
-                // Not every type has an equality, and 1.0 is not to be taken for 1.00.
+                // Compare as text, because not every type has an equality operator, and 1.0 must not match 1.00.
                 None => format!("{name}::text COLLATE \"C\" IS NOT DISTINCT FROM {value}::text"),
             }
         };
@@ -320,7 +323,7 @@ impl Target {
         if is_done || kept.is_empty() {
             return Ok(is_done.into());
         }
-        // No UPDATE can give a value to a column that is GENERATED ALWAYS AS IDENTITY.
+        // UPDATE cannot assign a value to a GENERATED ALWAYS AS IDENTITY column, so delete and reinsert the row.
         let all =
             self.relation.desc.attrs.iter().filter(|column| !column.dropped && column.generated == 0).map(
                 |column| {
@@ -344,7 +347,7 @@ impl Parameters {
         format!("${}", self.values.len())
     }
 
-    /// Says how many rows the statement has changed.
+    /// Runs a statement with these parameters, and returns the number of rows changed.
     fn run(&self, tx: Transaction<'_>, sql: &str) -> PgResult<u64> {
         let plan = tx.internal_plan(sql, &self.types)?;
         if !tx.facts.superuser() {

@@ -1,5 +1,6 @@
-//! Subscriptions of a cluster that was restored, cloned or taken back. Their publishers have not gone back: a slot silently
-//! leaves out what it has sent to the other branch, which in turn would miss what it sends to this one.
+//! Subscriptions of a cluster that was restored, cloned or backtracked. Their publishers have not been rewound, so a
+//! slot would silently omit the changes that it has already sent to the other branch of history, which in turn would
+//! miss the changes sent to this one.
 
 use super::worker::{Definition, change_row};
 use crate::instance::Instance;
@@ -10,32 +11,33 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::replication::{format_lsn, parse_lsn};
 
 impl Instance {
-    /// Holds all subscriptions until an operator lets them go on. No worker may run.
+    /// Suspends all subscriptions until an operator resumes them. No worker may be running.
     ///
     /// # Errors
-    /// Those of reading and writing pages.
+    /// Fails if a page cannot be read or written.
     pub fn branch_subscriptions(&self) -> PgResult<()> {
         let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
         rows.iter().try_for_each(|row| self.shared.engine.txns().branch_origin(row.oid))
     }
 
-    /// Those of all databases.
+    /// Returns the names of the subscriptions of all databases.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn subscription_names(&self) -> PgResult<Vec<String>> {
         let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
         Ok(rows.iter().map(|row| row.subname.to_string()).collect())
     }
 }
 
-/// The end of the publisher's log.
+/// Returns the end LSN of the publisher's log.
 pub(super) fn publisher_lsn(remote: &mut Remote) -> PgResult<u64> {
     let rows = remote.query("IDENTIFY_SYSTEM")?.texts::<4>()?;
     rows.first().and_then(|[_, _, lsn, _]| parse_lsn(lsn)).ok_or_else(violation)
 }
 
-/// Holds a subscription that is ahead of its publisher. PostgreSQL would leave out all commits up to its position.
+/// Suspends a subscription that is ahead of its publisher. PostgreSQL would skip all commits up to the subscription's
+/// position.
 pub(super) fn check_publisher(session: &Session, row: &PgSubscription, publisher_lsn: u64) -> PgResult<()> {
     let applied_lsn = session.txns().origin_progress(row.oid)?;
     if applied_lsn <= publisher_lsn {
@@ -50,7 +52,7 @@ pub(super) fn check_publisher(session: &Session, row: &PgSubscription, publisher
         .hint("Drop the subscription, and copy the tables anew."))
 }
 
-/// Moves a held subscription to its slot's position, if ALTER SUBSCRIPTION ... SKIP has named that.
+/// Resumes a suspended subscription at its slot's position, if ALTER SUBSCRIPTION ... SKIP has confirmed that position.
 pub(super) fn resume(session: &mut Session, remote: &mut Remote, row: &PgSubscription) -> PgResult<()> {
     const SLOTS: &str = "SELECT slot_name, confirmed_flush_lsn FROM pg_catalog.pg_replication_slots WHERE confirmed_flush_lsn IS NOT NULL";
     let (slots, name) = (remote.query(SLOTS)?.texts::<2>()?, row.subslotname.as_deref().unwrap_or_default());
@@ -73,7 +75,8 @@ pub(super) fn resume(session: &mut Session, remote: &mut Remote, row: &PgSubscri
     session.begin_work();
     if Definition::read(session, row.oid)?.is_some_and(|now| now.row == *row) {
         change_row(session, row.oid, |row| row.subskiplsn = 0)?;
-        // First by itself: left over after a crash, it would skip a transaction that begins just there.
+        // Commit the cleared skip LSN first. If a crash left it set, it would skip a transaction that begins exactly
+        // there.
         session.commit()?;
         session.tx().ensure_transaction()?;
         session.tx().txn().advance_origin(row.oid, next_lsn)?;

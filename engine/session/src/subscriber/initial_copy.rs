@@ -1,5 +1,5 @@
-//! The first copy of a subscription's tables. A temporary slot gives a snapshot and its position; each table is committed
-//! with that position, and the stream's earlier commits pass the table by.
+//! The initial copy of a subscription's tables. A temporary slot provides a snapshot and its LSN. Each table is
+//! committed together with that LSN, and earlier commits in the stream are skipped for that table.
 
 use super::worker::Definition;
 use crate::session::Session;
@@ -68,7 +68,8 @@ pub(super) fn copy_tables(
     remote.borrow_mut().query("COMMIT").map(drop)
 }
 
-/// Has the publisher send a table's published rows and columns, and gives the statement that takes them.
+/// Starts a COPY of a table's published rows and columns on the publisher, and returns the local statement that
+/// receives them.
 fn begin_copy(remote: &mut Remote, row: &PgSubscription, schema: &str, table: &str) -> PgResult<String> {
     let name = format!("{}.{}", quoted(schema), quoted(table));
     let (filter, is_sent) = match remote.major_version {

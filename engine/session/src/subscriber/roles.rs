@@ -1,4 +1,4 @@
-//! The role that changes a subscribed table.
+//! Selects the role that applies changes to a subscribed table.
 
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
@@ -7,8 +7,8 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// Runs `change` as the table's owner, whose triggers and defaults must not get the privileges of the subscription's owner.
-/// `run_as_owner` waives that.
+/// Runs `change` as the table's owner, so that the table's triggers and defaults do not get the privileges of the
+/// subscription's owner. `run_as_owner` disables this switch.
 pub(super) fn as_applier<T>(
     tx: Transaction<'_>,
     table: &Relation,
@@ -41,9 +41,10 @@ pub(super) fn as_applier<T>(
     if role == user { change() } else { tx.as_owner_of(table.oid, change) }
 }
 
-/// Refuses to truncate tables as the subscription's owner if that would fire a trigger on one of them or of their partitions.
+/// Rejects truncating tables as the subscription's owner if that would fire a trigger on one of them or on one of their
+/// partitions.
 pub(super) fn check_no_owners_code(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult<()> {
-    /// A bit of `pg_trigger.tgtype`.
+    /// The TRUNCATE bit of `pg_trigger.tgtype`.
     const ON_TRUNCATE: i16 = 32;
     let mut open = Vec::from_iter(tables.iter().map(|table| table.oid));
     while let Some(oid) = open.pop() {

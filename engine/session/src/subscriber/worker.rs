@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Transactions that have arrived together are committed as one, up to so many.
+/// The maximum number of publisher transactions that are committed as one local transaction when they arrive together.
 const BATCH: u64 = 256;
 const SETTINGS: &[(&str, &str)] = &[
     ("session_replication_role", "replica"),
@@ -32,7 +32,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("default_transaction_read_only", "off"),
 ];
 
-/// A subscription as its worker has found it. The worker starts over when it changes.
+/// A subscription's definition as its worker read it. The worker restarts when it changes.
 #[derive(PartialEq)]
 pub(super) struct Definition {
     pub row: PgSubscription,
@@ -40,7 +40,7 @@ pub(super) struct Definition {
     owner_is_superuser: bool,
 }
 
-/// Works until the subscription changes or something fails, and says whether something has.
+/// Runs a worker until the subscription changes or an error occurs. Returns whether it failed.
 pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bool> {
     let owner = crate::login::read_shared(instance, |catalog| catalog.role_by_oid(row.subowner))?;
     let Some(mut session) =
@@ -78,7 +78,8 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
     Ok(true)
 }
 
-/// Applies `redoubt.subscription_settings`, by which a superuser gives the tables' checks and indexes a search path.
+/// Applies `redoubt.subscription_settings`, with which a superuser can set a search path for the tables' constraints
+/// and indexes.
 fn adopt_own_settings(session: &Session, subscription: &str) -> PgResult<()> {
     let text = session.settings.text(Parameter::SubscriptionSettings).to_string();
     if text.is_empty() {
@@ -98,7 +99,7 @@ fn work(
     failed_table: &mut Option<(Oid, String)>,
 ) -> PgResult<()> {
     adopt_own_settings(session, &row.subname)?;
-    // The worker before may have committed what is not durable yet, and the publisher is about to be told of it.
+    // The previous worker's commits may not be durable yet, and are about to be confirmed to the publisher.
     session.facts.backend.depend_on(session.txns().last_commit());
     let Some(definition) = Definition::read(session, row.oid)?.filter(|definition| definition.row == *row)
     else {
@@ -126,7 +127,7 @@ fn work(
     let origin = if origin_is_none(&row.suborigin)? { ", origin 'none'" } else { "" };
     let publisher_lsn = branch::publisher_lsn(&mut remote)?;
     remote.query(&format!("START_REPLICATION SLOT {slot} LOGICAL {start} (proto_version '1', publication_names '{names}'{binary}{origin})"))?;
-    // After the publisher's own check, which a slot of Redoubt remembers.
+    // Check only after the publisher has made its own check, whose result a Redoubt slot records.
     branch::check_publisher(session, row, publisher_lsn)?;
     let tables = Tables::new(&definition);
     let reported = (0, Instant::now());
@@ -159,14 +160,14 @@ fn work(
 }
 
 impl Definition {
-    /// Begins a transaction, in which the subscription stays as it is.
+    /// Begins a transaction and locks the subscription, so that it cannot change.
     pub(super) fn lock(session: &Session, oid: Oid) -> PgResult<StatementScope<'_>> {
         session.tx().ensure_transaction()?;
         subscription::lock(session.tx(), oid, LockMode::AccessShare)?;
         StatementScope::current(session.tx())
     }
 
-    /// Nothing if it is gone.
+    /// Reads a subscription's definition. Returns `None` if it has been dropped.
     pub(super) fn read(session: &Session, oid: Oid) -> PgResult<Option<Definition>> {
         let scope = Definition::lock(session, oid)?;
         let tables = subscription::tables_of(&scope, oid)?;
@@ -192,14 +193,14 @@ struct Stream<'a> {
     session: &'a mut Session,
     remote: Remote,
     definition: Definition,
-    /// When the definition was last compared with the catalogs.
+    /// The state of the catalogs when the definition was last compared with them.
     catalogs: Option<CatalogState>,
     tables: Tables,
-    /// Inside a transaction of the publisher's: the position of its commit.
+    /// The commit LSN of the publisher transaction that is being applied, if any.
     final_lsn: Option<u64>,
-    /// The end of the last one that has been applied and not committed.
+    /// The end LSN of the last publisher transaction that has been applied but not committed locally.
     uncommitted_lsn: Option<u64>,
-    /// Everything before is durable here.
+    /// All changes before this publisher LSN are durable locally.
     applied_lsn: u64,
     reported: (u64, Instant),
     transactions: u64,
@@ -225,7 +226,7 @@ impl Stream<'_> {
                 if !self.begin()? {
                     return Ok(());
                 }
-                // It has only looked, which is not counted as a transaction.
+                // The transaction only checked the definition, so it is not counted in the statistics.
                 self.session.txn.take();
             }
             let setting = |parameter| {
@@ -247,7 +248,7 @@ impl Stream<'_> {
         }
     }
 
-    /// False if the subscription has changed.
+    /// Handles one message of the stream. Returns false if the subscription has changed.
     fn take(&mut self, mut message: Fields<'_>) -> PgResult<bool> {
         let (kind, lsn) = (message.u8()?, message.u64()?);
         let _end_of_log = (kind == b'w').then(|| message.u64()).transpose()?;
@@ -282,7 +283,8 @@ impl Stream<'_> {
                 backend.set_origin(CommitOrigin { time_us: None, ..backend.origin() });
             }
             (b'w', b'R', _) => self.tables.describe(message)?,
-            // Values are read by the local columns' types, wherever they were first written.
+            // Type and Origin messages are ignored: values are parsed as the local columns' types, regardless of where
+            // they originated.
             (b'w', b'Y' | b'O', _) => {}
             (b'w', _, Some(final_lsn)) if final_lsn == self.definition.row.subskiplsn => {}
             (b'w', action, Some(final_lsn)) => {
@@ -294,7 +296,7 @@ impl Stream<'_> {
         Ok(true)
     }
 
-    /// Begins a local transaction; false if the subscription has changed.
+    /// Begins a local transaction. Returns false if the subscription has changed.
     fn begin(&mut self) -> PgResult<bool> {
         self.session.facts.statement_timestamp_us = timestamp::now_us();
         self.session.adopt_reloaded_settings();
@@ -315,9 +317,10 @@ impl Stream<'_> {
             row.subskiplsn = 0;
         }
         (self.uncommitted_lsn, self.transactions) = (Some(end_lsn), self.transactions + 1);
-        // A new worker begins singly, so that after a conflict all that came before it gets committed.
+        // A new worker commits its first transactions individually, so that after a conflict all earlier transactions
+        // get committed.
         let is_due = self.transactions < BATCH || self.transactions.is_multiple_of(BATCH);
-        // A batch could have only one commit timestamp.
+        // With `track_commit_timestamp`, do not batch, because a batch would have only one commit timestamp.
         if is_due || row.subdisableonerr || self.session.settings.bool(Parameter::TrackCommitTimestamp) {
             self.commit()?;
         }

@@ -1,4 +1,4 @@
-//! The XML Schema of what is mapped.
+//! Generates the XML Schema of a mapped object.
 
 use super::{Content, Mapping, Object};
 use redoubt_error::{PgError, PgResult};
@@ -61,7 +61,7 @@ impl Mapping<'_> {
         dotted(kind, &object.path)
     }
 
-    /// Defines each type of a column once, and then what the domains among them are made of.
+    /// Defines each column type once, followed by the base types of any domains among them.
     fn column_types(&self, object: &Object) -> PgResult<String> {
         let (mut pending, mut used) = (vec![object], Vec::new());
         while let Some(object) = pending.pop() {
@@ -158,7 +158,7 @@ fn dotted(kind: &str, path: &[String]) -> String {
     path.iter().fold(kind.to_owned(), |name, part| name + "." + part)
 }
 
-/// The tag is left open.
+/// Returns the start of an `xsd:element` tag, without the closing bracket.
 fn element(name: &str, type_name: &str, occurs: &str) -> String {
     format!("<xsd:element name=\"{name}\" type=\"{type_name}\"{occurs}")
 }

@@ -1,4 +1,4 @@
-//! A row's columns. Format 1 has an array for each property, and format 2 an object for each column.
+//! Writes a row's columns as JSON. Format 1 has an array for each property, and format 2 an object for each column.
 
 use super::json::{Layout, Members, string};
 use super::options::JsonOptions;
@@ -8,7 +8,7 @@ use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_statement::changes::format::{Column, ColumnDetails, TypeNames};
 use redoubt_statement::env::StatementEnv;
 
-/// A list of columns within a change.
+/// The kinds of column list within a change.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Part {
     Row,
@@ -28,7 +28,7 @@ enum Property {
 }
 
 impl Part {
-    /// Its properties in their order, with their names.
+    /// Returns the properties of this kind of list in output order, with their JSON names.
     fn properties(self, is_version_2: bool) -> &'static [(Property, &'static str)] {
         use Property::{Default, Name, Optional, Position, Type, TypeOid, Value};
         const VERSION_2: &[(Property, &str)] = &[
@@ -71,7 +71,7 @@ pub(super) struct ColumnWriter<'a> {
 }
 
 impl ColumnWriter<'_> {
-    /// Adds a part to a change.
+    /// Adds a column list to a change's JSON members.
     pub(super) fn add(&self, change: &mut Members, part: Part, row: &[Datum]) -> PgResult<()> {
         let (is_version_2, layout) = (self.options.is_version_2, self.layout);
         let places = (0..row.len()).filter(|at| match part {
@@ -98,7 +98,7 @@ impl ColumnWriter<'_> {
         }
         let mut arrays = Members::default();
         for (property, name) in properties {
-            // Without types, the original leaves this array empty.
+            // Without types, the original wal2json leaves this array empty.
             let is_filled = self.options.include.types || !matches!(property, Property::Optional);
             let items: Vec<_> = places
                 .clone()
@@ -134,7 +134,7 @@ impl ColumnWriter<'_> {
         let (column, details, include) = (&self.columns[at], &self.details[at], &self.options.include);
         let base = details.base_type.as_ref().filter(|_| include.domain_data_type && include.types);
         let named = base.unwrap_or(&details.own_type);
-        // Format 2 takes only the name from the type under a domain.
+        // For a domain, format 2 takes only the name from the base type.
         let type_oid = if self.options.is_version_2 { column.type_oid } else { named.oid };
         Ok(match property {
             Property::Name => string(&column.name),

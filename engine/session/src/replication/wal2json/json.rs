@@ -1,8 +1,8 @@
-//! JSON text, laid out as `wal2json` does.
+//! Writes JSON text with the same layout as `wal2json`.
 
 use serde_json::Value;
 
-/// The members of an object in their order: names, and values as JSON text.
+/// The members of a JSON object, in order: each name with its value as JSON text.
 #[derive(Clone, Default)]
 pub(super) struct Members(pub Vec<(&'static str, String)>);
 
@@ -39,7 +39,7 @@ impl Layout {
         self.open_object(depth, members) + self.newline + &self.tab.repeat(depth) + "}"
     }
 
-    /// Up to the end of the last value.
+    /// Formats an object up to the end of its last value, without the closing brace.
     pub(super) fn open_object(self, depth: usize, members: &Members) -> String {
         let (mut text, indent) = (String::from("{"), self.tab.repeat(depth + 1));
         for (at, (name, value)) in members.0.iter().enumerate() {

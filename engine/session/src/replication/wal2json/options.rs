@@ -35,7 +35,7 @@ pub(super) struct JsonOptions {
     pub writes_chunks: bool,
     pub quotes_numbers: bool,
     pub filtered_origins: Vec<Oid>,
-    /// Those of the letters I, U, D and T that are sent.
+    /// The actions to send, as a subset of the letters I, U, D and T.
     pub actions: Vec<u8>,
     filtered_tables: Vec<TablePattern>,
     added_tables: Vec<TablePattern>,
@@ -43,7 +43,7 @@ pub(super) struct JsonOptions {
     added_prefixes: Vec<String>,
 }
 
-/// A schema and a table. Nothing stands for any.
+/// A schema name and a table name. `None` matches any name.
 type TablePattern = [Option<String>; 2];
 
 impl JsonOptions {
@@ -145,7 +145,7 @@ fn unreadable(code: SqlState, name: &str, text: &str) -> PgError {
     PgError::new(code, format!("could not parse value \"{text}\" for parameter \"{name}\""))
 }
 
-/// Items are separated by commas, and may have white space around them.
+/// Parses a list of comma-separated items, which may have white space around them.
 fn list<T>(name: &str, text: &str, read: impl Fn(&str) -> Option<T>) -> PgResult<Vec<T>> {
     if text.trim().is_empty() {
         return Ok(Vec::new());
@@ -164,7 +164,7 @@ fn table_pattern(item: &str) -> Option<TablePattern> {
     Some([schema, table].map(|part| (part != "*").then(|| unescaped(part))))
 }
 
-/// A pattern for a search from left to right, which skips the character behind a backslash.
+/// Returns a predicate for a left-to-right search that does not match a character escaped by a backslash.
 fn unless_escaped(matches: fn(char) -> bool) -> impl FnMut(char) -> bool {
     let mut is_escaped = false;
     move |c| {
