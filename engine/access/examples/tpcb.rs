@@ -1,4 +1,4 @@
-//! Micro-benchmark: pgbench's transactions on the bare page engine, over a volume in memory.
+//! Micro-benchmark: runs pgbench's transactions directly on the access methods, without SQL, over an in-memory volume.
 //!
 //! `cargo run --release -p redoubt-access --example tpcb [threads] [seconds]`
 

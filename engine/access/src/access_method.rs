@@ -1,4 +1,4 @@
-//! What all indexes have in common, whatever their pages look like.
+//! Operations that all indexes support, regardless of their page format.
 
 use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
@@ -8,31 +8,31 @@ use crate::btree::{BTree, IndexVacuum};
 use crate::gist::Gist;
 use crate::tuple::Tid;
 
-/// How an index's entries lie on pages. Several of PostgreSQL's access methods may use one kind: hash indexes are
-/// B-trees of hash codes.
+/// The on-page structure of an index. Several of PostgreSQL's access methods may share one kind: for example, hash
+/// indexes are B-trees of hash codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexKind {
-    /// In the order of their keys' bytes.
+    /// A B-tree, whose entries are sorted by the bytes of their keys.
     BTree,
-    /// Under keys that stand for what is below them.
+    /// A generalized search tree, in which each inner key covers all entries of its subtree.
     Gist,
 }
 
-/// An open index, for whoever does not put questions to it.
+/// An open index of any kind, for callers that maintain it but do not search it.
 pub trait AccessMethod: Send + Sync {
-    /// How many blocks it has.
+    /// Returns the number of blocks in the index.
     fn nblocks(&self) -> BlockNo;
 
-    /// How many levels there are above the leaves.
+    /// Returns the number of levels above the leaves.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     fn height(&self) -> PgResult<u16>;
 
-    /// Removes the entries whose rows `is_dead` names. One at a time per index.
+    /// Removes the entries for whose TIDs `is_dead` returns true. Only one vacuum may run on an index at a time.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum>;
 }
 

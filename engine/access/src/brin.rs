@@ -1,5 +1,5 @@
-//! Block range indexes (BRIN) on the B-tree: an entry for each range of a table's blocks, with a summary of its rows.
-//! See `brin/README.md`.
+//! Block range indexes (BRIN), stored in a B-tree. Each range of a table's blocks has an entry that summarizes its
+//! rows. See `brin/README.md`.
 
 use crate::btree::{BTree, BTreeScan, KeyRange};
 use crate::heap::Direction;
@@ -10,39 +10,41 @@ use redoubt_functions::brin::{BrinLayout, BrinTest};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The place in every entry. It is no row's, so vacuum passes it by.
+/// The TID stored in every entry. It matches no row, so vacuum never removes these entries.
 const NO_ROW: Tid = Tid { block: BlockNo::MAX, slot: 0 };
-/// The key of a provisional entry has one more.
+/// The length of an entry's key. The key of a provisional entry is one byte longer.
 const KEY_BYTES: usize = 18;
 
-/// An open index.
+/// An open BRIN index.
 pub struct Brin {
-    /// Its entries.
+    /// The B-tree that stores the entries.
     pub tree: Arc<BTree>,
-    /// What they hold.
+    /// The format of the summaries in the entries.
     pub layout: Arc<BrinLayout>,
 }
 
 struct Entry {
     key: Vec<u8>,
-    /// An empty one matches every search.
+    /// The summary of the range's rows. An empty summary matches every search.
     summary: Vec<u8>,
 }
 
-/// A pass over all summaries, beside writers.
+/// A sequential pass over all summaries of an index. It may run concurrently with writers.
 pub struct BrinSummaries {
     layout: Arc<BrinLayout>,
-    /// Nothing at its end.
+    /// The scan of the B-tree, or `None` once it is exhausted.
     scan: Option<BTreeScan>,
-    /// Those of the last block that was asked for, and one beyond. Ranges overlap once `pages_per_range` was altered.
+    /// The ranges and summaries for the most recently requested block, plus the next entry. There can be several,
+    /// because ranges overlap after `pages_per_range` has been altered.
     current: Vec<(Range<BlockNo>, Vec<u8>)>,
 }
 
 impl BrinSummaries {
-    /// Whether searches find a row that has this summary. Blocks must be asked for in ascending order.
+    /// Whether the index covers a row in `block` whose own summary is `row`, so that searches find it. Blocks must be
+    /// passed in ascending order.
     ///
     /// # Errors
-    /// As [`Brin::add`].
+    /// Same as [`Brin::add`].
     pub fn cover(&mut self, block: BlockNo, row: &[u8]) -> PgResult<bool> {
         while self.current.last().is_none_or(|(blocks, _)| blocks.start <= block)
             && let Some(scan) = &mut self.scan
@@ -63,22 +65,22 @@ impl BrinSummaries {
 }
 
 impl Brin {
-    /// For checking the index against its table.
+    /// Starts a pass over all summaries, to check the index against its table.
     pub fn summaries(self) -> BrinSummaries {
         let scan = Some(BTreeScan::new(self.tree, KeyRange::all()));
         BrinSummaries { layout: self.layout, scan, current: Vec::new() }
     }
 
-    /// The range that a new row in this block counts to.
+    /// Returns the block range that a new row in `block` belongs to.
     pub fn range_of(&self, block: BlockNo) -> Range<BlockNo> {
         let first = block - block % self.layout.pages_per_range;
         first..first.saturating_add(self.layout.pages_per_range)
     }
 
-    /// Makes the range of a new row cover it.
+    /// Widens the summary of a new row's range so that it covers the row.
     ///
     /// # Errors
-    /// Those of the tree; `XX002` for a damaged entry.
+    /// Any B-tree error, or `XX002` for a corrupt entry.
     pub fn add(&self, row: Tid, summary: &[u8]) -> PgResult<()> {
         let blocks = self.range_of(row.block);
         let (mut entries, version) = self.entries(&blocks)?;
@@ -94,11 +96,11 @@ impl Brin {
         self.replace(&entries, &key_of(&blocks, version, row, is_provisional), &wider)
     }
 
-    /// Drops what is known of a range: every search reads it until it is settled. The caller keeps others from
-    /// forgetting and settling.
+    /// Discards the summary of a range, so that every search reads the range until [`Brin::set_summary`] is called. The
+    /// caller must prevent concurrent calls of either function.
     ///
     /// # Errors
-    /// As [`Brin::add`].
+    /// Same as [`Brin::add`].
     pub fn forget(&self, blocks: &Range<BlockNo>) -> PgResult<()> {
         let (entries, version) = self.entries(blocks)?;
         if entries.is_empty() {
@@ -108,10 +110,11 @@ impl Brin {
         }
     }
 
-    /// Enters the summary of a scan of the range that began after it was last forgotten.
+    /// Stores the summary computed by scanning a range. The scan must have started after the range was last
+    /// desummarized.
     ///
     /// # Errors
-    /// As [`Brin::add`].
+    /// Same as [`Brin::add`].
     pub fn settle(&self, blocks: &Range<BlockNo>, summary: &[u8]) -> PgResult<()> {
         let (entries, version) = self.entries(blocks)?;
         let mut known = entries.iter().filter(|entry| !entry.summary.is_empty());
@@ -120,10 +123,10 @@ impl Brin {
         self.replace(&entries, &key_of(blocks, version, NO_ROW, false), &all)
     }
 
-    /// The ranges that were forgotten, or that only insertions have summarized.
+    /// Returns the ranges that were desummarized, or that were summarized only by insertions and not by a scan.
     ///
     /// # Errors
-    /// As [`Brin::add`].
+    /// Same as [`Brin::add`].
     pub fn provisional(&self) -> PgResult<Vec<Range<BlockNo>>> {
         let (mut scan, mut found) = (BTreeScan::new(self.tree.clone(), KeyRange::all()), Vec::new());
         while let Some(entry) = scan.next(Direction::Forward)? {
@@ -133,10 +136,10 @@ impl Brin {
         Ok(found)
     }
 
-    /// Finds the ranges that may have a row which passes all tests.
+    /// Calls `found` for each range that may contain a row that passes all `tests`.
     ///
     /// # Errors
-    /// As [`Brin::add`], and those of `found`.
+    /// Same as [`Brin::add`], or an error from `found`.
     pub fn search(
         &self,
         tests: &[(usize, BrinTest)],
@@ -151,7 +154,7 @@ impl Brin {
         Ok(())
     }
 
-    /// The entries of a range, and a version above theirs.
+    /// Returns the entries of a range, and a version number higher than any of theirs.
     fn entries(&self, blocks: &Range<BlockNo>) -> PgResult<(Vec<Entry>, u32)> {
         let prefix = [blocks.start, blocks.end].map(u32::to_be_bytes);
         let mut scan = BTreeScan::new(self.tree.clone(), KeyRange::prefix(prefix.as_flattened()));

@@ -1,8 +1,8 @@
 //! B-link trees over memory-comparable keys (Lehman and Yao, 1981; PostgreSQL's nbtree).
 //!
-//! An entry is a key, the place of a row, and optionally a payload (the columns of an index-only scan). The tree
-//! orders entries by the bytes of the key followed by the place, so all are different, and knows nothing of types.
-//! See `README.md` for the node, the splits, and the locking rules.
+//! An entry consists of a key, a row's TID, and an optional payload (the columns for an index-only scan). Entries are
+//! ordered by the bytes of the key followed by the TID, so no two are equal, and the tree does not depend on data
+//! types. See `README.md` for the node format, splits, and the locking rules.
 
 mod build;
 pub(crate) mod check;
@@ -43,10 +43,10 @@ use redoubt_txn::TxnManager;
 use crate::free_blocks::FreeBlocks;
 use crate::tuple::Tid;
 
-/// The longest entry, place and payload included; PostgreSQL's limit, a third of a page.
+/// The maximum size of an entry, including TID and payload. This is PostgreSQL's limit, a third of a page.
 pub const MAX_ENTRY_BYTES: usize = 2704;
 
-/// Bytes of a place at the end of an entry's key.
+/// The size of the TID that follows an entry's key.
 pub(crate) const TID_BYTES: usize = 6;
 
 const META_BLOCK: BlockNo = 0;
@@ -55,26 +55,27 @@ const META_BYTES: usize = 16;
 const AT_ROOT: usize = 4;
 const AT_LEVEL: usize = 8;
 
-/// An index's storage. All users share one handle per index, through [`crate::Engine::btree`].
+/// The storage of a B-tree index. All users share one handle per index, obtained from [`crate::Engine::btree`].
 pub struct BTree {
     space: Arc<Space>,
     txns: TxnManager,
     main: Arc<Relation>,
-    /// The root as last seen: block and level. An old one is still a good place to start, only lower.
+    /// The cached block number and level of the root. A stale root is still a valid starting point for a search, just
+    /// at a lower level.
     root: AtomicU64,
     free: FreeBlocks,
     deduplicates: AtomicBool,
-    /// See [`cleanup::VacuumCycle`].
+    /// The number of completed vacuum passes; see [`cleanup::VacuumCycle`].
     vacuum_cycles: AtomicU64,
-    /// Held by whoever takes a leaf out of the tree.
+    /// Held while a leaf is being unlinked from the tree.
     leaf_deletion: parking_lot::Mutex<()>,
-    /// For the HNSW graph that the tree holds, if it holds one.
+    /// The locks of the HNSW graph, if this tree stores one.
     pub(crate) graph_locks: crate::nearest::GraphLocks,
     hints: parking_lot::Mutex<Hints>,
 }
 
 impl BTree {
-    /// Makes the meta page and an empty root in a new relation.
+    /// Creates the meta page and an empty root in a new relation.
     pub(crate) fn create(space: Arc<Space>, txns: TxnManager, node: RelNode) -> PgResult<Self> {
         let main = space.existing_relation(RelKey::main(node))?;
         let mut special = [0; META_BYTES];
@@ -117,19 +118,19 @@ impl BTree {
         Ok(tree)
     }
 
-    /// Its storage's number.
+    /// Returns the relation file number of the index.
     #[inline]
     pub fn node(&self) -> RelNode {
         self.main.key().node
     }
 
-    /// How many blocks it has.
+    /// Returns the number of blocks in the index.
     #[inline]
     pub fn nblocks(&self) -> BlockNo {
         self.main.nblocks()
     }
 
-    /// How many levels there are above the leaves.
+    /// Returns the number of levels above the leaves.
     pub fn height(&self) -> u16 {
         self.cached_root().1
     }
@@ -147,7 +148,7 @@ impl BTree {
         self.pin(META_BLOCK)
     }
 
-    /// Block and level of the root as last seen.
+    /// Returns the cached block number and level of the root.
     #[inline]
     fn cached_root(&self) -> (BlockNo, u16) {
         let word = self.root.load(Ordering::Acquire);
@@ -158,7 +159,7 @@ impl BTree {
         self.root.store(u64::from(block) << 16 | u64::from(level), Ordering::Release);
     }
 
-    /// Block and level of the root as the meta page has them.
+    /// Reads the root's block number and level from the meta page, and caches them.
     pub(crate) fn reload_root(&self) -> PgResult<(BlockNo, u16)> {
         let meta = self.pin_meta()?;
         let meta = meta.read();
@@ -167,25 +168,25 @@ impl BTree {
         Ok((block, level))
     }
 
-    /// A block for a new node, pinned: one that was freed, or a new one. Ends with [`BTree::was_used`] or
-    /// [`BTree::give_back`]; until then vacuum leaves it alone.
+    /// Allocates and pins a block for a new node, reusing a free block if there is one. The caller must then call
+    /// [`BTree::mark_block_used`] or [`BTree::release_unused_block`]; until then vacuum ignores the block.
     fn allocate(&self) -> PgResult<(BlockNo, PinnedPage)> {
         if let Some(block) = self.free.take() {
             return Ok((block, self.pin(block)?));
         }
-        // Vacuum may find the block before it is used; it takes it for one that was deleted just now.
+        // Vacuum may see the block before it is used. Make it look as if it had just been deleted.
         let special = node::special_of_free(self.txns.next_xid());
         let (block, pin) = self.space.extend(&self.main, kinds::BTREE_NODE, &special)?;
         self.free.took_new(block);
         Ok((block, pin))
     }
 
-    /// The block is a node of the tree now.
+    /// Records that an allocated block is now a node of the tree.
     fn was_used(&self, block: BlockNo) {
         self.free.was_used(block);
     }
 
-    /// The block was not needed.
+    /// Returns an allocated block that was not needed to the free list.
     fn give_back(&self, block: BlockNo) {
         self.free.give_back(block);
     }
@@ -205,7 +206,7 @@ fn root_of(meta: &Page) -> PgResult<(BlockNo, u16)> {
     Ok((u32_at(special, AT_ROOT), u16_at(special, AT_LEVEL)))
 }
 
-/// The meta page's bytes at [`AT_ROOT`].
+/// Encodes the root's block number and level, as stored on the meta page at [`META_ROOT_OFFSET`].
 fn encode_root(block: BlockNo, level: u16) -> [u8; 6] {
     let mut bytes = [0; 6];
     bytes[..4].copy_from_slice(&block.to_le_bytes());
@@ -213,13 +214,13 @@ fn encode_root(block: BlockNo, level: u16) -> [u8; 6] {
     bytes
 }
 
-/// `XX002`: a page of the index does not hold what it should.
+/// Returns the `XX002` error for a corrupt index page.
 #[cold]
 fn corrupted(page: &Page, what: &str) -> PgError {
     PgError::damaged_index(format!("index page {} is damaged: {what}", page.page_id()))
 }
 
-/// The bytes by which an entry is ordered: its key, then its place.
+/// Writes an entry's full key to `out`: its key followed by its TID. Entries are sorted by these bytes.
 fn full_key(key: &[u8], tid: Tid, out: &mut Vec<u8>) {
     out.clear();
     out.extend_from_slice(key);
@@ -232,7 +233,7 @@ fn tid_bytes(tid: Tid) -> [u8; TID_BYTES] {
     [a, b, c, d, high, low]
 }
 
-/// The place at the end of an entry's key.
+/// Decodes the TID at the end of a full key.
 #[inline]
 fn tid_of(full_key: &[u8]) -> Tid {
     let bytes = full_key.last_chunk::<TID_BYTES>().expect("an entry ends with a place");

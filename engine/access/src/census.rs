@@ -1,4 +1,4 @@
-//! Passes over all pages of a relation: what they hold, for `pgstattuple`, and loading them, for `pg_prewarm`.
+//! Passes over all pages of a relation, to collect statistics for `pgstattuple` and to load the pages for `pg_prewarm`.
 
 use std::ops::Range;
 
@@ -7,37 +7,37 @@ use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use redoubt_page::{Page, PageId};
 
-/// How a relation's space is used. Of an index, items and free bytes are those of the leaves.
+/// Statistics on a relation's space usage. For an index, the items and free bytes are those of the leaves.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Census {
-    /// All blocks.
+    /// The total number of blocks.
     pub blocks: BlockNo,
     /// Live row versions, or an index's items.
     pub live: Items,
     /// Row versions that were deleted or never committed.
     pub dead: Items,
-    /// Room for more.
+    /// The free space, in bytes.
     pub free_bytes: u64,
-    /// A B-tree's entries, several of which may share an item.
+    /// The number of B-tree entries. Several entries may share one item.
     pub entries: u64,
     /// Block and level of a B-tree's root.
     pub root: (BlockNo, u16),
-    /// Nodes above the leaves.
+    /// The number of inner nodes.
     pub inner_pages: u64,
-    /// Leaves.
+    /// The number of leaves.
     pub leaf_pages: u64,
-    /// A B-tree's leaves whose right sibling has a lower block number.
+    /// The number of B-tree leaves whose right sibling has a lower block number.
     pub leaves_out_of_order: u64,
-    /// Blocks outside the tree.
+    /// The number of blocks that are not part of the tree.
     pub deleted_pages: u64,
 }
 
-/// Some items.
+/// The number and total size of a set of page items.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Items {
-    /// How many.
+    /// The number of items.
     pub count: u64,
-    /// How long together.
+    /// The total size of the items.
     pub bytes: u64,
 }
 
@@ -56,10 +56,10 @@ impl Census {
     }
 }
 
-/// Shows `visit` a copy of each block, reading ahead.
+/// Calls `visit` with a copy of each block, reading ahead.
 ///
 /// # Errors
-/// What the volume or `visit` says; interrupts.
+/// An error from the volume or from `visit`, or an interrupt.
 pub fn visit_blocks(
     space: &Space,
     relation: &Relation,

@@ -1,10 +1,10 @@
-//! Compression of long values.
+//! Compression of large values.
 //!
 //! ```text
-//! compressed value   51, the method's letter, u32 length before compression, the method's bytes
+//! compressed value   0x51, the method's letter, u32 length before compression, the compressed data
 //! ```
 //!
-//! No value has the tag 51, so the first byte tells whether stored bytes are compressed.
+//! No value has the tag 0x51, so the first byte shows whether stored bytes are compressed.
 
 mod reuse;
 
@@ -17,10 +17,10 @@ use std::borrow::Cow;
 
 const TAG: u8 = 0x51;
 const HEADER_BYTES: usize = 6;
-/// Neither method makes more bytes than this out of one.
+/// The highest compression ratio that either method can reach.
 const MAX_RATIO: usize = 255;
 
-/// A value compressed by `method`, a letter of `attcompression`, if that saves a quarter.
+/// Compresses a value with `method`, an `attcompression` letter. Returns `None` unless that saves at least a quarter.
 pub(crate) fn compress(value: &[u8], method: char) -> Option<Vec<u8>> {
     let len = u32::try_from(value.len()).ok()?;
     let bytes = if method == 'l' { lz4_flex::block::compress(value) } else { pglz_compress(value)? };
@@ -28,7 +28,7 @@ pub(crate) fn compress(value: &[u8], method: char) -> Option<Vec<u8>> {
         .then(|| [&[TAG, method as u8][..], &len.to_le_bytes(), &bytes].concat())
 }
 
-/// The name of the method that stored bytes are compressed by.
+/// Returns the name of the compression method of a stored value, or `None` if it is not compressed.
 pub(crate) fn method_of(stored: &[u8]) -> Option<&'static str> {
     match stored {
         [TAG, b'l', ..] => Some("lz4"),
@@ -37,12 +37,12 @@ pub(crate) fn method_of(stored: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// Before a long value is read: its bytes, and the copy that its datum takes.
+/// Reserves memory before a large value is read: enough for its bytes and for the copy in its datum.
 pub(crate) fn claim_value(len: usize) -> PgResult<()> {
     redoubt_functions::memory::claim(len.saturating_mul(2))
 }
 
-/// The value in stored bytes, compressed or not.
+/// Returns the value in `stored`, decompressing it if necessary.
 pub(crate) fn expand(stored: Cow<'_, [u8]>) -> PgResult<Vec<u8>> {
     if method_of(&stored).is_none() {
         return Ok(stored.into_owned());
@@ -50,7 +50,7 @@ pub(crate) fn expand(stored: Cow<'_, [u8]>) -> PgResult<Vec<u8>> {
     decompress(&stored).inspect(|value| reuse::remember(value, stored))
 }
 
-/// Whether stored bytes, compressed or not, are this value.
+/// Whether `stored`, after decompression if necessary, equals `value`.
 pub(crate) fn holds(stored: &[u8], value: &[u8]) -> PgResult<bool> {
     if method_of(stored).is_none() {
         return Ok(stored == value);
@@ -58,7 +58,7 @@ pub(crate) fn holds(stored: &[u8], value: &[u8]) -> PgResult<bool> {
     Ok(expanded_bytes(stored) == value.len() && decompress(stored)? == value)
 }
 
-/// The length that compressed bytes claim for their value.
+/// Returns the uncompressed length given in the header of a compressed value.
 pub fn expanded_bytes(compressed: &[u8]) -> usize {
     compressed.first_chunk::<HEADER_BYTES>().map_or(0, |header| u32_at(header, 2) as usize)
 }
@@ -77,14 +77,15 @@ fn decompress(stored: &[u8]) -> PgResult<Vec<u8>> {
     value.filter(|value| value.len() == len).ok_or_else(corrupt)
 }
 
-// In pglz a byte of flags, lowest first, precedes every eight items. An item is a literal byte, or a copy: 12 bits of
-// distance around 4 of length, and a further byte of length if those 4 are all set.
+// In pglz, every eight items are preceded by a flag byte, lowest bit first. An item is either a literal byte or a
+// back-reference. A back-reference has 12 bits of distance around 4 bits of length, plus an extra length byte if those
+// 4 bits are all set.
 const MAX_DISTANCE: usize = 0xfff;
 const MIN_COPY: usize = 3;
 const LONG_COPY: usize = MIN_COPY + 0xf;
 const MAX_COPY: usize = LONG_COPY + 0xff;
 
-/// Compresses in the format pglz. Gives up on bytes whose beginning has no repetition, or does not get shorter.
+/// Compresses in the pglz format. Returns `None` if the start of the input has no repetition or does not get shorter.
 pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
     const FIRST_COPY_BYTES: usize = 2048;
     const TRIAL_BYTES: usize = 16 * 1024;
@@ -121,9 +122,10 @@ pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// Up to `len` bytes out of pglz; with `whole`, exactly so many out of all the input. Nothing if it is damaged.
+/// Decompresses up to `len` bytes of pglz data. With `whole`, the entire input must yield exactly `len` bytes. Returns
+/// `None` if the data is corrupt.
 pub fn pglz_decompress(input: &[u8], len: usize, whole: bool) -> Option<Vec<u8>> {
-    /// A short copy moves this many bytes whatever its length, which takes no call.
+    /// A short back-reference always copies this many bytes, regardless of its length, which avoids a `memmove` call.
     const WIDE: usize = 16;
     let most = len.min(input.len() * MAX_RATIO);
     let (mut out, mut at) = (vec![0; most + WIDE], 0);

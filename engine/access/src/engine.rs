@@ -1,4 +1,5 @@
-//! The engine's floor as one handle: pool, space, transactions, and the open tables and indexes.
+//! One handle for the engine's lower layers: the buffer pool, the space allocator, transactions, and the open tables
+//! and indexes.
 
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::gist::Gist;
 use crate::heap::{Heap, TableId};
 use crate::tuple::Tid;
 
-/// What upper layers hold in an `Arc` and build on.
+/// The entry point to the storage engine, which upper layers share through an `Arc`.
 pub struct Engine {
     pool: BufferPool,
     space: Arc<Space>,
@@ -28,10 +29,11 @@ pub struct Engine {
 type Handles<T> = FxHashMap<RelNode, Arc<T>>;
 
 impl Engine {
-    /// Opens a volume, formatting it if it is empty. Whatever was running when it was last used has failed.
+    /// Opens a volume, formatting it if it is empty. Transactions that were running when it was last used count as
+    /// aborted.
     ///
     /// # Errors
-    /// What the volume says, or `XX001` when it holds something else.
+    /// An error from the volume, or `XX001` if it does not contain a database.
     pub fn open(
         volume: Arc<dyn PageVolume>,
         shared_buffers_pages: usize,
@@ -48,10 +50,10 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Opens a volume that another instance writes, at the position that `outcomes` describe.
+    /// Opens a volume as a read replica of another instance, at the log position that `outcomes` describes.
     ///
     /// # Errors
-    /// As [`Engine::open`].
+    /// Same as [`Engine::open`].
     pub fn open_reader(
         volume: Arc<dyn PageVolume>,
         shared_buffers_pages: usize,
@@ -64,10 +66,11 @@ impl Engine {
         Ok(Self::over(txns))
     }
 
-    /// On a reader: brings lengths and handles up to date after records were applied to these pages (sorted).
+    /// Updates relation sizes and open handles on a read replica, after redo records were applied to the `changed`
+    /// pages (sorted).
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn after_replay(&self, changed: &[PageId]) -> PgResult<()> {
         let added = self.space.after_replay(changed)?;
         self.close_freed();
@@ -78,10 +81,10 @@ impl Engine {
         Ok(())
     }
 
-    /// Makes a reader that has replayed the whole log the writer.
+    /// Promotes a read replica that has replayed the whole log to be the writer.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn promote(&self) -> PgResult<()> {
         let trees: Vec<_> = self.btrees.read().values().cloned().collect();
         trees.iter().try_for_each(|tree| tree.reload_root().map(drop))?;
@@ -96,17 +99,17 @@ impl Engine {
         self.txns.recover_prepared(self.version_reader())
     }
 
-    /// PREPARE TRANSACTION; see [`Txn::prepare`].
+    /// Implements PREPARE TRANSACTION; see [`Txn::prepare`].
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`Txn::prepare`].
     pub fn prepare(&self, txn: &Txn, info: PreparedInfo, limit: usize) -> PgResult<Lsn> {
         txn.prepare(info, limit, self.version_reader())
     }
 
-    /// Reads the headers of row versions in any table.
+    /// Returns a function that reads the header of a row version in any table.
     fn version_reader(&self) -> impl FnMut(RowKey) -> PgResult<Option<RowVersion>> {
-        // During recovery the catalogs are not open yet, so these handles have no names and are not shared.
+        // During recovery the catalogs are not open yet, so these handles have no table ID and are not shared.
         let table = TableId { database: 0, relation: 0 };
         let mut heaps = FxHashMap::default();
         move |row| {
@@ -131,10 +134,11 @@ impl Engine {
         })
     }
 
-    /// An engine over a new volume in memory, for tests; and that volume, which can check it and crash.
+    /// Creates an engine on a new in-memory volume, for tests. Also returns the volume, which can verify pages and
+    /// simulate a crash.
     ///
     /// # Errors
-    /// None that a new volume in memory could cause.
+    /// Not expected to fail, since the volume is new and in memory.
     pub fn in_memory() -> PgResult<(Arc<Self>, MemVolume)> {
         let volume = MemVolume::new();
         let engine = Self::open(Arc::new(volume.clone()), 1024, 1)?;
@@ -151,37 +155,39 @@ impl Engine {
         &self.space
     }
 
-    /// The transactions.
+    /// The transaction manager.
     pub fn txns(&self) -> &TxnManager {
         &self.txns
     }
 
-    /// The heavyweight locks.
+    /// The heavyweight lock manager.
     pub fn locks(&self) -> &LockManager {
         self.txns.locks()
     }
 
-    /// Makes an empty table, which goes again if `creator` fails ([`Xid::INVALID`]: which stays whatever happens).
+    /// Creates an empty table, which is removed if transaction `creator` aborts. With [`Xid::INVALID`], it does not
+    /// depend on any transaction.
     ///
     /// # Errors
-    /// `58P02` when there is such storage already, or what the volume says.
+    /// `58P02` if the storage already exists, or an error from the volume.
     pub fn create_heap(&self, node: RelNode, table: TableId, creator: Xid) -> PgResult<Arc<Heap>> {
         self.space.create_relation(RelKey::main(node), creator.get())?;
         self.heaps.write().remove(&node);
         self.heap(node, table)
     }
 
-    /// Opens a table. Everybody gets the same handle; `table` is what messages and `pg_locks` call it.
+    /// Opens a table. All callers get the same handle. `table` identifies it in messages and in `pg_locks`.
     ///
     /// # Errors
-    /// `58P01` when there is no such storage, or what the volume says.
+    /// `58P01` if the storage does not exist, or an error from the volume.
     pub fn heap(&self, node: RelNode, table: TableId) -> PgResult<Arc<Heap>> {
         loop {
             if let Some(heap) = self.heaps.read().get(&node) {
                 return Ok(heap.clone());
             }
             let opened = Arc::new(Heap::open(self.space.clone(), self.txns.clone(), node, table)?);
-            // Replay tells only shared handles of a new map, so a table whose map came meanwhile is opened again.
+            // Replay notifies only shared handles of a new visibility map, so reopen the table if its map was created
+            // in the meantime.
             let heaps = self.heaps.write();
             let map = RelKey { node, fork: Fork::Visibility };
             if opened.has_visibility_map() || !self.space.forks_of(node).contains(&map) {
@@ -190,11 +196,11 @@ impl Engine {
         }
     }
 
-    /// Makes an empty B-tree, which goes again if `creator` fails. To fill it from sorted entries, see
+    /// Creates an empty B-tree, which is removed if transaction `creator` aborts. To load it from sorted entries, see
     /// [`crate::BulkBuilder`].
     ///
     /// # Errors
-    /// `58P02` when there is such storage already, or what the volume says.
+    /// `58P02` if the storage already exists, or an error from the volume.
     pub fn create_btree(&self, node: RelNode, creator: Xid) -> PgResult<Arc<BTree>> {
         self.space.create_relation(RelKey::main(node), creator.get())?;
         let tree = Arc::new(BTree::create(self.space.clone(), self.txns.clone(), node)?);
@@ -202,10 +208,10 @@ impl Engine {
         Ok(tree)
     }
 
-    /// Opens a B-tree. Everybody gets the same handle.
+    /// Opens a B-tree. All callers get the same handle.
     ///
     /// # Errors
-    /// `58P01` when there is no such storage, or what the volume says.
+    /// `58P01` if the storage does not exist, or an error from the volume.
     pub fn btree(&self, node: RelNode) -> PgResult<Arc<BTree>> {
         if let Some(tree) = self.btrees.read().get(&node) {
             return Ok(tree.clone());
@@ -214,10 +220,10 @@ impl Engine {
         Ok(self.share(self.btrees.write(), node, opened))
     }
 
-    /// Makes an empty generalized search tree, which goes again if `creator` fails.
+    /// Creates an empty GiST index, which is removed if transaction `creator` aborts.
     ///
     /// # Errors
-    /// `58P02` when there is such storage already, or what the volume says.
+    /// `58P02` if the storage already exists, or an error from the volume.
     pub fn create_gist(&self, node: RelNode, creator: Xid) -> PgResult<Arc<Gist>> {
         self.space.create_relation(RelKey::main(node), creator.get())?;
         let tree = Arc::new(Gist::create(self.space.clone(), self.txns.clone(), node)?);
@@ -225,10 +231,10 @@ impl Engine {
         Ok(tree)
     }
 
-    /// Opens a generalized search tree. Everybody gets the same handle.
+    /// Opens a GiST index. All callers get the same handle.
     ///
     /// # Errors
-    /// `58P01` when there is no such storage, or what the volume says.
+    /// `58P01` if the storage does not exist, or an error from the volume.
     pub fn gist(&self, node: RelNode) -> PgResult<Arc<Gist>> {
         if let Some(tree) = self.gists.read().get(&node) {
             return Ok(tree.clone());
@@ -240,7 +246,7 @@ impl Engine {
     /// Opens an index of either kind.
     ///
     /// # Errors
-    /// `58P01` when there is no such storage, or what the volume says.
+    /// `58P01` if the storage does not exist, or an error from the volume.
     pub fn index(&self, node: RelNode, kind: IndexKind) -> PgResult<Arc<dyn AccessMethod>> {
         Ok(match kind {
             IndexKind::BTree => self.btree(node)?,
@@ -248,11 +254,11 @@ impl Engine {
         })
     }
 
-    /// Marks the storage of a table or index as dropped by transaction `dropper`; it goes once that has
-    /// committed and nobody can see the time before.
+    /// Marks the storage of a table or index as dropped by transaction `dropper`. It is freed once that transaction has
+    /// committed and no snapshot from before the commit remains.
     ///
     /// # Errors
-    /// `58P01` when there is none, or what the volume says.
+    /// `58P01` if the storage does not exist, or an error from the volume.
     pub fn drop_storage(&self, node: RelNode, dropper: Xid) -> PgResult<()> {
         for key in self.space.forks_of(node) {
             self.space.drop_relation(key, dropper.get())?;
@@ -260,29 +266,31 @@ impl Engine {
         Ok(())
     }
 
-    /// Frees the storage of what was dropped for good and of what failed transactions created. To be called
-    /// when the engine opens, and now and then.
+    /// Frees the storage of relations whose drop is final, and of those created by aborted transactions. Call this at
+    /// startup and periodically.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn sweep_storage(&self) -> PgResult<usize> {
         let freed = self.txns.sweep_relations();
         self.close_freed();
         freed
     }
 
-    /// The same after a transaction that has created or dropped something. It leaves out what lies behind several
-    /// transactions that cannot be settled yet, so an old snapshot does not make every such commit dearer.
+    /// A cheaper [`Engine::sweep_storage`], for use after a transaction that created or dropped a relation. It stops
+    /// after several transactions whose outcome is not final yet, so that an old snapshot does not make every such
+    /// commit more expensive.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn sweep_oldest_storage(&self) -> PgResult<usize> {
         let freed = self.txns.sweep_oldest_relations();
         self.close_freed();
         freed
     }
 
-    /// The handle that everybody gets. Storage that was freed while it was opened gets none, since nobody would close it.
+    /// Registers `opened` as the shared handle, or returns the one that is already registered. If the storage was freed
+    /// while it was being opened, the handle is not registered, since nothing would remove it.
     fn share<T>(
         &self,
         mut handles: RwLockWriteGuard<'_, Handles<T>>,
@@ -298,7 +306,8 @@ impl Engine {
 
     fn close_freed(&self) {
         for node in self.space.take_removed() {
-            // The number may be in use again. A reader's sessions cannot have opened the new storage yet.
+            // The relation file number may have been reused. On a read replica, no session can have opened the new
+            // storage yet.
             if !self.pool.is_replaying() && !self.space.forks_of(node).is_empty() {
                 continue;
             }

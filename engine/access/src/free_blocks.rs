@@ -1,26 +1,27 @@
-//! Blocks of an index that are outside its tree: known in memory alone, and found again by vacuum.
+//! Tracks the blocks of an index that are not part of its tree. The list is kept only in memory, and vacuum rebuilds
+//! it.
 
 use std::collections::BTreeSet;
 
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_buffer::BlockNo;
 
-/// The list. A block between being taken from it and being part of the tree is listed as taken; vacuum looks at a
-/// block's state only while holding the list ([`FreeBlocks::hold`]).
+/// The free list of an index. A block is marked as allocated from the time it is removed from the list until it is part
+/// of the tree. Vacuum examines a block's state only while it holds the list's lock ([`FreeBlocks::lock`]).
 #[derive(Default)]
 pub(crate) struct FreeBlocks(Mutex<Listed>);
 
-/// What is listed.
+/// The contents of the free list.
 #[derive(Default)]
 pub(crate) struct Listed {
-    /// Those that nobody can be looking at any more.
+    /// Blocks that can be reused, because no search can still reach them.
     available: BTreeSet<BlockNo>,
-    /// Those taken for a node that is not in the tree yet.
+    /// Blocks allocated for a node that is not in the tree yet.
     taken: Vec<BlockNo>,
 }
 
 impl FreeBlocks {
-    /// Takes a block, if there is one.
+    /// Allocates a free block, if there is one.
     pub(crate) fn take(&self) -> Option<BlockNo> {
         let mut listed = self.hold();
         let block = listed.available.pop_first();
@@ -28,36 +29,37 @@ impl FreeBlocks {
         block
     }
 
-    /// A new block, which was just added to the index, is taken.
+    /// Marks a block that was just appended to the index as allocated.
     pub(crate) fn took_new(&self, block: BlockNo) {
         self.hold().taken.push(block);
     }
 
-    /// The block is a node of the tree now.
+    /// Records that an allocated block is now a node of the tree.
     pub(crate) fn was_used(&self, block: BlockNo) {
         self.hold().taken.retain(|&taken| taken != block);
     }
 
-    /// The block was not needed.
+    /// Returns an allocated block that was not needed to the list.
     pub(crate) fn give_back(&self, block: BlockNo) {
         let mut listed = self.hold();
         listed.taken.retain(|&taken| taken != block);
         listed.available.insert(block);
     }
 
-    /// The list, which nobody else takes blocks from meanwhile.
+    /// Locks the list, which prevents other threads from allocating blocks.
     pub(crate) fn hold(&self) -> MutexGuard<'_, Listed> {
         self.0.lock()
     }
 
-    /// How many blocks can be taken.
+    /// Returns the number of available blocks.
     pub(crate) fn len(&self) -> u32 {
         u32::try_from(self.hold().available.len()).unwrap_or(u32::MAX)
     }
 }
 
 impl Listed {
-    /// The block is outside the tree, and nobody can be on his way to it. Nothing if it is listed already.
+    /// Lists a block that is outside the tree and that no search can still reach. Does nothing if it is already listed
+    /// or allocated.
     pub(crate) fn found(&mut self, block: BlockNo) {
         if !self.taken.contains(&block) {
             self.available.insert(block);

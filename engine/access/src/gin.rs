@@ -1,4 +1,4 @@
-//! Inverted indexes (GIN) on the B-tree: an entry for each key of each row. See `gin/README.md`.
+//! Inverted indexes (GIN), stored in a B-tree with one entry for each key of each row. See `gin/README.md`.
 
 mod search;
 
@@ -7,15 +7,16 @@ pub use search::{GinSearch, gin_ranges};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, GinClass};
 
-/// A longer key is cut to this length; the recheck tells those apart that begin alike.
+/// Longer keys are truncated to this length. The recheck distinguishes keys with the same prefix.
 const MAX_KEY_BYTES: usize = 256;
-/// Ends a key, in which each zero byte is followed by 0xFF.
+/// The terminator of an encoded key. Within the key, each zero byte is escaped by a following 0xFF.
 const KEY_END: [u8; 2] = [0, 0];
 
-/// Appends the B-tree keys of a row, in order and each once, for [`gin_entries`] to take apart. NULLs have none.
+/// Appends the B-tree keys of a row to `out`, sorted and without duplicates. [`gin_entries`] splits them again. NULLs
+/// have no keys.
 ///
 /// # Errors
-/// Those of the operator classes.
+/// Returns any error from an operator class.
 pub fn gin_keys<'v>(
     classes: &[&dyn GinClass],
     values: impl Iterator<Item = &'v Datum>,
@@ -38,7 +39,7 @@ pub fn gin_keys<'v>(
     Ok(())
 }
 
-/// The single keys of what [`gin_keys`] has made.
+/// Splits the output of [`gin_keys`] into individual keys.
 pub fn gin_entries(mut keys: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let length = keys.get(1..)?.windows(KEY_END.len()).position(|pair| pair == KEY_END)?;
@@ -46,7 +47,7 @@ pub fn gin_entries(mut keys: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Appends what the B-tree keys of all keys that begin with `key` begin with.
+/// Appends the B-tree key prefix that is shared by all GIN keys of `column` that start with `key`.
 fn write_prefix(column: usize, key: &[u8], out: &mut Vec<u8>) {
     out.push(u8::try_from(column).expect("an index has at most 32 columns"));
     for &byte in key.iter().take(MAX_KEY_BYTES) {

@@ -1,8 +1,9 @@
-//! Generalized search trees (Hellerstein, Naughton and Pfeffer, 1995), searched while they are split (Kornacker, Mohan
-//! and Hellerstein, "Concurrency and Recovery in Generalized Search Trees", 1997; PostgreSQL's gist).
+//! Generalized search trees (Hellerstein, Naughton and Pfeffer, 1995) that can be searched concurrently with splits
+//! (Kornacker, Mohan and Hellerstein, "Concurrency and Recovery in Generalized Search Trees", 1997; PostgreSQL's gist).
 //!
-//! An inner entry has a child and a key that stands for everything below it; what keys mean is the business of operator
-//! classes ([`redoubt_functions::GistClass`]), one per column. See `README.md` for splits and the locking rules.
+//! An inner entry has a child and a key that covers the child's whole subtree. The meaning of keys is defined by
+//! operator classes ([`redoubt_functions::GistClass`]), one per column. See `README.md` for splits and the locking
+//! rules.
 
 mod build;
 mod check;
@@ -29,25 +30,25 @@ use redoubt_txn::TxnManager;
 use crate::free_blocks::FreeBlocks;
 use crate::gist::node::{FREE, Links, Node};
 
-/// The longest entry, place included: so long that two halves of a split node, and the keys that change with them,
-/// always find room.
+/// The maximum size of an entry, including its TID. It is small enough that both halves of a split node, and the keys
+/// that the split changes, always fit.
 pub const MAX_GIST_ENTRY_BYTES: usize = 2000;
 
-/// The root stays where it is: when it is split, its entries go to two new nodes below it.
+/// The root's block, which never changes. When the root is split, its entries move to two new child nodes.
 const ROOT: BlockNo = 0;
 
-/// A GiST index's storage. All users share one handle per index, through [`crate::Engine::gist`].
+/// The storage of a GiST index. All users share one handle per index, obtained from [`crate::Engine::gist`].
 pub struct Gist {
     space: Arc<Space>,
     txns: TxnManager,
     main: Arc<Relation>,
     free: FreeBlocks,
-    /// Held by whoever changes inner nodes.
+    /// Held while inner nodes are being modified.
     structure: Mutex<()>,
 }
 
 impl Gist {
-    /// Makes an empty root in a new relation.
+    /// Creates an empty root in a new relation.
     pub(crate) fn create(space: Arc<Space>, txns: TxnManager, node: RelNode) -> PgResult<Self> {
         let main = space.existing_relation(RelKey::main(node))?;
         let (root, _) = space.extend(&main, kinds::GIST_NODE, &Links::at_level(0).encode())?;
@@ -62,30 +63,31 @@ impl Gist {
         Ok(tree)
     }
 
-    /// Its storage's number.
+    /// Returns the relation file number of the index.
     pub fn node(&self) -> RelNode {
         self.main.key().node
     }
 
-    /// How many blocks it has.
+    /// Returns the number of blocks in the index.
     pub fn nblocks(&self) -> BlockNo {
         self.main.nblocks()
     }
 
-    /// How many levels there are above the leaves.
+    /// Returns the number of levels above the leaves.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn height(&self) -> PgResult<u16> {
         let pin = self.pin(ROOT)?;
         let page = pin.read();
         Ok(Node::new(&page)?.links().level)
     }
 
-    /// The key that stands for all values of a column, those of dead rows included; none if it has only NULLs.
+    /// Returns a key that covers all values of a column, including those of dead rows, or `None` if the column has only
+    /// NULLs.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn root_key(&self, column: usize, class: &dyn GistClass) -> PgResult<Option<Vec<u8>>> {
         let pin = self.pin(ROOT)?;
         let page = pin.read();
@@ -104,12 +106,12 @@ impl Gist {
         self.space.pin(&self.main, block)
     }
 
-    /// A block for a new node, pinned: one that was freed, or a new one.
+    /// Allocates and pins a block for a new node, reusing a free block if there is one.
     fn allocate(&self) -> PgResult<(BlockNo, PinnedPage)> {
         if let Some(block) = self.free.take() {
             return Ok((block, self.pin(block)?));
         }
-        // Vacuum may find the block before it is used; it takes it for one that was deleted just now.
+        // Vacuum may see the block before it is used. Make it look as if it had just been deleted.
         let special = Links { flags: FREE, deleted_by: self.txns.next_xid(), ..Links::at_level(0) };
         let (block, pin) = self.space.extend(&self.main, kinds::GIST_NODE, &special.encode())?;
         self.free.took_new(block);
@@ -123,7 +125,7 @@ impl std::fmt::Debug for Gist {
     }
 }
 
-/// `XX002`: a page of the index does not hold what it should.
+/// Returns the `XX002` error for a corrupt index page.
 #[cold]
 fn corrupted(page: &Page, what: &str) -> PgError {
     PgError::damaged_index(format!("index page {} is damaged: {what}", page.page_id()))

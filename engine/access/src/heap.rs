@@ -1,6 +1,6 @@
-//! Tables: row versions on slotted pages, as PostgreSQL's heap.
+//! Tables, stored as row versions on slotted pages like PostgreSQL's heap.
 //!
-//! See `README.md` for the page, the chains of versions, and the locking rules.
+//! See `README.md` for the page format, version chains, and the locking rules.
 
 mod ahead;
 pub(crate) mod block_rows;
@@ -61,14 +61,15 @@ use redoubt_txn::{StatusMissing, Txn, TxnManager, Xid};
 use free_space::FreeSpace;
 use visibility_map::VisibilityMap;
 
-/// The longest row version, header included; PostgreSQL's is 8160.
+/// The maximum size of a row version, including its header. PostgreSQL's limit is 8160.
 pub const MAX_TUPLE_BYTES: usize = redoubt_page::MAX_ITEM_BYTES - page::SPECIAL_BYTES;
 
-/// Where connections insert: each prefers the page it used last, so that they do not crowd on one.
+/// The number of insertion targets. Each connection prefers the page that it used last, so that connections do not all
+/// contend for one page.
 const TARGETS: usize = 16;
 const NO_TARGET: u32 = u32::MAX;
 
-/// A table's storage. All users share one handle per table, through [`crate::Engine::heap`].
+/// The storage of a table. All users share one handle per table, obtained from [`crate::Engine::heap`].
 pub struct Heap {
     space: Arc<Space>,
     txns: TxnManager,
@@ -76,18 +77,18 @@ pub struct Heap {
     main: Arc<Relation>,
     map: VisibilityMap,
     free: FreeSpace,
-    /// Values too long for their rows, once there are any.
+    /// The overflow fork, which stores out-of-line TOAST values, once the table has one.
     overflow: Mutex<Option<Arc<Heap>>>,
-    /// Whether this is such a fork itself.
+    /// Whether this heap is itself an overflow fork.
     is_overflow: bool,
     is_temporary: AtomicBool,
     pub(crate) is_freed: AtomicBool,
     targets: [AtomicU32; TARGETS],
-    /// How many blocks scans have had filtered in storage.
+    /// The number of blocks that storage nodes have filtered for scans.
     filtered_blocks: AtomicU32,
-    /// In a fork of long values: the blocks that were last fetched together.
+    /// For an overflow fork: the read-ahead state, which records the blocks last prefetched.
     pieces_ahead: Mutex<ahead::PiecesAhead>,
-    /// See [`Heap::take_pruned`].
+    /// The counter returned by [`Heap::take_pruned_count`].
     pruned: AtomicU32,
 }
 
@@ -96,7 +97,7 @@ impl Heap {
         Self::open_fork(space, txns, RelKey::main(node), table)
     }
 
-    /// Whether its storage has been freed. Idle sessions may hold the handle long after that.
+    /// Whether the table's storage has been freed. Idle sessions may hold the handle long after that.
     pub fn is_freed(&self) -> bool {
         self.is_freed.load(Ordering::Relaxed)
     }
@@ -125,7 +126,7 @@ impl Heap {
         })
     }
 
-    /// Says that it is a temporary table's, so that commits need not wait for its changes.
+    /// Marks the table as temporary, so that commits need not wait for its changes.
     pub fn mark_temporary(&self) {
         self.is_temporary.store(true, Ordering::Relaxed);
     }
@@ -134,37 +135,38 @@ impl Heap {
         self.is_temporary.load(Ordering::Relaxed)
     }
 
-    /// The number for a change here. A long value changes only with its row, which decides whether the commit waits.
+    /// Returns the transaction ID to use for a change to this heap. A TOAST value changes only together with its row,
+    /// so the row's heap decides whether the commit must wait.
     #[inline]
     fn xid_of(&self, txn: &Txn) -> PgResult<Xid> {
         if self.is_temporary() || self.is_overflow { txn.xid_for_temporary_work() } else { txn.xid() }
     }
 
-    /// Its storage's number.
+    /// Returns the relation file number of the table.
     #[inline]
     pub fn node(&self) -> RelNode {
         self.main.key().node
     }
 
-    /// What messages call it.
+    /// Returns the ID that identifies the table in messages.
     #[inline]
     pub fn table(&self) -> TableId {
         self.table
     }
 
-    /// How many blocks it has.
+    /// Returns the number of blocks in the table.
     #[inline]
     pub fn nblocks(&self) -> BlockNo {
         self.main.nblocks()
     }
 
-    /// How it has been read.
+    /// Returns the table's page read statistics.
     #[inline]
     pub fn reads(&self) -> &redoubt_buffer::Reads {
         &self.main.reads
     }
 
-    /// How many dead versions updates have pruned since the last call without leaving work for vacuum.
+    /// Returns and resets the number of dead versions that updates have pruned completely, leaving no work for vacuum.
     #[inline]
     pub fn take_pruned(&self) -> u32 {
         if self.pruned.load(Ordering::Relaxed) == 0 { 0 } else { self.pruned.swap(0, Ordering::Relaxed) }
@@ -183,7 +185,7 @@ impl Heap {
         self.space.pin_for(&self.main, block, access)
     }
 
-    /// Adds an empty page at the end.
+    /// Appends an empty page to the table.
     fn extend(&self) -> PgResult<(BlockNo, PinnedPage)> {
         self.space.extend(&self.main, kinds::HEAP, &[0; page::SPECIAL_BYTES])
     }
@@ -194,14 +196,16 @@ impl Heap {
     }
 
     fn set_target(&self, backend: u32, block: BlockNo) {
-        // All targets share a cache line, which an insertion into the same block need not take from other cores.
+        // All targets share a cache line. Skip the store if the block is unchanged, to avoid invalidating the line on
+        // other cores.
         let target = &self.targets[backend as usize % TARGETS];
         if target.load(Ordering::Relaxed) != block {
             target.store(block, Ordering::Relaxed);
         }
     }
 
-    /// Calls `attempt` until it does not ask for a status page. `attempt` has released its latches by then.
+    /// Calls `attempt` until it succeeds, loading each transaction status page that it reports as missing. `attempt`
+    /// must release its latches before it returns.
     #[inline(always)]
     fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T, StatusMissing>) -> PgResult<T> {
         loop {

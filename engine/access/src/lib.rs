@@ -1,24 +1,25 @@
-//! Tables and indexes over the page engine.
+//! Tables and indexes, built on the buffer pool.
 //!
-//! What upper crates use:
+//! Entry points for upper crates:
 //!
 //! | to | call |
 //! |---|---|
-//! | open everything | [`Engine::open`] over a volume, [`Engine::in_memory`] in tests; keep the `Arc<Engine>` |
-//! | make a row's bytes | [`form_tuple`] from a `TupleDesc` and `Datum`s |
-//! | read a row's bytes | [`TupleRef::new`], then [`deform`] or [`deform_needed`]; system columns from [`TupleRef`] |
-//! | tables | [`Engine::create_heap`], [`Engine::heap`] → [`Heap`]: `insert`, `multi_insert`, `fetch`, `update`, `delete`, `lock_tuple`, `lock_latest` |
-//! | scan | [`HeapScan::new`], [`HeapScan::next`] in either [`Direction`]; for index builds [`RowVersions`] |
-//! | indexes | [`Engine::create_btree`], [`Engine::btree`] → [`BTree`]: `insert_row`, `insert_unique`, `find_conflict`; [`BulkBuilder`] |
-//! | other indexes | [`Engine::create_gist`], [`Engine::gist`] → [`Gist`]: `insert`; [`GistSearch`] under [`GistCondition`]s |
-//! | look up | [`BTreeScan::new`] over a [`KeyRange`] of `redoubt_functions::key` bytes; each entry's row: [`Heap::fetch_from_index`] |
-//! | drop | [`Engine::drop_storage`], then [`Engine::sweep_oldest_storage`] after the transaction, and [`Engine::sweep_storage`] now and then |
+//! | open the engine | [`Engine::open`] on a volume, or [`Engine::in_memory`] in tests; keep the `Arc<Engine>` |
+//! | encode a row | [`form_tuple`] from a `TupleDesc` and `Datum`s |
+//! | decode a row | [`TupleRef::new`], then [`deform`] or [`deform_needed`]; system columns from [`TupleRef`] |
+//! | use tables | [`Engine::create_heap`], [`Engine::heap`] → [`Heap`]: `insert`, `multi_insert`, `fetch`, `update`, `delete`, `lock_tuple`, `lock_latest` |
+//! | scan a table | [`HeapScan::new`], [`HeapScan::next`] in either [`Direction`]; for index builds [`RowVersions`] |
+//! | use B-trees | [`Engine::create_btree`], [`Engine::btree`] → [`BTree`]: `insert_row`, `insert_unique`, `find_conflict`; [`BulkBuilder`] |
+//! | use GiST indexes | [`Engine::create_gist`], [`Engine::gist`] → [`Gist`]: `insert`; [`GistSearch`] with [`GistCondition`]s |
+//! | search a B-tree | [`BTreeScan::new`] over a [`KeyRange`] of `redoubt_functions::key` bytes; [`Heap::fetch_from_index`] for each entry's row |
+//! | drop a relation | [`Engine::drop_storage`], then [`Engine::sweep_oldest_storage`] after the transaction, and [`Engine::sweep_storage`] periodically |
 //!
-//! Index entries point to the root of a row's chain of versions. After an [`Heap::update`] that answers `hot`, indexes
-//! stay as they are; after any other, each gets an entry for the new place. A statement holds its snapshot for as long
-//! as it works with places that it has found.
+//! Index entries point to the root of a row's HOT chain. If [`Heap::update`] returns `hot`, the indexes need no change;
+//! otherwise each needs an entry for the new TID. A statement must hold its snapshot for as long as it uses TIDs that
+//! it found with it.
 //!
-//! Transactions, snapshots and locks are `redoubt_txn`'s; everything here takes its `Txn` and `Snapshot`.
+//! Transactions, snapshots and locks are implemented in `redoubt_txn`, whose `Txn` and `Snapshot` this crate takes as
+//! arguments.
 
 mod access_method;
 mod brin;

@@ -1,18 +1,18 @@
-//! The bound on every walk along an index's links, which damage may lead in a circle.
+//! Bounds every traversal of an index's links, which may form a cycle if the index is corrupt.
 
 use redoubt_buffer::{BlockNo, Relation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::Page;
 
-/// A walk may visit so many more nodes than the index has: replay can use a block again under it.
+/// The number of steps allowed beyond the index's block count, since replay can reuse a block during a traversal.
 const SPARE_STEPS: BlockNo = 64;
 
-/// How many nodes a walk has come to. In a sound index it comes to none twice.
+/// Counts the nodes that a traversal has visited, to detect link cycles. In a valid index, no node is visited twice.
 #[derive(Default)]
 pub(crate) struct LinkSteps(BlockNo);
 
 impl LinkSteps {
-    /// Counts the step to `page`.
+    /// Counts a step to `page`, and fails if there have been too many.
     #[inline]
     pub(crate) fn count(&mut self, index: &Relation, page: &Page) -> PgResult<()> {
         self.0 += 1;

@@ -1,4 +1,4 @@
-//! Approximate nearest-neighbour indexes on the B-tree: HNSW and IVFFlat. See `nearest/README.md`.
+//! Approximate nearest-neighbour indexes (HNSW and IVFFlat), stored in a B-tree. See `nearest/README.md`.
 
 mod hnsw;
 mod ivfflat;
@@ -15,38 +15,39 @@ use redoubt_functions::{Datum, interrupts};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// The place in entries that belong to no row, which vacuum therefore leaves alone.
+/// The TID of entries that belong to no row, which vacuum therefore never removes.
 const NO_ROW: Tid = Tid { block: u32::MAX, slot: 0 };
-/// A vector is stored in pieces of this size, four to a page.
+/// A vector is stored in chunks of this size, four to a page.
 const PIECE_BYTES: usize = 1960;
-/// Each round of a search is so many times wider than the one before.
+/// The factor by which each round of a search is wider than the previous one.
 const WIDENING: usize = 4;
-/// The least and the most rows that a round may deliver.
+/// The lowest and highest limit on the number of rows that one search round returns.
 const ROUND_ROWS: (usize, usize) = (40, 1 << 18);
 
-/// An open index.
+/// An open HNSW or IVFFlat index.
 pub struct Nearest {
     tree: Arc<BTree>,
     method: NearestMethod,
     class: &'static VectorClass,
-    /// Vectors of graph nodes, which never change.
+    /// A cache of the vectors of graph nodes, which never change.
     nodes: FxHashMap<u64, Arc<[u8]>>,
     cache_bytes: usize,
-    /// Where those vectors are, and the last one that was read.
+    /// Hints for the positions of the vectors in the B-tree.
     hints: Option<Hints>,
     buffer: Vec<u8>,
-    /// As of the last change of the graph through this handle.
+    /// The nodes that vacuum was removing when this handle last modified the graph.
     doomed: Arc<hnsw::Doomed>,
-    /// The centres of the lists, once read.
+    /// The centres of the IVFFlat lists, cached after the first read.
     centres: Option<Vec<Vec<u8>>>,
 }
 
-/// A distance in the order of `float8`.
+/// A distance, encoded so that it sorts like a `float8`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Distance(i64);
 
 impl Distance {
-    /// Everything is equally far from NULL, which is an empty `query` here.
+    /// Computes the distance between `vector` and `query`. An empty `query` represents NULL, which is equally far from
+    /// everything.
     fn between(class: &VectorClass, vector: &[u8], query: &[u8]) -> PgResult<Distance> {
         let distance = if query.is_empty() { f64::NAN } else { (class.distance)(query, vector)? };
         let size = distance.abs().to_bits().cast_signed();
@@ -55,7 +56,7 @@ impl Distance {
 }
 
 impl Nearest {
-    /// It keeps up to `cache_bytes` of the vectors that it has read.
+    /// Creates a handle that caches up to `cache_bytes` of the vectors that it reads.
     pub fn new(
         tree: Arc<BTree>,
         method: NearestMethod,
@@ -75,10 +76,11 @@ impl Nearest {
         }
     }
 
-    /// Appends a value's key. False if it has no distance to anything, and so no entry.
+    /// Appends a value's index key to `out`. Returns false if the value has no defined distance to anything, and so is
+    /// not indexed.
     ///
     /// # Errors
-    /// `XX000` for a value of another type, `54000` for one that is too large.
+    /// `XX000` for a value of the wrong type, `54000` for one that is too large.
     pub fn key(class: &VectorClass, value: &Datum, out: &mut Vec<u8>) -> PgResult<bool> {
         if value.is_null() {
             return Ok(false);
@@ -89,10 +91,10 @@ impl Nearest {
         Ok(!(class.distance)(&vector, &vector)?.is_nan())
     }
 
-    /// Adds a row, unless it is there.
+    /// Adds a row to the index, unless it is already there.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn insert(&mut self, key: &[u8], row: Tid) -> PgResult<()> {
         match self.method {
             NearestMethod::Hnsw { m, ef_construction } => self.add_to_graph(key, row, m, ef_construction),
@@ -100,10 +102,10 @@ impl Nearest {
         }
     }
 
-    /// Shows each row with the key that it is indexed under, also beside writers.
+    /// Calls `visit` with the key and TID of each indexed row. May run concurrently with writers.
     ///
     /// # Errors
-    /// As [`Nearest::insert`], and those of `visit`.
+    /// Same as [`VectorIndex::insert`], or an error from `visit`.
     pub fn visit_rows(&mut self, visit: &mut impl FnMut(&[u8], Tid) -> PgResult<()>) -> PgResult<()> {
         match self.method {
             NearestMethod::Hnsw { .. } => self.visit_graph_rows(visit),
@@ -125,7 +127,8 @@ impl Nearest {
         pieces_of(name, bytes).try_for_each(|(key, piece)| self.insert_once(&key, row, piece))
     }
 
-    /// The vectors whose names begin with `prefix`. One that lacks a piece is being written or vacuumed, and is left out.
+    /// Calls `each` for every vector whose key starts with `prefix`. Skips a vector with a missing chunk, which is
+    /// being written or vacuumed.
     fn read_vectors(
         &self,
         prefix: &[u8],
@@ -150,18 +153,19 @@ impl Nearest {
     }
 }
 
-/// Rows by ascending distance from a value. Some may be missed; none comes twice or out of order.
+/// A search that returns rows by ascending distance from a value. It may miss rows, but never returns one twice or out
+/// of order.
 pub struct NearestSearch {
     index: Nearest,
     query: Vec<u8>,
-    /// Candidates of a graph, or lists, in the next round.
+    /// The width of the next round: the number of HNSW candidates or IVFFlat lists.
     width: usize,
     max_width: usize,
     round: Round,
     is_last_round: bool,
 }
 
-/// The nearest rows that a round has met beyond those delivered before.
+/// The nearest rows found in one round of a search, excluding those no further away than the last row returned.
 struct Round {
     delivered: Option<(Distance, Tid)>,
     limit: usize,
@@ -186,10 +190,11 @@ impl Round {
 }
 
 impl NearestSearch {
-    /// `width` is `hnsw.ef_search` or `ivfflat.probes`; while rows are asked for, it grows up to `max_width`.
+    /// Starts a search. `width` is `hnsw.ef_search` or `ivfflat.probes`, and grows up to `max_width` as more rows are
+    /// requested.
     ///
     /// # Errors
-    /// `XX000` for a value of another type.
+    /// `XX000` for a value of the wrong type.
     pub fn new(index: Nearest, value: &Datum, width: usize, max_width: usize) -> PgResult<Self> {
         let query = if value.is_null() { Vec::new() } else { (index.class.format.encode)(value)? };
         let round = Round { delivered: None, limit: width.max(ROUND_ROWS.0), rows: Vec::new() };
@@ -203,10 +208,10 @@ impl NearestSearch {
         })
     }
 
-    /// The root of the next row.
+    /// Returns the root TID of the next row.
     ///
     /// # Errors
-    /// Those of the distance, and of [`Nearest::insert`].
+    /// Same as [`VectorIndex::insert`], or an error from the distance function.
     pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
         let round = &mut self.round;
         while round.rows.is_empty() && !self.is_last_round {
@@ -225,7 +230,7 @@ impl NearestSearch {
     }
 }
 
-/// The keys and payloads of a vector.
+/// Splits a vector into chunks, and returns the key and payload of each.
 fn pieces_of<'a>(name: &[u8], bytes: &'a [u8]) -> impl Iterator<Item = (Vec<u8>, &'a [u8])> {
     let count = bytes.len().div_ceil(PIECE_BYTES) as u8;
     (1..=count).map(move |number| [name, &[number, count]].concat()).zip(bytes.chunks(PIECE_BYTES))

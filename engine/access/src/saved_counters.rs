@@ -1,7 +1,7 @@
-//! The counters that autovacuum goes by, kept in the volume so that the next writer starts with them.
+//! Persists the table counters that autovacuum uses in the volume, so that the next writer starts with them.
 //!
-//! A page's special area is an array of records, each a key and [`FIELDS`] numbers, all little-endian `u64`s. Key 0
-//! marks a free record. A record keeps its place, so a save looks at and logs only those that have changed.
+//! A page's special area is an array of records, each a key and [`FIELDS`] counters, all little-endian `u64`s. Key 0
+//! marks a free record. A record never moves, so a save examines and logs only the records that have changed.
 
 use std::collections::BTreeSet;
 
@@ -18,10 +18,10 @@ const SPECIAL_BYTES: usize = PAGE_RECORDS * RECORD_BYTES;
 const KEY: RelKey = RelKey::main(TABLE_COUNTERS_NODE);
 const FREE: CounterRecord = (0, [0; FIELDS]);
 
-/// A key other than 0, and its numbers.
+/// A nonzero key and its counters.
 pub type CounterRecord = (u64, [u64; FIELDS]);
 
-/// What the volume holds, or will after the next save. The writer has one of these.
+/// An in-memory copy of the counters in the volume, including changes not yet saved. The writer has one instance.
 #[derive(Default)]
 pub struct SavedCounters {
     records: Vec<CounterRecord>,
@@ -32,10 +32,10 @@ pub struct SavedCounters {
 }
 
 impl SavedCounters {
-    /// Reads them.
+    /// Loads the counters from the volume.
     ///
     /// # Errors
-    /// `XX001` for a page of something else, or what the volume says.
+    /// `XX001` for a page of the wrong kind, or an error from the volume.
     pub fn load(space: &Space) -> PgResult<Self> {
         let mut records = Vec::new();
         let Some(relation) = space.relation(KEY)? else { return Ok(Self::default()) };
@@ -54,7 +54,7 @@ impl SavedCounters {
         }
         let mut saved = Self { records, ..Self::default() };
         for (at, record) in saved.records.iter_mut().enumerate() {
-            // A crash between two pages of a save may leave a key in its old place and in its new one.
+            // A crash between two pages of a save may leave a key in both its old and its new position.
             if record.0 != FREE.0 && *saved.places.entry(record.0).or_insert(at) != at {
                 *record = FREE;
                 saved.unsaved.insert(at);
@@ -64,7 +64,7 @@ impl SavedCounters {
         Ok(saved)
     }
 
-    /// The records.
+    /// Iterates over the records that are in use.
     pub fn records(&self) -> impl Iterator<Item = &CounterRecord> {
         self.records.iter().filter(|record| record.0 != FREE.0)
     }
@@ -91,10 +91,10 @@ impl SavedCounters {
         }
     }
 
-    /// Writes what has changed, and returns the position from which that is durable.
+    /// Writes the changed records, and returns the LSN that must be durable for them to be.
     ///
     /// # Errors
-    /// What the volume says. The next save then writes the rest.
+    /// Returns any error from the volume. The next save then writes the rest.
     pub fn save(&mut self, space: &Space) -> PgResult<Lsn> {
         let mut end = Lsn::ZERO;
         while let Some(block) = self.unsaved.first().map(|at| at / PAGE_RECORDS) {

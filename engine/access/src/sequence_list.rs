@@ -1,4 +1,5 @@
-//! The page that lists the sequences that are logged ahead (decision 16, `storage/page/FORMAT.md`).
+//! The page that lists the sequences whose values are logged in advance of their use (decision 16,
+//! `storage/page/FORMAT.md`).
 
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{LOGGED_AHEAD_NODE, RelKey, RelNode, Space, kinds};
@@ -7,27 +8,27 @@ use redoubt_page::{Lsn, Op, PatchTarget};
 
 use crate::heap::TableId;
 
-/// A failover reads so many sequences at most.
+/// The capacity of the list, which bounds the number of sequences that a failover must read.
 pub const ENTRIES: usize = 64;
 const ENTRY_BYTES: usize = 32;
 const EMPTY_LIST: [u8; ENTRIES * ENTRY_BYTES] = [0; ENTRIES * ENTRY_BYTES];
 const KEY: RelKey = RelKey::main(LOGGED_AHEAD_NODE);
 
-/// An entry of the list.
+/// An entry in the list of sequences.
 #[derive(Clone, Copy)]
 pub struct Sequence {
-    /// Its storage, which may have been dropped since. The number is not given out again while it is listed.
+    /// The sequence's relation file, which may have been dropped since. The number is not reused while it is listed.
     pub node: RelNode,
-    /// What messages call it.
+    /// The ID that identifies the sequence in messages.
     pub table: TableId,
-    /// A sequence gets other storage when this changes.
+    /// The sequence's increment. Changing it gives the sequence new storage.
     pub increment: i64,
 }
 
-/// The listed sequences.
+/// Returns the listed sequences.
 ///
 /// # Errors
-/// `XX001` when the page is no such list, or what the volume says.
+/// `XX001` if the page is not such a list, or an error from the volume.
 pub fn read(space: &Space) -> PgResult<Vec<Sequence>> {
     let Some(relation) = space.relation(KEY)?.filter(|relation| relation.nblocks() > 0) else {
         return Ok(Vec::new());
@@ -41,19 +42,19 @@ pub fn read(space: &Space) -> PgResult<Vec<Sequence>> {
     Ok(page.special().chunks(ENTRY_BYTES).filter_map(decode).collect())
 }
 
-/// Overwrites one of the [`ENTRIES`]. Callers of this and of [`clear`] take turns.
+/// Overwrites one of the [`ENTRIES`]. Calls to this function and to [`clear`] must not overlap.
 ///
 /// # Errors
-/// What the volume says.
+/// Returns any error from the volume.
 pub fn set(space: &Space, entry: usize, Sequence { node, table, increment }: Sequence) -> PgResult<()> {
     let fields = [node.0.into(), table.database.into(), table.relation.into(), increment];
     write(space, entry, fields.map(i64::to_le_bytes).as_flattened()).map(drop)
 }
 
-/// Empties the list, and returns the position of that in the log.
+/// Empties the list, and returns the LSN of that change.
 ///
 /// # Errors
-/// What the volume says.
+/// Returns any error from the volume.
 pub fn clear(space: &Space) -> PgResult<Lsn> {
     write(space, 0, &EMPTY_LIST)
 }

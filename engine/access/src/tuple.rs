@@ -1,12 +1,12 @@
-//! Row versions as they lie on heap pages.
+//! The format of row versions on heap pages.
 //!
 //! ```text
-//!  0  xmin      u64   who made it; 0 when the making was taken back
-//!  8  xmax      u64   who deleted or replaced it; 0 when nobody has
-//! 16  command   u32   by which command: xmax's if there is one, else xmin's, or a combo command id for both
-//! 20  ctid      u32 block, u16 slot of the version that replaced it; slot 0 when there is none
+//!  0  xmin      u64   the inserting transaction; 0 after an aborted speculative insertion
+//!  8  xmax      u64   the deleting or updating transaction; 0 if there is none
+//! 16  command   u32   cmax if there is an xmax, else cmin, or a combo command ID for both
+//! 20  ctid      u32 block, u16 slot of the version that replaced it; slot 0 if there is none
 //! 26  infomask  u16
-//! 28  natts     u16   columns stored; later ones have their missing value
+//! 28  natts     u16   number of stored columns; later columns have their missing value
 //! 30  values, one after the other, see `value.rs`
 //! ```
 
@@ -17,7 +17,7 @@ use redoubt_txn::{CommandId, RowCommand, Stamps, Xid};
 
 use crate::value::{self, Values};
 
-/// Bytes before the values.
+/// The size of the tuple header, which precedes the values.
 pub const HEADER_BYTES: usize = 30;
 /// The most columns a row can have, PostgreSQL's `MaxTupleAttributeNumber`.
 pub const MAX_COLUMNS: usize = 1664;
@@ -28,27 +28,27 @@ const AT_CTID: usize = 20;
 const AT_INFOMASK: usize = 26;
 const AT_NATTS: usize = 28;
 
-/// The place of a row version: its block, and its slot counted from 1, as PostgreSQL's `ctid` shows it.
+/// The location of a row version: its block and one-based slot, as in PostgreSQL's `ctid`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Tid {
     /// Block within the table.
     pub block: u32,
-    /// Slot within the block, from 1; 0 is no row.
+    /// The one-based slot within the block. Zero marks an invalid TID.
     pub slot: u16,
 }
 
 impl Tid {
-    /// No row.
+    /// The TID that refers to no row.
     pub const INVALID: Self = Self { block: 0, slot: 0 };
-    /// Where a row's successor would be told, if it were not in another partition.
+    /// The `ctid` of a row version whose successor is in another partition.
     pub const MOVED: Self = Self { block: u32::MAX, slot: 0xfffd };
 
-    /// Wraps the two numbers.
+    /// Creates a TID from a block number and a slot.
     pub const fn new(block: u32, slot: u16) -> Self {
         Self { block, slot }
     }
 
-    /// Whether it can be the place of a row.
+    /// Whether this TID can refer to a row.
     pub const fn is_valid(self) -> bool {
         self.slot != 0 && self.block != u32::MAX
     }
@@ -62,19 +62,21 @@ impl std::fmt::Display for Tid {
 
 /// Bits of a version's `infomask`.
 pub(crate) mod mask {
-    /// No index entry points here; it is reached through the chain from its root.
+    /// No index entry points to this version. It is reached through its HOT chain.
     pub(crate) const HEAP_ONLY: u16 = 1;
-    /// Its successor is on the same page and heap-only.
+    /// The next version is heap-only and on the same page.
     pub(crate) const HOT_UPDATED: u16 = 2;
-    /// Whoever set xmax deleted the row or changed its key: not compatible with FOR KEY SHARE.
+    /// The `xmax` transaction deleted the row or changed its key, which conflicts with FOR KEY SHARE.
     pub(crate) const KEYS_UPDATED: u16 = 4;
-    /// It replaced another version.
+    /// This version was created by an update.
     pub(crate) const UPDATED: u16 = 8;
-    /// Some of its values are references to where they are, or are compressed.
+    /// Some values are TOAST pointers or are compressed.
     pub(crate) const EXTERNAL: u16 = 16;
-    /// Its command is a combo command id: one transaction has made and ended it.
+    /// The command field is a combo command ID, because one transaction both inserted and deleted or updated this
+    /// version.
     pub(crate) const COMBO: u16 = 32;
-    /// Its maker had locked the version that it replaced. It only shows in the system column `xmax`.
+    /// The transaction that created this version had locked the previous one. This only affects the system column
+    /// `xmax`.
     pub(crate) const LOCKED_BY_MAKER: u16 = 64;
 }
 
@@ -83,49 +85,50 @@ pub(crate) mod mask {
 pub struct TupleRef<'a>(&'a [u8]);
 
 impl<'a> TupleRef<'a> {
-    /// A view of the bytes, if there are enough for a header.
+    /// Returns a view of `bytes`, or `None` if they are shorter than a header.
     #[inline]
     pub fn new(bytes: &'a [u8]) -> Option<Self> {
         (bytes.len() >= HEADER_BYTES).then_some(Self(bytes))
     }
 
-    /// Header and values.
+    /// Returns the tuple's bytes, including the header.
     #[inline]
     pub fn bytes(self) -> &'a [u8] {
         self.0
     }
 
-    /// Who made it.
+    /// Returns the transaction that inserted this version.
     #[inline]
     pub fn xmin(self) -> Xid {
         Xid::new(u64_at(self.0, 0))
     }
 
-    /// As [`TupleRef::xmax`], or its maker if that had the row locked: by this clients tell what ON CONFLICT has updated.
+    /// Returns the value of the system column `xmax`: [`TupleRef::xmax`], or else `xmin` if that transaction had locked
+    /// the row. Clients use this to detect the rows that ON CONFLICT updated.
     pub fn shown_xmax(self) -> Xid {
         if !self.xmax().is_valid() && self.has(mask::LOCKED_BY_MAKER) { self.xmin() } else { self.xmax() }
     }
 
-    /// Who deleted or replaced it, or [`Xid::INVALID`].
+    /// Returns the transaction that deleted or updated this version, or [`Xid::INVALID`].
     #[inline]
     pub fn xmax(self) -> Xid {
         Xid::new(u64_at(self.0, usize::from(AT_XMAX)))
     }
 
-    /// What visibility depends on.
+    /// Returns the header fields that determine visibility.
     #[inline]
     pub fn stamps(self) -> Stamps {
         let command = RowCommand { number: u32_at(self.0, AT_COMMAND), is_combo: self.has(mask::COMBO) };
         Stamps { xmin: self.xmin(), xmax: self.xmax(), command }
     }
 
-    /// The version that replaced it, or [`Tid::INVALID`].
+    /// Returns the TID of the version that replaced this one, or [`Tid::INVALID`].
     #[inline]
     pub fn ctid(self) -> Tid {
         Tid { block: u32_at(self.0, AT_CTID), slot: u16_at(self.0, AT_CTID + 4) }
     }
 
-    /// How many columns are stored.
+    /// Returns the number of stored columns.
     #[inline]
     pub fn natts(self) -> usize {
         usize::from(u16_at(self.0, AT_NATTS))
@@ -148,11 +151,11 @@ impl<'a> TupleRef<'a> {
     }
 }
 
-/// Makes a row version into `out`, replacing what is there: a blank header, then the values. `values` has one
-/// for each column of `desc`; dropped ones are stored as NULL.
+/// Encodes a row version into `out`, replacing its contents: a zeroed header, then the values. `values` must have one
+/// value for each column of `desc`. Dropped columns are stored as NULL.
 ///
 /// # Errors
-/// `54011` for too many columns, `42804` for a value of another type than its column; see also [`value::encode`].
+/// `54011` for too many columns, `42804` if a value's type does not match its column; see also [`value::encode`].
 pub fn form_tuple(desc: &TupleDesc, values: &[Datum], out: &mut Vec<u8>) -> PgResult<()> {
     assert_eq!(desc.len(), values.len(), "a row has a value for each column");
     begin_tuple(values.len(), out)?;
@@ -168,7 +171,7 @@ pub(crate) fn append_value(attr: &Attribute, value: &Datum, out: &mut Vec<u8>) -
     value::encode(if attr.dropped { &Datum::Null } else { value }, out)
 }
 
-/// Makes `out` the header of a row whose values, so many, the caller appends.
+/// Resets `out` to the header of a row with `columns` values, which the caller then appends.
 ///
 /// # Errors
 /// `54011` for more than [`MAX_COLUMNS`].
@@ -183,11 +186,11 @@ pub fn begin_tuple(columns: usize, out: &mut Vec<u8>) -> PgResult<()> {
     Ok(())
 }
 
-/// Appends the first `upto` columns of a row version to `out`. Columns added after it was stored have their
-/// missing value; dropped ones are NULL.
+/// Decodes the first `upto` columns of a row version and appends them to `out`. Columns added after the version was
+/// stored get their missing value, and dropped columns are NULL.
 ///
 /// # Errors
-/// `XX001` when the bytes are damaged.
+/// `XX001` if the data is corrupt.
 pub fn deform(tuple: TupleRef<'_>, desc: &TupleDesc, upto: usize, out: &mut Vec<Datum>) -> PgResult<()> {
     let mut values = tuple.values();
     let stored = tuple.natts();
@@ -206,11 +209,11 @@ pub fn deform(tuple: TupleRef<'_>, desc: &TupleDesc, upto: usize, out: &mut Vec<
     Ok(())
 }
 
-/// As [`deform`], but only columns for which `needed` is true are made; the others are NULL. Ends with the last
-/// needed one, so `out` gets `needed.len()` values at most.
+/// Like [`deform`], but decodes only the columns for which `needed` is true, and returns NULL for the others. Appends
+/// at most `needed.len()` values to `out`.
 ///
 /// # Errors
-/// `XX001` when the bytes are damaged.
+/// `XX001` if the data is corrupt.
 pub fn deform_needed(
     tuple: TupleRef<'_>,
     desc: &TupleDesc,
@@ -236,7 +239,7 @@ pub fn deform_needed(
     Ok(())
 }
 
-/// Says whether some of a row's values are references or compressed.
+/// Sets or clears the flag that marks a row as having TOAST pointers or compressed values.
 pub(crate) fn set_external(tuple: &mut [u8], external: bool) {
     let infomask = u16_at(tuple, AT_INFOMASK) & !mask::EXTERNAL | if external { mask::EXTERNAL } else { 0 };
     tuple[AT_INFOMASK..AT_INFOMASK + 2].copy_from_slice(&infomask.to_le_bytes());
@@ -252,13 +255,13 @@ pub(crate) fn stamp_new(tuple: &mut [u8], xmin: Xid, cmin: CommandId, infomask: 
     tuple[AT_INFOMASK..AT_INFOMASK + 2].copy_from_slice(&infomask.to_le_bytes());
 }
 
-/// Gives a formed row another version's header, but for the number of columns.
+/// Copies another version's header to a formed row, except for the number of columns.
 pub(crate) fn copy_stamps(from: TupleRef<'_>, tuple: &mut [u8]) {
     tuple[..AT_INFOMASK + 2].copy_from_slice(&from.bytes()[..AT_INFOMASK + 2]);
 }
 
-/// Prepares a version that moves to other storage with its stamps. There it is the root of a chain, and if it was replaced it
-/// looks deleted until it is linked to its successor.
+/// Prepares a version to be moved to other storage with its MVCC header. There it is the root of a chain and, if it was
+/// updated, looks deleted until it is linked to its successor.
 pub(crate) fn detach(tuple: &mut [u8]) {
     tuple[AT_CTID..AT_INFOMASK].fill(0);
     let ended = if u64_at(tuple, AT_XMAX.into()) == 0 { 0 } else { mask::KEYS_UPDATED };
@@ -266,7 +269,7 @@ pub(crate) fn detach(tuple: &mut [u8]) {
     tuple[AT_INFOMASK..AT_INFOMASK + 2].copy_from_slice(&infomask.to_le_bytes());
 }
 
-/// The header's bytes from xmax to infomask: what a deletion or replacement writes.
+/// Encodes the header fields from xmax to infomask, which a delete or update overwrites.
 pub(crate) fn encode_end(xmax: Xid, command: RowCommand, ctid: Tid, infomask: u16) -> [u8; 20] {
     let infomask = infomask & !mask::COMBO | if command.is_combo { mask::COMBO } else { 0 };
     let mut bytes = [0; 20];

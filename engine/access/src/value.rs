@@ -1,9 +1,8 @@
-//! How one value is stored: a tag and what the tag says follows.
+//! The stored format of a value: a tag byte, followed by data whose format depends on the tag.
 //!
-//! The form describes itself, so that neither a reader without a catalog nor a domain or enum that was
-//! made after the code needs a type look-up. Integers drop the bytes that their sign says already; texts of
-//! up to 127 bytes have their length in the tag. Every value has exactly one form: equal bytes are equal
-//! values, which is what HOT updates compare.
+//! The format is self-describing, so no type lookup is needed, whether by a reader without a catalog or for a
+//! user-defined domain or enum. Integers omit redundant sign-extension bytes, and text of up to 127 bytes has its
+//! length in the tag. Every value has exactly one encoding, so HOT updates can compare values by their bytes.
 //!
 //! ```text
 //! 00          NULL                     30 float4   34 pg_lsn        38 timestamptz
@@ -14,9 +13,9 @@
 //! 10..18      int8 in 0 to 8 bytes     41 text     43 bits   45 record   47 jsonpath   48 geometry
 //! 20..24      oid in 0 to 4 bytes      49 tsvector 4a tsquery  4b range   4c multirange
 //!                                      4d an extension's type: length of its key, its bytes
-//! 4e          a compressed value       each of 40 to 4e: length, then so many bytes
+//! 4e          a compressed value       each of 40 to 4e: a length, then that many bytes
 //! 28..2c      date in 0 to 4 bytes     3c macaddr  3d macaddr8   3e inet
-//! 50          reference to a value elsewhere, 10 bytes
+//! 50          TOAST pointer, 10 bytes
 //! 80..ff      text of 0 to 127 bytes
 //! ```
 
@@ -62,7 +61,7 @@ const ENUM: u8 = 0x3b;
 const MACADDR: u8 = 0x3c;
 const MACADDR8: u8 = 0x3d;
 const INET: u8 = 0x3e;
-/// The bytes of an `inet`: whether it is IPv6, the length of its network part, its address.
+/// The size of a stored `inet`: an IPv6 flag, the prefix length, and the address.
 const INET_BYTES: usize = 18;
 const NUMERIC: u8 = 0x40;
 const TEXT: u8 = 0x41;
@@ -78,25 +77,26 @@ const TSQUERY: u8 = 0x4a;
 const RANGE: u8 = 0x4b;
 const MULTIRANGE: u8 = 0x4c;
 const EXTENSION: u8 = 0x4d;
-/// A value that is compressed inside its row. Only a [`crate::PartialTuple`] has them.
+/// The tag of an inline compressed value. These occur only in a [`crate::PartialTuple`].
 pub(crate) const COMPRESSED: u8 = 0x4e;
-/// A reference to a value stored elsewhere, 10 bytes. Only a [`crate::PartialTuple`] has them.
+/// The tag of a 10-byte pointer to an out-of-line value. These occur only in a [`crate::PartialTuple`].
 pub(crate) const EXTERNAL: u8 = 0x50;
 const SHORT_TEXT: u8 = 0x80;
 
-/// How deep arrays and records may nest; a damaged page must not exhaust the stack.
+/// The maximum nesting depth of arrays and records, so that a corrupt page cannot overflow the stack.
 const MAX_NESTING: u32 = 64;
 
-/// Appends a value.
+/// Appends the stored form of a value to `out`.
 ///
 /// # Errors
-/// When the value cannot be stored: `void`, or arrays and records nested too deeply. With megabytes, also a lack of
-/// memory.
+/// Fails if the value cannot be stored: `void`, or arrays and records nested too deeply. A value of several megabytes
+/// can also exceed the memory limit.
 pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
     encode_nested(datum, out, 0)
 }
 
-/// The stored form, if there is one of at most `max_bytes`, a few thousand. Only a longer value can lack memory.
+/// Returns the stored form of a value, if it has one of at most `max_bytes`. The limit should be a few thousand bytes,
+/// so that only a value that exceeds it anyway can run out of memory.
 pub fn encode_short(datum: &Datum, max_bytes: usize) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     redoubt_functions::interrupts::deferring(|| encode(datum, &mut bytes)).ok()?;
@@ -161,7 +161,8 @@ fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgResult<()> {
     Ok(())
 }
 
-/// Elements and columns may share one long value in memory, and each is stored in full.
+/// Grows `out` within the memory limit. Array elements and columns may share one large value in memory, but each is
+/// stored in full.
 #[inline]
 fn make_room(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
     #[cold]
@@ -170,7 +171,7 @@ fn make_room(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
         out.reserve(more_bytes);
         Ok(())
     }
-    /// A tag and a length, at most.
+    /// The maximum size of a tag and a length.
     const HEADER_BYTES: usize = 16;
     if out.len() + more_bytes < redoubt_functions::memory::STEP_BYTES {
         Ok(())
@@ -179,7 +180,7 @@ fn make_room(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
     }
 }
 
-/// Values made of parts: the tag, and the parts into `body`.
+/// Encodes the body of a compound value into `body`, and returns its tag.
 fn encode_body(datum: &Datum, body: &mut Vec<u8>, depth: u32) -> PgResult<u8> {
     match datum {
         Datum::Bit(value) => {
@@ -257,8 +258,8 @@ fn put_long(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A stored value (tag included) that is a `numeric`, as a whole number of `10^-scale` and that scale; `None` when
-/// it is not finite, or too large or long for sums of it to stay in 128 bits (`10^20`, 18 decimals).
+/// Decodes a stored `numeric` (tag included) as an integer multiple of `10^-scale`, and that scale. Returns `None` if
+/// it is not finite, or is too large or too precise for sums to fit in 128 bits (`10^20`, 18 decimals).
 pub fn numeric_units(stored: &[u8]) -> Option<(i128, u32)> {
     let mut values = Values::new(stored);
     match values.byte() {
@@ -267,8 +268,8 @@ pub fn numeric_units(stored: &[u8]) -> Option<(i128, u32)> {
     }
 }
 
-/// Appends `units * 10^-scale`, which shows `scale` decimals, as a stored `numeric` (tag included). The scale is at
-/// most 36, that of a product of two of [`numeric_units`].
+/// Appends `units * 10^-scale` as a stored `numeric` (tag included) with display scale `scale`. The scale is at most
+/// 36, that of a product of two results of [`numeric_units`].
 pub fn put_numeric_units(units: i128, scale: u32, out: &mut Vec<u8>) {
     assert!(scale <= 36, "{scale} decimals are more than a product has");
     let written = put_numeric(out, |body| {
@@ -278,7 +279,8 @@ pub fn put_numeric_units(units: i128, scale: u32, out: &mut Vec<u8>) {
     written.expect("all units have a stored form");
 }
 
-/// Appends a `numeric` whose body is written in place: its length nearly always fits the one byte left for it.
+/// Appends a `numeric`, writing its body directly to `out`. Its length nearly always fits in the one byte reserved for
+/// it.
 fn put_numeric(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> PgResult<()>) -> PgResult<()> {
     out.extend([NUMERIC, 0]);
     let start = out.len();
@@ -295,7 +297,7 @@ fn put_numeric(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> PgResult<(
     Ok(())
 }
 
-/// A cursor over stored values. Damaged bytes are answered with `XX001`, never with a panic.
+/// A cursor over stored values. Corrupt data causes an `XX001` error, never a panic.
 #[derive(Clone, Copy, Debug)]
 pub struct Values<'a> {
     rest: &'a [u8],
@@ -312,7 +314,7 @@ impl<'a> Values<'a> {
     /// Reads the next value.
     ///
     /// # Errors
-    /// `XX001` when the bytes are damaged.
+    /// `XX001` if the data is corrupt.
     #[inline]
     pub fn read(&mut self) -> PgResult<Datum> {
         let mut value = Datum::Null;
@@ -379,19 +381,19 @@ impl<'a> Values<'a> {
         })
     }
 
-    /// Passes over the next value.
+    /// Skips the next value.
     ///
     /// # Errors
-    /// `XX001` when the bytes are damaged.
+    /// `XX001` if the data is corrupt.
     #[inline]
     pub fn skip(&mut self) -> PgResult<()> {
         self.skip_many(1)
     }
 
-    /// The bytes of the next value, tag included.
+    /// Returns the stored bytes of the next value, including its tag.
     ///
     /// # Errors
-    /// `XX001` when the bytes are damaged.
+    /// `XX001` if the data is corrupt.
     #[inline]
     pub fn raw(&mut self) -> PgResult<&'a [u8]> {
         let before = self.rest;
@@ -399,10 +401,10 @@ impl<'a> Values<'a> {
         Ok(&before[..before.len() - self.rest.len()])
     }
 
-    /// The next value, which is a text or NULL, without copying it.
+    /// Reads the next value, which must be text or NULL, without copying it.
     ///
     /// # Errors
-    /// `XX001` when the bytes are damaged or are another value.
+    /// `XX001` if the data is corrupt or the value has another type.
     #[inline]
     pub fn read_text(&mut self) -> PgResult<Option<&'a str>> {
         let bytes = match self.byte()? {
@@ -414,17 +416,17 @@ impl<'a> Values<'a> {
         std::str::from_utf8(bytes).map(Some).map_err(|_| damaged("a text that is not UTF-8"))
     }
 
-    /// As [`Values::raw`], but nothing for a NULL.
+    /// Like [`ValueReader::raw`], but returns `None` for NULL.
     ///
     /// # Errors
-    /// `XX001` when the bytes are damaged.
+    /// `XX001` if the data is corrupt.
     #[inline]
     pub fn read_raw(&mut self) -> PgResult<Option<&'a [u8]>> {
         let raw = self.raw()?;
         Ok(if raw == [NULL] { None } else { Some(raw) })
     }
 
-    /// Whether nothing is left.
+    /// Whether all values have been read.
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
@@ -460,7 +462,7 @@ impl<'a> Values<'a> {
         Ok(self.high_bytes(len)?.wrapping_shr(spare_bits(len)) as u32)
     }
 
-    /// Up to eight bytes as the highest of a word, by one load where the row is long enough.
+    /// Reads up to eight bytes into the most significant bytes of a word, with a single load if enough input remains.
     #[inline(always)]
     fn high_bytes(&mut self, len: u8) -> PgResult<u64> {
         let bytewise = || redoubt_functions::key::leading_word(self.rest).swap_bytes();
@@ -573,7 +575,7 @@ impl<'a> Values<'a> {
     }
 }
 
-/// The bits of a word beyond so many bytes, modulo 64.
+/// Returns the number of bits in a word that `len` bytes leave unused, modulo 64.
 #[inline(always)]
 fn spare_bits(len: u8) -> u32 {
     (8 * u32::from(len)).wrapping_neg()

@@ -9,17 +9,17 @@ use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::interrupts::{self, Delegation, Interruptible};
 
-/// As deep as a session's: operator classes recurse into values.
+/// The stack size of a worker. It equals a session's, because operator classes recurse into values.
 const STACK_BYTES: usize = 16 << 20;
-/// How long an interrupt may go unnoticed while the caller waits for its workers.
+/// The interval at which the caller checks for interrupts while it waits for its workers.
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
 
-/// How many threads may work beside the caller's.
+/// The number of worker threads to use in addition to the calling thread.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Workers(pub usize);
 
 impl Workers {
-    /// As many as are allowed and have a core.
+    /// Returns up to `allowed` workers, limited by the number of other CPU cores.
     pub fn up_to(allowed: usize) -> Self {
         static CORES: OnceLock<usize> = OnceLock::new();
         Self(
@@ -28,10 +28,10 @@ impl Workers {
         )
     }
 
-    /// Runs `work` on each task and returns the results in the tasks' order.
+    /// Runs `work` on each task and returns the results in task order.
     ///
     /// # Errors
-    /// The first of `work`, or an interrupt of the caller. Either interrupts the workers.
+    /// The first error from `work`, or an interrupt of the caller. Either one stops the workers.
     pub fn map<T: Send, R: Send>(
         self,
         tasks: impl ExactSizeIterator<Item = T> + Send,
@@ -54,7 +54,7 @@ impl Workers {
                 .filter(|_| interrupts::memory::has_room_for_stack(STACK_BYTES))
             {
                 let thread = std::thread::Builder::new().name("maintenance".into()).stack_size(STACK_BYTES);
-                // The others do the work of a thread that cannot be started.
+                // If a thread cannot be started, the other threads do its share.
                 let _ = thread.spawn_scoped(scope, || {
                     delegation.run(run);
                     drop(running);
@@ -76,16 +76,17 @@ impl Workers {
         Ok(results.into_iter().map(|(_, result)| result).collect())
     }
 
-    /// Sorts: halves the items at their median until the parts are small, then sorts the parts.
+    /// Sorts in parallel: partitions the items at their median until the parts are small, then sorts the parts.
     ///
     /// # Errors
-    /// An interrupt.
+    /// Fails if interrupted.
     pub fn sort<T: Send>(
         self,
         items: &mut [T],
         order: impl Fn(&T, &T) -> std::cmp::Ordering + Sync,
     ) -> PgResult<()> {
-        /// A part of fewer items is not worth a thread; one of more would delay an interrupt.
+        /// The minimum and maximum size of a part. A smaller part is not worth a thread, and a larger one would delay
+        /// interrupts.
         const PART: (usize, usize) = (1 << 13, 1 << 19);
         if items.is_sorted_by(|a, b| order(a, b).is_le()) {
             return Ok(());

@@ -1,26 +1,28 @@
-//! Bitmaps of the backends that may hold something, so that a scan passes over idle connections 64 at a time.
+//! Bitmaps of the backends that may hold snapshots or fast-path locks, so that a scan can skip 64 idle connections at a
+//! time.
 //!
-//! A backend sets its bit, and a scan that finds it empty-handed clears it. Both hold the mutex of what the bit stands for.
+//! A backend sets its own bit, and a scan clears it on finding that the backend holds nothing. Both do so under the
+//! mutex of the resource that the bit represents.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
-/// Backends in one word of a bitmap.
+/// The number of backends per word of a bitmap.
 pub(crate) const WORD_BACKENDS: usize = 64;
 
-/// What a bitmap is about.
+/// The kind of resource that a bitmap tracks.
 #[derive(Clone, Copy)]
 pub(crate) enum Holding {
     Snapshots,
     FastPathLocks,
 }
 
-/// One word of each bitmap.
+/// One word of each bitmap, covering 64 backends.
 #[derive(Default)]
 pub(crate) struct ActiveWords([AtomicU64; 2]);
 
 impl ActiveWords {
-    /// The places of the bits that are set.
+    /// Returns the positions of the set bits.
     pub(crate) fn places(&self, holding: Holding) -> impl Iterator<Item = usize> {
         let word = self.0[holding as usize].load(Ordering::SeqCst);
         let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
@@ -28,7 +30,7 @@ impl ActiveWords {
     }
 }
 
-/// One backend's bits. The default is in no bitmap.
+/// A handle to one backend's bit in each bitmap. The default value belongs to no bitmap.
 #[derive(Default)]
 pub(crate) struct ActiveBits {
     words: Arc<ActiveWords>,
@@ -40,7 +42,8 @@ impl ActiveBits {
         Self { words, mask: 1 << (place % WORD_BACKENDS) }
     }
 
-    /// Either a scan finds the bit, or the caller reads from now on what the scanner read or wrote before it began.
+    /// Sets the backend's bit. Either a concurrent scan sees the bit, or the caller's later reads see everything that
+    /// the scanner read or wrote before its scan.
     #[inline]
     pub(crate) fn set(&self, holding: Holding) {
         let word = &self.words.0[holding as usize];

@@ -1,6 +1,6 @@
-//! One connection as the transaction layer sees it: its snapshots, its locks, what it waits for.
+//! The transaction layer's state for one connection: its snapshots, its locks, and the lock that it is waiting for.
 //!
-//! PostgreSQL has a process for each and a `PGPROC` in shared memory; here it is one object behind an `Arc`.
+//! PostgreSQL has a process and a `PGPROC` in shared memory for each connection. Here it is one object behind an `Arc`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering, fence};
@@ -20,47 +20,47 @@ use crate::locks::{HeldLocks, LastWait, LockTag, WaitLog, WaitLogging};
 use crate::rowlocks::OwnedTiles;
 use crate::xid::Xid;
 
-/// For so many transactions after a wait for a lock, a connection is expected to wait again.
+/// After a lock wait, a connection is expected to wait again for this many transactions.
 const CONTENDED_TRANSACTIONS: u32 = 16;
 
-/// A connection's number, reused after it has ended.
+/// Identifies a connection. The ID is reused after the connection has ended.
 #[repr(transparent)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BackendId(u32);
 
 impl BackendId {
-    /// Wraps the bare number.
+    /// Creates an ID from its raw value.
     pub const fn new(number: u32) -> Self {
         Self(number)
     }
 
-    /// The bare number.
+    /// Returns the raw value.
     pub const fn get(self) -> u32 {
         self.0
     }
 }
 
-/// One connection. Made by [`crate::TxnManager::connect`].
+/// The state of one connection. Created by [`crate::TxnManager::connect`].
 pub struct Backend {
     id: BackendId,
     pid: i32,
     interrupts: Arc<Interrupts>,
-    /// What each live snapshot needs kept: its position, and the transaction below which it asks nothing.
+    /// The LSN and `xmin` of each live snapshot, which hold back the removal of row versions.
     pub(crate) snapshots: Mutex<Vec<(Lsn, Xid)>>,
     pub(crate) active: ActiveBits,
     pub(crate) dependencies: Dependencies,
-    /// The `local_xid` of its last wait for a lock, 0 for none.
+    /// The `local_xid` of the transaction that last waited for a lock, or 0 if none has.
     pub(crate) last_waited_in: AtomicU32,
     pub(crate) temporary_commits: crate::temporary_commits::TemporaryCommits,
-    /// See [`Backend::acknowledged`].
+    /// See [`Backend::acknowledged_lsn`].
     acknowledged: AtomicU64,
-    /// The last change that no transaction takes back; see [`Backend::note_permanent`].
+    /// The LSN of the last non-transactional change; see [`Backend::record_permanent_change`].
     permanent: AtomicU64,
-    /// The number of the current transaction, or of the last one: the second half of the virtual transaction id.
+    /// The local number of the current or last transaction, which is the second half of its virtual transaction ID.
     local_xid: AtomicU32,
-    /// The current transaction's number, 0 while it has none.
+    /// The ID of the current top-level transaction, or 0 if it has none.
     pub(crate) top_xid: AtomicU64,
-    /// Commands of the current transaction that share a place in a row.
+    /// The combo command IDs of the current transaction.
     pub(crate) combos: ComboCommands,
     deadlock_timeout_ms: AtomicU64,
     lock_timeout_ms: AtomicU64,
@@ -68,14 +68,14 @@ pub struct Backend {
     pub(crate) granted: AtomicBool,
     pub(crate) wait: Mutex<LastWait>,
     pub(crate) row_locks: Mutex<OwnedTiles>,
-    /// What its next commit has to tell readers.
+    /// The effects that the next commit must report to read replicas.
     pub(crate) effects: Mutex<Effects>,
     /// See [`crate::Txn::logs_changes`].
     pub(crate) logs_changes: AtomicBool,
     pub(crate) changes: Mutex<Option<crate::changes::Pending>>,
     origin: Mutex<CommitOrigin>,
     pub(crate) wait_log: Mutex<WaitLogging>,
-    /// Of its long command.
+    /// The progress of the current long-running command.
     pub progress: crate::progress::Progress,
 }
 
@@ -110,38 +110,38 @@ impl Backend {
         }
     }
 
-    /// Its number among the connections.
+    /// Returns the backend's ID.
     pub fn id(&self) -> BackendId {
         self.id
     }
 
-    /// The process id that clients are told.
+    /// Returns the process ID that is reported to clients.
     pub fn pid(&self) -> i32 {
         self.pid
     }
 
-    /// Where its transactions come from.
+    /// Returns the replication origin of the backend's transactions.
     pub fn origin(&self) -> CommitOrigin {
         *self.origin.lock()
     }
 
-    /// Holds for its changes and commits from now on.
+    /// Sets the replication origin for all later changes and commits.
     pub fn set_origin(&self, origin: CommitOrigin) {
         *self.origin.lock() = origin;
     }
 
-    /// False for the backends of prepared transactions and of replay.
+    /// Whether the backend belongs to a session. The backends of prepared transactions and of replay do not.
     pub fn has_session(&self) -> bool {
         self.pid != 0
     }
 
-    /// Its interrupts; a clone of the `Arc` may go to whoever raises them.
+    /// Returns the backend's interrupt state. Other threads may clone the `Arc` to raise interrupts.
     #[inline]
     pub fn interrupts(&self) -> &Arc<Interrupts> {
         &self.interrupts
     }
 
-    /// Returns the error that a pending interrupt demands.
+    /// Fails with the corresponding error if an interrupt is pending.
     ///
     /// # Errors
     /// See [`Interrupts::check`].
@@ -150,29 +150,29 @@ impl Backend {
         self.interrupts.check()
     }
 
-    /// Names who is told of waits that outlast the deadlock timeout (`log_lock_waits`).
+    /// Sets the callback that reports lock waits longer than the deadlock timeout (`log_lock_waits`).
     pub fn log_long_waits(&self, log: Option<WaitLog>) {
         self.wait_log.lock().log = log;
     }
 
-    /// Whether it holds locks that outlast transactions.
+    /// Whether the backend holds any session-level locks.
     pub fn has_session_locks(&self) -> bool {
         !self.held.lock().session_locks().is_empty()
     }
 
-    /// The lock that it waits for, if it waits for one.
+    /// Returns the lock that the backend is waiting for, if any.
     pub fn waits_for(&self) -> Option<LockTag> {
         self.waiting_for().map(|(tag, _)| tag)
     }
 
-    /// Whether one of its last transactions has waited for a lock.
+    /// Whether one of the backend's recent transactions has waited for a lock.
     #[inline]
     pub fn has_waited_lately(&self) -> bool {
         let waited_in = self.last_waited_in.load(Ordering::Relaxed);
         waited_in != 0 && self.local_xid().wrapping_sub(waited_in) < CONTENDED_TRANSACTIONS
     }
 
-    /// Its snapshots, for adding one.
+    /// Locks the backend's list of snapshots in order to add one, and marks the backend as holding snapshots.
     #[inline]
     pub(crate) fn snapshots_to_extend(&self) -> MutexGuard<'_, Vec<(Lsn, Xid)>> {
         let kept = self.snapshots.lock();
@@ -180,13 +180,13 @@ impl Backend {
         kept
     }
 
-    /// The highest position given to [`Backend::acknowledge`].
+    /// Returns the highest LSN passed to [`Backend::acknowledge`].
     #[inline]
     pub fn acknowledged(&self) -> Lsn {
         Lsn::new(self.acknowledged.load(Ordering::Relaxed))
     }
 
-    /// From now on any output promises its client that the log is durable up to `lsn`.
+    /// Records that any further output promises the client that the log is durable up to `lsn`.
     #[inline]
     pub fn acknowledge(&self, lsn: Lsn) {
         if lsn > self.acknowledged() {
@@ -194,43 +194,44 @@ impl Backend {
         }
     }
 
-    /// The position of its last change that no transaction takes back.
+    /// Returns the LSN of the backend's last non-transactional change.
     pub fn permanent(&self) -> Lsn {
         Lsn::new(self.permanent.load(Ordering::Relaxed))
     }
 
-    /// Remembers a change at `lsn` that no transaction takes back: a sequence's. The client is not told of the end of
-    /// its transaction before this is durable; as long as that runs, a crash may take it back, as in PostgreSQL.
+    /// Records a non-transactional change at `lsn`, such as advancing a sequence. The end of the transaction is not
+    /// reported to the client until the change is durable. While the transaction runs, a crash may still undo the
+    /// change, as in PostgreSQL.
     pub fn note_permanent(&self, lsn: Lsn) {
         self.permanent.fetch_max(lsn.get(), Ordering::Relaxed);
     }
 
-    /// How far the log must be durable before the connection's session moves to another instance.
+    /// Returns the LSN up to which the log must be durable before the session migrates to another instance.
     ///
-    /// Every field is named, so that a new one needs a decision: see `engine/session/src/moving.rs`.
+    /// The pattern names every field, so that adding a field forces a decision; see `engine/session/src/moving.rs`.
     pub fn position_for_move(&self) -> Lsn {
         let Self {
             acknowledged,
             permanent,
-            // The session describes its process ID, its advisory locks and its settings.
+            // The session itself saves its process ID, its advisory locks and its settings.
             pid: _,
             held: _,
             deadlock_timeout_ms: _,
             lock_timeout_ms: _,
             wait_log: _,
-            // A session that has been told to end is closed.
+            // A session with a pending termination is closed instead.
             interrupts: _,
-            // The last answer has waited for these.
+            // The last response has already waited for these.
             dependencies: _,
-            // Temporary objects close the session.
+            // A session with temporary objects is closed instead.
             temporary_commits: _,
-            // So does a replication origin.
+            // So is a session with a replication origin.
             origin: _,
-            // These belong to this instance.
+            // These are local to this instance.
             id: _,
             local_xid: _,
             last_waited_in: _,
-            // These end with a transaction.
+            // These last only as long as a transaction.
             snapshots: _,
             active: _,
             top_xid: _,
@@ -246,7 +247,7 @@ impl Backend {
         Lsn::new(acknowledged.load(Ordering::Relaxed).max(permanent.load(Ordering::Relaxed)))
     }
 
-    /// The current transaction's number in this backend: `pg_locks.virtualxid` is `id/local`.
+    /// Returns the local number of the current transaction. `pg_locks.virtualxid` is `id/local`.
     #[inline]
     pub fn local_xid(&self) -> u32 {
         self.local_xid.load(Ordering::Relaxed)
@@ -256,14 +257,14 @@ impl Backend {
         self.local_xid.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The current transaction's number, once it has one.
+    /// Returns the ID of the current top-level transaction, if one has been assigned.
     #[inline]
     pub fn top_xid(&self) -> Option<Xid> {
         let xid = Xid::new(self.top_xid.load(Ordering::Acquire));
         xid.is_valid().then_some(xid)
     }
 
-    /// The oldest transaction that its snapshots may ask about (`pg_stat_activity.backend_xmin`).
+    /// Returns the oldest `xmin` of the backend's snapshots (`pg_stat_activity.backend_xmin`).
     pub fn xmin(&self) -> Option<Xid> {
         self.snapshots.lock().iter().map(|&(_, xmin)| xmin).min()
     }
@@ -300,11 +301,11 @@ impl std::fmt::Debug for Backend {
     }
 }
 
-/// All connections.
+/// The registry of all backends.
 #[derive(Default)]
 pub(crate) struct Backends {
     slots: RwLock<Vec<Option<Arc<Backend>>>>,
-    /// Locked after `slots`.
+    /// The bitmaps of active backends. This lock is taken after `slots`.
     active: RwLock<Vec<Arc<ActiveWords>>>,
 }
 
@@ -336,7 +337,7 @@ impl Backends {
         self.slots.read().get(id.0 as usize)?.clone()
     }
 
-    /// Visits at least those that hold such a thing.
+    /// Calls `visit` for every backend that holds this kind of resource, and possibly for others.
     pub(crate) fn for_each_active(&self, holding: Holding, mut visit: impl FnMut(&Arc<Backend>)) {
         fence(Ordering::SeqCst);
         let slots = self.slots.read();

@@ -1,7 +1,8 @@
-//! Another instance's snapshot on a reader that runs a part of that instance's query.
+//! Borrowed snapshots, which let a read replica run part of another instance's query under that instance's snapshot.
 //!
-//! It holds nothing back: the writer keeps row versions for the instance that took it. Should the writer have given that
-//! instance up, the stream says so before any record that removes a version.
+//! A borrowed snapshot does not hold back the horizon, because the writer retains row versions for the instance that
+//! took it. If the writer stops doing so for that instance, the replication stream reports it before any record that
+//! removes a version.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,21 +15,21 @@ use crate::manager::TxnManager;
 use crate::snapshot::{Shared, Snapshot};
 use crate::xid::{CommandId, Xid};
 
-/// The backend of borrowed snapshots. It has no transactions.
+/// The backend ID for borrowed snapshots, which never owns a transaction.
 const NOBODY: BackendId = BackendId::new(u32::MAX - 2);
 
 impl TxnManager {
-    /// Snapshots below this position cannot be borrowed from now on: the pages may lack their row versions, or the
-    /// transaction table the positions of commits since.
+    /// Prevents borrowing snapshots below `lsn` from now on, because the pages may lack their row versions, or the
+    /// transaction table may lack the LSNs of later commits.
     pub fn refuse_borrowing_below(&self, lsn: Lsn) {
         self.inner.borrowable_from.fetch_max(lsn.get(), Ordering::SeqCst);
     }
 
-    /// A snapshot that sees what the one with this position and `xmin` sees of other transactions. What was read through
-    /// it counts only if [`Snapshot::check_borrowed`] passes afterwards.
+    /// Returns a snapshot that sees the same commits as the one with this `lsn` and `xmin`. Data read through it is
+    /// valid only if [`Snapshot::check_borrowed`] succeeds afterwards.
     ///
     /// # Errors
-    /// `72000` if this instance has not come as far, or no longer knows that time.
+    /// `72000` if this instance has not replayed that far, or no longer has the state for that point.
     pub fn borrow_snapshot(&self, lsn: Lsn, xmin: Xid) -> PgResult<Snapshot> {
         if self.inner.space.pool().vdl() < lsn {
             return Err(PgError::new(code::SNAPSHOT_TOO_OLD, "the reader is behind the snapshot"));
@@ -55,10 +56,10 @@ impl TxnManager {
 }
 
 impl Snapshot {
-    /// Whether a borrowed snapshot has been right so far.
+    /// Checks that a borrowed snapshot has been valid so far.
     ///
     /// # Errors
-    /// `72000` if not.
+    /// `72000` if it has not.
     pub fn check_borrowed(&self) -> PgResult<()> {
         let from = self.shared.txns.borrowable_from.load(Ordering::SeqCst);
         if self.lsn().get() < from { Err(too_old()) } else { Ok(()) }

@@ -1,5 +1,5 @@
-//! The change log: what transactions have done, in the order of their commits, kept for replication slots
-//! (`docs/decisions/0032-the-change-log.md`). What a change says is the business of the layers above.
+//! The change log, which stores the changes of transactions in commit order for replication slots
+//! (`docs/decisions/0032-the-change-log.md`). The contents of a change are defined by higher layers.
 
 mod origins;
 mod reading;
@@ -29,47 +29,47 @@ pub(crate) use ring::NewItem;
 use ring::{Place, Ring};
 pub use slots::{HeldSlot, SlotDefinition, SlotStatistics, SlotStatus};
 
-/// A transaction's changes go to the log's pages when so many have gathered.
+/// A transaction's buffered changes are written to the log's pages once they reach this size.
 const BUFFER_BYTES: usize = 32 << 10;
-/// A change's length, subtransaction and position.
+/// The size of a change's header: its length, subtransaction and LSN.
 const FRAME_BYTES: usize = 20;
 
 pub(crate) struct ChangeLog {
     space: Arc<Space>,
-    /// Whether there is a slot. Each transaction looks once, when it has got its number.
+    /// Whether any slot exists. Each transaction checks this once, when it is assigned its ID.
     is_on: AtomicBool,
     limit_pages: AtomicU64,
-    /// Held across a logged commit, so that the log's order is that of the commit LSNs.
+    /// Held across a logged commit, so that the log is in commit LSN order.
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Made with the first slot.
+    /// The pages of the log, created with the first slot.
     ring: Option<Ring>,
     register: Register,
     slots: BTreeMap<String, slots::Slot>,
     origins: BTreeMap<u32, origins::Origin>,
-    /// The first page of each running transaction that has pieces in the ring.
+    /// The first page of each running transaction that has fragments in the ring.
     open: BTreeMap<Xid, u64>,
     last_commit: Lsn,
 }
 
-/// The changes of a running transaction. Part of a prepared transaction's record.
+/// The logged changes of a running transaction. Stored as part of a prepared transaction's record.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Pending {
     database: u32,
     first_page: Option<u64>,
     last_piece: Option<Place>,
-    /// The position of the last change.
+    /// The LSN of the last change.
     last_lsn: u64,
-    /// That of the last one that clients see as an event: a row, a truncation or a message.
+    /// The LSN of the last change that clients see as an event: a row change, a truncation or a message.
     #[serde(skip)]
     last_event_lsn: u64,
     buffer: Vec<u8>,
 }
 
-/// A place between two commits, and the first page that later commits may have pieces on.
+/// A position between two commits, and the first page on which later commits may have fragments.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Cursor {
     place: Place,
@@ -77,17 +77,17 @@ struct Cursor {
 }
 
 impl Txn {
-    /// Whether there was a slot, in any database, when it got its number.
+    /// Whether this transaction logs its changes, which it does if any database had a slot when it was assigned its ID.
     #[inline]
     pub fn logs_changes(&self) -> bool {
         self.backend().logs_changes.load(Ordering::Relaxed)
     }
 
-    /// Adds a change that counts if `by`, which is this transaction or one of its subtransactions, commits. Its position,
-    /// which is returned, is that of the last record that this thread has appended.
+    /// Logs a change that takes effect if `by`, this transaction or one of its subtransactions, commits. Returns the
+    /// change's LSN, which is that of the last record that this thread appended.
     ///
     /// # Errors
-    /// What the volume says; `54000` for a change of 4 GB.
+    /// An error from the volume, or `54000` for a change of 4 GB or more.
     pub fn log_change(&self, database: u32, by: Xid, change: &[u8]) -> PgResult<Lsn> {
         let (log, top) = (&self.manager().inner.changes, self.top_xid().expect("it has changed something"));
         let mut pending = self.backend().changes.lock();
@@ -99,11 +99,11 @@ impl Txn {
         Ok(lsn)
     }
 
-    /// As [`Txn::log_change`], at a higher position than the transaction's event before. Clients that resume within a
-    /// transaction skip all events at the last position they saw, and COPY writes many rows with one record.
+    /// Like [`Txn::log_change`], but guarantees a higher LSN than the transaction's previous event. Clients that resume
+    /// within a transaction skip all events at the last LSN that they saw, and COPY writes many rows with one record.
     ///
     /// # Errors
-    /// As [`Txn::log_change`].
+    /// Same as [`Txn::log_change`].
     pub fn log_event(&self, database: u32, by: Xid, change: &[u8]) -> PgResult<Lsn> {
         let before = self.backend().changes.lock().as_ref().map_or(0, |pending| pending.last_event_lsn);
         if redoubt_buffer::last_appended().get() <= before {
@@ -118,7 +118,7 @@ impl Txn {
 }
 
 impl TxnManager {
-    /// Bounds the change log. Slots that need what is overwritten for that are lost.
+    /// Limits the size of the change log. Slots that need pages overwritten because of the limit are invalidated.
     pub fn limit_change_log(&self, bytes: Option<u64>) {
         self.inner
             .changes
@@ -126,10 +126,10 @@ impl TxnManager {
             .store(bytes.unwrap_or(u64::MAX) / PAGE_BYTES as u64, Ordering::Relaxed);
     }
 
-    /// Appends a record that says nothing, so that the next change has a position of its own.
+    /// Appends an empty record, so that the next change gets its own LSN.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn advance_change_position(&self) -> PgResult<Lsn> {
         let log = &self.inner.changes;
         let _deferred = log.space.pool().defer_throttle()?;
@@ -138,10 +138,10 @@ impl TxnManager {
         state.ring().piece(None, &[]).append(&log.space)
     }
 
-    /// Logs a change that belongs to no transaction, in a database that has or had a slot. Returns where it ends.
+    /// Logs a non-transactional change in a database that has or had a slot. Returns its end LSN.
     ///
     /// # Errors
-    /// As [`Txn::log_change`].
+    /// Same as [`Txn::log_change`].
     pub fn log_change_at_once(&self, database: u32, change: &[u8]) -> PgResult<Lsn> {
         let (log, mut pending) = (&self.inner.changes, Pending { database, ..Pending::default() });
         pending.push(Xid::INVALID, Lsn::ZERO, change)?;
@@ -180,7 +180,7 @@ impl ChangeLog {
         }
     }
 
-    /// Reads what earlier writers have left.
+    /// Loads the log, slots and origins that earlier writers have stored.
     pub(crate) fn recover(&self) -> PgResult<()> {
         let mut state = self.state.lock();
         *state = State { ring: Ring::open(&self.space)?, ..State::default() };
@@ -197,19 +197,19 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// A transaction has got its number.
+    /// Decides whether a transaction logs its changes. Called when it is assigned its ID.
     pub(crate) fn begin(&self, backend: &Backend) {
         backend.logs_changes.store(self.is_on.load(Ordering::SeqCst), Ordering::Relaxed);
     }
 
-    /// Gives a prepared transaction's backend its changes.
+    /// Attaches a prepared transaction's changes to its backend.
     pub(crate) fn adopt(&self, backend: &Backend, xid: Xid, pending: &Pending) {
         self.state.lock().open.extend(pending.first_page.map(|page| (xid, page)));
         *backend.changes.lock() = Some(pending.clone());
         backend.logs_changes.store(true, Ordering::Relaxed);
     }
 
-    /// A transaction has ended, or left its session.
+    /// Discards the backend's pending changes when its transaction ends or is detached from its session.
     pub(crate) fn end(&self, backend: &Backend, xids: &[Xid]) {
         if !backend.logs_changes.load(Ordering::Relaxed) {
             return;
@@ -222,7 +222,7 @@ impl ChangeLog {
         }
     }
 
-    /// Moves a transaction's buffer to the ring. Others may commit between two pieces.
+    /// Writes a transaction's buffered changes to the ring. Other transactions may commit between two fragments.
     pub(crate) fn spill(&self, xid: Xid, pending: &mut Pending) -> PgResult<()> {
         let (mut done, mut result) = (0, Ok(()));
         while result.is_ok() && done < pending.buffer.len() {
@@ -250,8 +250,9 @@ impl ChangeLog {
         Ok(bytes)
     }
 
-    /// Has `append` put the commit's item into the log, in a mini-transaction of at least two records. So the position that
-    /// clients are given, and the one after it, are at or below the commit's LSN and above every earlier [`LogEnd`].
+    /// Calls `append` to add the commit's item to the log, in a mini-transaction of at least two records. This ensures
+    /// that the LSN reported to clients, and the one after it, are at or below the commit's LSN and above every earlier
+    /// [`LogEnd`].
     pub(crate) fn commit(
         &self,
         xid: Xid,
@@ -261,7 +262,8 @@ impl ChangeLog {
     ) -> PgResult<Lsn> {
         let _deferred = redoubt_buffer::DeferredThrottle::begin();
         let (mut state, mut done) = (self.state.lock(), 0);
-        // A failure here fails the transaction; a prepared one, which may be tried again, has no buffer.
+        // An error here aborts the transaction. A prepared transaction, whose commit may be retried, has no buffered
+        // changes.
         while self.make_room(&mut state)? < pending.buffer.len() - done {
             done += self.write_piece(&mut state, xid, pending, done)?;
         }
@@ -275,12 +277,12 @@ impl ChangeLog {
         Ok(state.last_commit)
     }
 
-    /// Every commit that is not in the ring yet will have a higher position.
+    /// Returns an LSN such that every commit that is not yet in the ring will have a higher one.
     fn complete_to(&self, state: &State) -> Lsn {
         state.last_commit.max(self.space.pool().vdl())
     }
 
-    /// Turns the page if it is full. Returns how many bytes of changes an item can have.
+    /// Starts a new page if the current one is full. Returns how many bytes of changes the next item can hold.
     fn make_room(&self, state: &mut State) -> PgResult<usize> {
         if state.ring().room_bytes() == 0 {
             let oldest = state.ring().oldest_page;
@@ -288,7 +290,7 @@ impl ChangeLog {
                 state.slots.values().map(|slot| slot.cursor.first_page).chain(state.open.values().copied());
             let reuses = !needed.any(|page| page == oldest)
                 || state.ring().pages() >= self.limit_pages.load(Ordering::Relaxed);
-            // These slots are lost, whatever becomes of the transaction.
+            // These slots are invalidated regardless of the transaction's outcome.
             if reuses && state.slots.values().any(|slot| slot.cursor.first_page == oldest) {
                 mark_time(&self.space)?;
             }
@@ -303,7 +305,7 @@ impl State {
         self.ring.as_ref().expect("the ring is made before the first slot")
     }
 
-    /// The end of the ring, once `xid` has committed.
+    /// Returns a cursor at the end of the ring, treating `xid` as already committed.
     fn end_without(&self, xid: Xid) -> Cursor {
         let (place, others) =
             (self.ring().end(), self.open.iter().filter(|(open, _)| **open != xid && open.is_valid()));

@@ -1,8 +1,8 @@
-//! Combo command ids: a row version has room for one command, but the transaction that made it may also end it.
+//! Combo command IDs. A row version has space for only one command ID, but the transaction that inserted it may also
+//! delete or update it.
 //!
-//! Only that transaction asks for either of the two, so it keeps the pair in memory and the row carries the pair's
-//! number (PostgreSQL's `combocid.c`). Once the transaction is over, nobody asks any more, and the number is only
-//! what `cmin` and `cmax` show.
+//! Only that transaction needs the two IDs, so it keeps the pair in memory and stores the pair's index in the row
+//! (PostgreSQL's `combocid.c`). After the transaction ends, the index is only displayed in `cmin` and `cmax`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,12 +11,12 @@ use rustc_hash::FxHashMap;
 
 use crate::xid::CommandId;
 
-/// The command that a row version carries.
+/// The command ID stored in a row version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowCommand {
-    /// The command that made the version, or the one that ended it, or a pair's number.
+    /// The `cmin`, the `cmax`, or the index of a pair of both.
     pub number: u32,
-    /// Whether it is a pair's number.
+    /// Whether `number` is the index of a pair.
     pub is_combo: bool,
 }
 
@@ -26,10 +26,11 @@ impl From<CommandId> for RowCommand {
     }
 }
 
-/// The pairs of a connection's current transaction.
+/// The (`cmin`, `cmax`) pairs of a connection's current transaction.
 #[derive(Default)]
 pub(crate) struct ComboCommands {
-    /// Above the commands of all pairs; zero without any. Most questions need no more than that, and no lock.
+    /// An exclusive upper bound on the command IDs in all pairs, or zero if there are none. Most visibility checks need
+    /// only this, and take no lock.
     bound: AtomicU64,
     known: Mutex<Known>,
 }
@@ -40,35 +41,35 @@ struct Known {
     numbers: FxHashMap<Pair, u32>,
 }
 
-/// What made a row version, and what ended it.
+/// The `cmin` and `cmax` of a row version.
 type Pair = (CommandId, CommandId);
 
 impl ComboCommands {
-    /// The command that made a row version of the current transaction.
+    /// Returns the command that inserted a row version of the current transaction.
     #[inline]
     pub(crate) fn made(&self, command: RowCommand) -> CommandId {
         if command.is_combo { self.pair(command.number).0 } else { CommandId::new(command.number) }
     }
 
-    /// The command of the current transaction that ended a row version.
+    /// Returns the command of the current transaction that deleted or updated a row version.
     #[inline]
     pub(crate) fn ended(&self, command: RowCommand) -> CommandId {
         if command.is_combo { self.pair(command.number).1 } else { CommandId::new(command.number) }
     }
 
-    /// Whether a version was both made and ended before `command`, as far as that is known without its pair.
+    /// Whether a version is known to have been both inserted and deleted before `command`, without looking up its pair.
     #[inline]
     pub(crate) fn is_past(&self, carried: RowCommand, command: CommandId) -> bool {
         carried.is_combo && self.bound.load(Ordering::Relaxed) <= command.get().into()
     }
 
-    /// A number without a pair means that the transaction has ended between the look at its state and this one: a
-    /// thread that still reads for a cancelled statement may see that, and nobody sees its answer.
+    /// Looks up a pair. It is missing only if the transaction ended after its state was checked. A thread that is still
+    /// reading for a cancelled statement can see that, but its result is discarded.
     fn pair(&self, number: u32) -> Pair {
         self.known.lock().pairs.get(number as usize).copied().unwrap_or((CommandId::MAX, CommandId::MAX))
     }
 
-    /// What a version carries that `made` has made and `ended` ends.
+    /// Returns the combo command ID for a version inserted by `made` and deleted or updated by `ended`.
     pub(crate) fn combine(&self, made: CommandId, ended: CommandId) -> RowCommand {
         let mut known = self.known.lock();
         let next = u32::try_from(known.pairs.len()).expect("memory ends before numbers do");
@@ -80,7 +81,7 @@ impl ComboCommands {
         RowCommand { number, is_combo: true }
     }
 
-    /// Forgets them: the transaction is over.
+    /// Discards all pairs at the end of the transaction.
     pub(crate) fn clear(&self) {
         if self.bound.load(Ordering::Relaxed) != 0 {
             *self.known.lock() = Known::default();

@@ -1,4 +1,4 @@
-//! Times in the log: those of commits, and the marks before changes that count without a commit (`README.md`).
+//! Timestamps in the log: commit times, and the time marks that precede non-transactional changes (`README.md`).
 
 use redoubt_buffer::{Space, kinds, time_mark_us};
 use redoubt_error::PgResult;
@@ -6,21 +6,23 @@ use redoubt_page::{Op, Page, PatchTarget, RecordRef};
 
 use crate::manager::now_us;
 
-/// Changes that may come with every statement share a mark for so long.
+/// The interval within which frequent changes share one time mark.
 const SHARED_MARK_US: u64 = 100_000;
 
-/// To be called before a change that counts without a commit, so that a restore to an earlier time stops short of it.
+/// Logs a time mark. Call this before a non-transactional change, so that a restore to an earlier time stops before the
+/// change.
 ///
 /// # Errors
-/// What the volume says.
+/// Returns any error from the volume.
 pub fn mark_time(space: &Space) -> PgResult<()> {
     space.mark_time(now_us())
 }
 
-/// As [`mark_time`], unless the last mark is recent. For frequent changes that do no harm if a restore has them early.
+/// Like [`mark_time`], but does nothing if the last mark is recent. For frequent changes that are harmless if a restore
+/// includes them too early.
 ///
 /// # Errors
-/// What the volume says.
+/// Returns any error from the volume.
 pub fn mark_time_coarsely(space: &Space) -> PgResult<()> {
     let time_us = now_us();
     if time_us.abs_diff(space.last_time_mark_us()) < SHARED_MARK_US {
@@ -30,8 +32,8 @@ pub fn mark_time_coarsely(space: &Space) -> PgResult<()> {
     }
 }
 
-/// When a transaction committed, in microseconds since 2000-01-01, if this record is for a status page and says that one did.
-/// For the control page, the time that the record marks.
+/// Returns the time in a record, in microseconds since 2000-01-01: the commit time of a commit on a status page, or the
+/// time of a time mark on the control page.
 pub fn commit_time_us(record: &RecordRef<'_>) -> Option<i64> {
     if let Some(time_us) = time_mark_us(record) {
         return Some(time_us);
@@ -40,7 +42,7 @@ pub fn commit_time_us(record: &RecordRef<'_>) -> Option<i64> {
         Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes } => {
             bytes.try_into().ok().map(i64::from_le_bytes)
         }
-        // A clone's first commit on an inherited page.
+        // A clone's first commit on an inherited page is logged as a full page image.
         Op::FullImage { bytes } => last_commit_time_us(&Page::from_slice(bytes).ok()?),
         _ => None,
     }

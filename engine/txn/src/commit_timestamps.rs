@@ -1,7 +1,7 @@
-//! The time and origin of each commit, for `track_commit_timestamp` (`README.md`).
+//! Stores the time and origin of each commit, for `track_commit_timestamp` (`README.md`).
 //!
-//! A *period* lasts from turning the setting on to turning it off. A header page says where the current one begins and which
-//! commit was the last. The other pages have an entry for each transaction number of the period.
+//! A *period* lasts from turning the setting on to turning it off. A header page records the start of the current
+//! period and the last commit. The other pages have an entry for each transaction ID of the period.
 
 use std::sync::Arc;
 
@@ -20,46 +20,47 @@ use crate::xid::Xid;
 const ENTRIES: RelKey = RelKey::main(COMMIT_TIMESTAMPS_NODE);
 const HEADER: RelKey = RelKey { node: COMMIT_TIMESTAMPS_NODE, fork: Fork::Overflow };
 
-/// A time and an origin. All zeros mean that there is none.
+/// The size of an entry: a time and an origin. An all-zero entry is empty.
 const ENTRY_BYTES: usize = 12;
 const PAGE_XIDS: u64 = 672;
-/// A page begins with its first transaction number, because pages are used again after a trim.
+/// The offset of the entries. A page starts with its first transaction ID, because pages are reused after trimming.
 const AT_ENTRIES: usize = 8;
 const SPECIAL_BYTES: usize = AT_ENTRIES + PAGE_XIDS as usize * ENTRY_BYTES;
 
-/// The header has the period's first transaction number (0 while tracking is off) and first block, then the last commit.
+/// Offsets in the header, which holds the period's first transaction ID (0 while tracking is off), its first block, and
+/// the last commit.
 const AT_FIRST_BLOCK: usize = 8;
 const AT_LAST_XID: usize = 12;
 const AT_LAST_ENTRY: usize = 20;
 const HEADER_BYTES: usize = AT_LAST_ENTRY + ENTRY_BYTES;
 
-/// An upper bound for the encoding of a patch, apart from its bytes.
+/// An upper bound on the encoded size of a patch, excluding its data.
 const PATCH_OVERHEAD_BYTES: usize = 8;
-/// Pages that one call trims.
+/// The maximum number of pages that one call trims.
 const TRIM_BATCH: BlockNo = 256;
 
-/// When a transaction committed, and where it came from.
+/// The commit time and replication origin of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommitTimestamp {
-    /// Microseconds since 2000-01-01.
+    /// The commit time, in microseconds since 2000-01-01.
     pub time_us: i64,
     /// The replication origin or the subscription; 0 for a local transaction.
     pub origin: u32,
 }
 
-/// Where the transactions of a session come from, if it applies those of another server.
+/// The origin of a session's transactions, if it applies changes from another server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommitOrigin {
     /// The replication origin or the subscription; 0 for none.
     pub id: u32,
-    /// When the transaction committed there. It is recorded instead of the local time.
+    /// The commit time at the origin, which is recorded instead of the local time.
     pub time_us: Option<i64>,
 }
 
-/// What a volume with tracking on knows as a whole.
+/// The range of commits that have timestamps, on a volume with tracking enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrackedCommits {
-    /// No transaction below has a timestamp.
+    /// No transaction with a lower ID has a timestamp.
     pub oldest: Xid,
     /// The last commit in the order of the log. It may not be durable yet.
     pub last: Option<(Xid, CommitTimestamp)>,
@@ -70,12 +71,12 @@ pub(crate) struct Tracker {
     period: Period,
     header: PinnedPage,
     entries: Arc<Relation>,
-    /// The timestamps of so many transaction numbers are kept.
+    /// The number of most recent transaction IDs whose timestamps are retained.
     kept_xids: u64,
     extending: Mutex<()>,
 }
 
-/// What the mini-transaction of a commit has to write.
+/// The timestamp data that a commit's mini-transaction must write.
 pub(crate) struct PendingTimestamp<'a> {
     tracker: &'a Tracker,
     page: PinnedPage,
@@ -91,11 +92,12 @@ struct Period {
 }
 
 impl TxnManager {
-    /// For a new writer, before its sessions run. With `Some`, commits get timestamps, which are kept for so many transaction
-    /// numbers. With `None` they get none, and those that the volume has are given up. Only the first call has an effect.
+    /// Configures tracking on a new writer, before its sessions start. With `Some(n)`, commits get timestamps, which
+    /// are retained for `n` transaction IDs. With `None` they get none, and the stored timestamps are discarded. Only
+    /// the first call has an effect.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn track_commit_timestamps(&self, kept_xids: Option<u64>) -> PgResult<()> {
         if self.inner.timestamps.get().is_some() {
             return Ok(());
@@ -115,10 +117,10 @@ impl TxnManager {
         Ok(())
     }
 
-    /// Nothing if the volume's writer does not track commit timestamps.
+    /// Returns the range of tracked commits, or `None` if the volume's writer does not track commit timestamps.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn tracked_commits(&self) -> PgResult<Option<TrackedCommits>> {
         let space = &*self.inner.space;
         let Some((period, last)) = read_header(space)? else { return Ok(None) };
@@ -127,10 +129,11 @@ impl TxnManager {
         Ok(Some(TrackedCommits { oldest, last }))
     }
 
-    /// Nothing unless the transaction has committed in the current period, and its timestamp is still kept.
+    /// Returns a transaction's commit timestamp, if it committed in the current period and the timestamp is still
+    /// retained.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn commit_timestamp(&self, xid: Xid) -> PgResult<Option<CommitTimestamp>> {
         let space = &*self.inner.space;
         let Some((period, _)) = read_header(space)? else { return Ok(None) };
@@ -151,17 +154,17 @@ impl TxnManager {
                 return Ok(CommitTimestamp::decode(&page.special()[period.offset_of(xid)..]));
             }
         }
-        // The page was trimmed meanwhile. A reader's pages are ahead of what it knows of the relation.
+        // The page was trimmed concurrently. On a read replica, pages can be newer than the cached relation metadata.
         if space.pool().is_replaying() {
             space.reload(&entries)?;
         }
         if block < entries.first_block() { Ok(None) } else { Err(damaged()) }
     }
 
-    /// Gives up some pages of timestamps that are no longer kept. Returns whether more are left.
+    /// Frees a batch of pages whose timestamps are no longer retained. Returns whether more remain to be freed.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn trim_commit_timestamps(&self) -> PgResult<bool> {
         let space = &*self.inner.space;
         let (Some(tracker), Some(entries)) = (self.inner.timestamps.get(), space.relation(ENTRIES)?) else {
@@ -180,7 +183,7 @@ impl TxnManager {
 }
 
 impl Tracker {
-    /// Goes on with the `stored` period, or begins one at `next_xid`.
+    /// Continues the `stored` period, or starts a new one at `next_xid`.
     fn open(space: &Space, stored: Option<Period>, next_xid: Xid, kept_xids: u64) -> PgResult<Self> {
         let open = |key| space.relation(key)?.map_or_else(|| space.create_relation(key, 0), Ok);
         let (entries, header) = (open(ENTRIES)?, open(HEADER)?);
@@ -195,8 +198,9 @@ impl Tracker {
         Ok(Self { period, header, entries, kept_xids, extending: Mutex::new(()) })
     }
 
-    /// Before the commit of `xids` (sorted, the first being the transaction itself). Subtransactions may cover more pages than
-    /// a mini-transaction takes, so all pages but the first are written now. Nothing for a transaction that is older than the period.
+    /// Prepares the timestamps for a commit of `xids` (sorted, starting with the top-level transaction).
+    /// Subtransactions may span more pages than a mini-transaction can hold, so all pages but the first are written
+    /// now. Returns `None` for a transaction older than the period.
     pub(crate) fn prepare<'a>(
         &'a self,
         space: &Space,
@@ -216,7 +220,7 @@ impl Tracker {
         Ok(Some(PendingTimestamp { tracker: self, page: self.pin(space, first[0])?, xids: first, timestamp }))
     }
 
-    /// The page of `xid`, which is made if need be.
+    /// Pins the page for `xid`, creating it if necessary.
     fn pin(&self, space: &Space, xid: Xid) -> PgResult<PinnedPage> {
         let block = self.period.block_of(xid).ok_or_else(damaged)?;
         if block >= self.entries.nblocks() {
@@ -243,14 +247,15 @@ impl Tracker {
 }
 
 impl PendingTimestamp<'_> {
-    /// What it adds to the mini-transaction: the header and a page of entries.
+    /// The number of pages that this adds to the mini-transaction: the header and one page of entries.
     pub(crate) const PAGES: usize = 2;
 
     pub(crate) fn max_bytes(&self) -> usize {
         PATCH_OVERHEAD_BYTES + HEADER_BYTES + max_patch_bytes(self.xids)
     }
 
-    /// The header stays latched until the commit is appended, so it always names the last commit of the log.
+    /// Writes the timestamp in `mtr`. The header stays latched until the commit is appended, so it always names the
+    /// last commit in the log.
     pub(crate) fn put(&self, mtr: &mut Mtr<'_>) {
         let mut last = [0; HEADER_BYTES - AT_LAST_XID];
         let (xid, entry) = last.split_at_mut(AT_LAST_ENTRY - AT_LAST_XID);
@@ -263,13 +268,13 @@ impl PendingTimestamp<'_> {
 }
 
 impl Period {
-    /// Nothing for a transaction outside the period.
+    /// Returns the block that holds the entry for `xid`, or `None` if `xid` is outside the period.
     fn block_of(self, xid: Xid) -> Option<BlockNo> {
         let pages = BlockNo::try_from(xid.get().checked_sub(self.first_xid)? / PAGE_XIDS).ok()?;
         self.first_block.checked_add(pages)
     }
 
-    /// Within the special area, for a transaction of the period.
+    /// Returns the offset in the special area of the entry for `xid`, which must be in the period.
     fn offset_of(self, xid: Xid) -> usize {
         AT_ENTRIES + ((xid.get() - self.first_xid) % PAGE_XIDS) as usize * ENTRY_BYTES
     }
@@ -307,7 +312,7 @@ impl CommitTimestamp {
 
 type LastCommit = Option<(Xid, CommitTimestamp)>;
 
-/// Nothing while tracking is off.
+/// Reads the current period and the last commit. Returns `None` while tracking is off.
 fn read_header(space: &Space) -> PgResult<Option<(Period, LastCommit)>> {
     let Some(relation) = space.relation(HEADER)?.filter(|relation| relation.nblocks() > 0) else {
         return Ok(None);
@@ -324,7 +329,7 @@ fn read_header(space: &Space) -> PgResult<Option<(Period, LastCommit)>> {
     Ok((period.first_xid != 0).then_some((period, last)))
 }
 
-/// Begins a period, or ends one.
+/// Writes the header to start a period, or to end one if `period` is `None`.
 fn write_header(space: &Space, header: &PinnedPage, period: Option<Period>) -> PgResult<()> {
     let mut special = [0; HEADER_BYTES];
     if let Some(Period { first_xid, first_block }) = period {

@@ -1,4 +1,5 @@
-//! What a connection has built on that may not be durable yet. The README has the rules, under "Dependencies".
+//! Tracks the commits that a connection depends on and that may not be durable yet. The README has the rules, under
+//! "Dependencies".
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,13 +7,13 @@ use redoubt_buffer::Lsn;
 
 use crate::backend::Backend;
 
-/// Positions of commits. The methods of [`Backend`] with the same names explain them.
+/// The commit LSNs that a connection depends on. The corresponding methods of [`Backend`] explain each.
 #[derive(Default)]
 pub(crate) struct Dependencies {
     barrier: Position,
     observed: Position,
     revealed: Position,
-    /// Commits met at rows. They count as revealed, unless [`Backend::change_blindly`] takes that back.
+    /// The highest commit encountered on a row. It counts as revealed, unless [`Backend::run_blind_write`] resets it.
     met: Position,
 }
 
@@ -34,48 +35,52 @@ impl Position {
 }
 
 impl Backend {
-    /// The position that its next snapshot must include: its own last commit, and those it has observed.
+    /// Returns the LSN that the connection's next snapshot must include: its own last commit, and the commits that it
+    /// has observed.
     #[inline]
     pub fn dependency(&self) -> Lsn {
         self.barrier().max(self.observed())
     }
 
-    /// The part of its dependency that must be durable before any snapshot is taken.
+    /// Returns the LSN that must be durable before the connection takes any snapshot.
     #[inline]
     pub fn barrier(&self) -> Lsn {
         self.dependencies.barrier.get()
     }
 
-    /// The highest commit of others that it has built on. Rows, errors and notices wait for it.
+    /// Returns the highest commit of another transaction that the connection depends on. Rows, errors and notices are
+    /// not sent until it is durable.
     #[inline]
     pub fn observed(&self) -> Lsn {
         self.dependencies.observed.get()
     }
 
-    /// The highest of those that even a command tag could tell of.
+    /// Returns the highest observed commit whose effects even a command tag could reveal.
     #[inline]
     pub fn revealed(&self) -> Lsn {
         self.dependencies.revealed.get().max(self.dependencies.met.get())
     }
 
-    /// Remembers that this connection has built on the commit at `lsn`. Its next snapshot waits until that is durable.
+    /// Records that this connection depends on the commit at `lsn`. Its next snapshot waits until that is durable.
     pub fn depend_on(&self, lsn: Lsn) {
         self.dependencies.barrier.raise(lsn);
         self.reveal(lsn);
     }
 
-    /// Remembers that it has met the commit at `lsn` at a row that it locks or changes. Only its answers wait.
+    /// Records that the connection encountered the commit at `lsn` on a row that it locks or modifies. Only its
+    /// responses wait for that commit, not its snapshots.
     #[inline]
     pub fn meet(&self, lsn: Lsn) {
         self.dependencies.observed.raise(lsn);
         self.dependencies.met.raise(lsn);
     }
 
-    /// Runs the change of a row that the snapshot sees, and whose values go nowhere else. If it succeeds, it would have
-    /// without the commits that it meets, so the command tag does not reveal them.
+    /// Runs `change`, which modifies a row that is visible to the snapshot and whose values are not used elsewhere. If
+    /// it succeeds, it would also have succeeded without the commits that it encounters, so the command tag does not
+    /// reveal them.
     ///
     /// # Errors
-    /// Those of `change`.
+    /// Returns any error from `change`.
     pub fn change_blindly<E>(&self, change: impl FnOnce() -> Result<bool, E>) -> Result<bool, E> {
         let before = self.dependencies.met.get();
         let is_changed = change()?;

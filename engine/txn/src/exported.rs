@@ -1,4 +1,4 @@
-//! Snapshots that a transaction offers to others until it ends.
+//! Exported snapshots, which other transactions can import until the exporting transaction ends.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,18 +10,20 @@ use crate::snapshot::Snapshot;
 use crate::temporary_commits::Positions;
 use crate::transaction::{Isolation, Txn};
 
-/// One snapshot on offer.
+/// An exported snapshot.
 pub(crate) struct Exported {
     name: String,
     pub(crate) by: BackendId,
     database: u32,
     pub(crate) snapshot: Snapshot,
-    /// Commits of temporary tables above it that had been answered at the export. An importer sees its own.
+    /// For each backend, its temporary-table commits above the snapshot that had been acknowledged at the time of the
+    /// export. An importer sees its own.
     temporary: HashMap<BackendId, Positions>,
 }
 
 impl Txn {
-    /// Offers one of its snapshots to the transactions of a database, and returns the name to ask for.
+    /// Exports one of this transaction's snapshots to the transactions of a database, and returns the name to import it
+    /// by.
     ///
     /// # Errors
     /// `25001` in a subtransaction.
@@ -48,10 +50,11 @@ impl Txn {
         Ok(name)
     }
 
-    /// `SET TRANSACTION SNAPSHOT`: sees what another transaction's snapshot sees, but not that one's own changes.
+    /// Implements `SET TRANSACTION SNAPSHOT`. This transaction then sees the same commits as the exported snapshot, but
+    /// not the exporter's own changes.
     ///
     /// # Errors
-    /// `25001` after the first query, `22023` for an unknown name, `0A000` where snapshots cannot be shared.
+    /// `25001` after the first query, `22023` for an unknown name, `0A000` if the snapshot cannot be shared.
     pub fn import_snapshot(&self, name: &str, database: u32) -> PgResult<()> {
         let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         if self.has_snapshot() || self.top_xid().is_some() || self.nesting() > 1 {

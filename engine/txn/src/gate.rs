@@ -1,5 +1,6 @@
-//! Transactions on a standby. Its writer does not know of it, keeps no row versions for it and tells it of no locks. So records
-//! are applied only while no session has a snapshot or a table, and the status pages alone say what has committed.
+//! Transactions on a standby. The writer is not aware of a standby, so it retains no row versions for it and sends it
+//! no locks. Records are therefore applied only while no session holds a snapshot or a table lock, and commit status
+//! comes only from the status pages.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
@@ -12,24 +13,25 @@ use crate::manager::{Inner, TxnManager};
 use crate::xid::Xid;
 
 const OPEN: u8 = 0;
-/// Only transactions that have begun get snapshots.
+/// Only transactions that have already begun may take snapshots.
 const DRAINING: u8 = 1;
-/// Only who has a snapshot gets another.
+/// Only backends that already hold a snapshot may take another.
 const CLOSED: u8 = 2;
-/// Sessions do not announce their transactions' ends, which would cost every server something.
+/// The initial interval for polling running transactions. Sessions do not signal the end of a transaction, because that
+/// would add overhead on every server.
 const FIRST_LOOK: Duration = Duration::from_micros(100);
 
-/// Keeps new snapshots back. It is always open on a writer and on its readers.
+/// Blocks new snapshots while a standby applies records. It is always open on a writer and on its read replicas.
 #[derive(Default)]
 pub(crate) struct Gate {
     is_standby: AtomicBool,
     state: AtomicU8,
-    /// Held unless it is open.
+    /// Held whenever the gate is not open, so that backends can wait on it.
     bar: Mutex<()>,
 }
 
 impl Gate {
-    /// The backend's snapshots, once it may add one.
+    /// Waits until the backend may take a snapshot, and returns its locked list of snapshots.
     #[inline]
     pub(crate) fn pass<'a>(&self, backend: &'a Backend) -> MutexGuard<'a, Vec<(Lsn, Xid)>> {
         loop {
@@ -45,28 +47,28 @@ impl Gate {
 }
 
 impl Inner {
-    /// From this transaction on, the lack of a commit on the status pages does not mean a failure. Failures are not logged, so
-    /// a standby knows of them only where its primary has cut the pages.
+    /// On a standby, returns the first transaction ID for which a missing commit on the status pages does not imply an
+    /// abort. Aborts are not logged, so a standby can infer them only where its primary has truncated the status pages.
     pub(crate) fn first_in_doubt(&self) -> Option<Xid> {
         self.gate.is_standby.load(Ordering::Relaxed).then(|| self.status.first_uncut())
     }
 }
 
 impl TxnManager {
-    /// Makes these a standby's transactions, before the first snapshot.
+    /// Switches this manager to standby mode. Must be called before the first snapshot.
     pub fn begin_standby(&self) {
         self.inner.gate.is_standby.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a transaction that counts as failed here may still be running on a primary.
+    /// Whether a transaction that appears aborted here may still be running on the primary.
     pub fn is_in_doubt(&self, xid: Xid) -> bool {
         self.inner.first_in_doubt().is_some_and(|first| xid >= first)
     }
 
-    /// Runs `apply` when the running transactions have ended. New ones wait meanwhile.
+    /// Runs `apply` once the running transactions have ended. New transactions wait in the meantime.
     ///
     /// # Errors
-    /// The process ids of those that have not ended within `patience`. Nothing was applied.
+    /// Returns the process IDs of the transactions that did not end within `timeout`. In that case `apply` was not run.
     pub fn between_transactions<T>(
         &self,
         patience: Duration,

@@ -1,4 +1,5 @@
-//! What may end a statement or a connection from outside, and the condition that waiters sleep on.
+//! Interrupts, which end a statement or a connection from outside, and the condition variable that waiting backends
+//! sleep on.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
@@ -7,7 +8,7 @@ use parking_lot::{Condvar, Mutex};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_interrupts::memory;
 
-/// A reason to stop.
+/// A reason to end a statement or a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum Interrupt {
@@ -15,42 +16,42 @@ pub enum Interrupt {
     Cancel = 1,
     /// `statement_timeout` has passed.
     StatementTimeout = 2,
-    /// `pg_terminate_backend`, or the server goes down.
+    /// `pg_terminate_backend`, or a server shutdown.
     Terminate = 4,
     /// `idle_in_transaction_session_timeout` has passed.
     IdleInTransactionTimeout = 8,
     /// `idle_session_timeout` has passed.
     IdleSessionTimeout = 16,
-    /// The client has gone away.
+    /// The client has disconnected.
     ClientGone = 32,
-    /// On a reader: it has kept replay waiting for a lock, or its database was dropped.
+    /// On a read replica: the session has blocked replay with a lock for too long, or its database was dropped.
     RecoveryConflict = 64,
-    /// On a reader: the writer no longer keeps what its snapshots need.
+    /// On a read replica: the writer no longer retains the row versions that the session's snapshots need.
     SnapshotTooOld = 128,
     /// `transaction_timeout` has passed.
     TransactionTimeout = 256,
-    /// The server can start no thread, and other sessions need this one.
+    /// The server cannot start another thread, and other sessions need this one.
     OutOfThreads = 512,
-    /// The server is at its memory limit, and this statement holds most.
+    /// The server is at its memory limit, and this statement uses the most.
     OutOfMemory = 1024,
-    /// The session has gone on keeping more between its statements while the server was beyond that limit.
+    /// The memory that the session retains between statements kept growing while the server was over its memory limit.
     KeepsTooMuchMemory = 2048,
 }
 
 const OUT_OF_THREADS: &str = "canceling statement because the server cannot start another thread";
 
-/// See [`Interrupts::raised_so_far`].
+/// See [`Interrupts::global_raise_count`].
 static RAISED: AtomicU32 = AtomicU32::new(0);
 
 impl Interrupt {
-    /// Whether an error is an order to end the statement. Who handles errors of all kinds must pass it on.
+    /// Whether an error is a statement cancellation. Code that catches all errors must propagate these.
     pub fn has_canceled(error: &PgError) -> bool {
         error.code() == code::QUERY_CANCELED
             || error.code() == code::INSUFFICIENT_RESOURCES && error.message() == OUT_OF_THREADS
     }
 }
 
-/// One connection's pending interrupts. Anyone may raise one; the connection's own thread checks.
+/// One connection's pending interrupts. Any thread may raise one, and the connection's own thread checks for them.
 #[derive(Default)]
 pub struct Interrupts {
     pending: AtomicU32,
@@ -70,7 +71,7 @@ impl Interrupts {
         RAISED.fetch_add(1, Ordering::Release);
     }
 
-    /// Raises an interrupt only if the connection sleeps in [`Interrupts::wait`], and says whether it does.
+    /// Raises an interrupt only if the connection is sleeping in [`Interrupts::wait`], and returns whether it was.
     pub fn raise_if_waiting(&self, interrupt: Interrupt) -> bool {
         let _guard = self.lock.lock();
         let is_waiting = self.changed.notify_all() > 0;
@@ -80,7 +81,7 @@ impl Interrupts {
         is_waiting
     }
 
-    /// Withdraws an interrupt, for timers that are switched off and cancels that came too late.
+    /// Clears a pending interrupt, for a timer that was switched off or a cancel request that came too late.
     #[inline]
     pub fn clear(&self, interrupt: Interrupt) {
         if self.pending.load(Ordering::SeqCst) & interrupt as u32 != 0 {
@@ -88,34 +89,35 @@ impl Interrupts {
         }
     }
 
-    /// Whether anything is pending.
+    /// Whether any interrupt is pending.
     #[inline]
     pub fn is_pending(&self) -> bool {
         self.pending.load(Ordering::Relaxed) != 0
     }
 
-    /// How many interrupts have been raised in the whole process, wrapping round. While the number stays the same, no
-    /// connection has got a new one. Reading it takes no pointer, so a loop can afford that for every row.
+    /// Returns a wrapping count of the interrupts raised in the whole process. While it is unchanged, no connection has
+    /// a new interrupt. Reading it needs no pointer, so a loop can afford to do so for every row.
     #[inline]
     pub fn raised_so_far() -> u32 {
         RAISED.load(Ordering::Acquire)
     }
 
-    /// Whether this one is pending.
+    /// Whether the given interrupt is pending.
     pub fn is_raised(&self, interrupt: Interrupt) -> bool {
         self.pending.load(Ordering::SeqCst) & interrupt as u32 != 0
     }
 
-    /// Looks at the interrupts and at the thread's memory. What ends only the statement is consumed by being reported.
+    /// Checks for pending interrupts and the thread's memory limit. An interrupt that ends only the statement is
+    /// cleared when it is reported.
     ///
     /// # Errors
-    /// `57P01` and its kin, `FATAL`, when the connection must end; `57014` or `53200` when the statement must.
+    /// A `FATAL` error such as `57P01` if the connection must end; `57014` or `53200` if the statement must.
     #[inline]
     pub fn check(&self) -> PgResult<()> {
         if self.is_pending() { self.report() } else { memory::check().map_err(|error| self.report_or(error)) }
     }
 
-    /// A wait for memory also ends at an interrupt.
+    /// Returns the error for a pending interrupt, or else `error`. A wait for memory also ends on an interrupt.
     #[cold]
     fn report_or(&self, error: PgError) -> PgError {
         self.report().err().unwrap_or(error)
@@ -179,14 +181,15 @@ impl Interrupts {
         Ok(())
     }
 
-    /// Wakes the connection if it waits, so that it looks at its condition again.
+    /// Wakes the connection if it is waiting, so that it rechecks its condition.
     pub fn wake(&self) {
-        // Taking the lock makes sure that a waiter has either seen the change or sleeps already.
+        // Taking the lock ensures that a waiter has either seen the change or is already asleep.
         drop(self.lock.lock());
         self.changed.notify_all();
     }
 
-    /// Sleeps until `is_done`, an interrupt, or `until`. Returns whether it is done.
+    /// Sleeps until `is_done` returns true, an interrupt is raised, or the deadline `until` passes. Returns the result
+    /// of `is_done`.
     pub fn wait(&self, until: Option<Instant>, is_done: impl Fn() -> bool) -> bool {
         let mut guard = self.lock.lock();
         loop {

@@ -1,4 +1,5 @@
-//! What the writer's transactions tell readers beside their records, and what readers hold back here.
+//! The transaction information that the writer sends to read replicas along with the redo records, and the horizon that
+//! the replicas hold back on the writer.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -12,31 +13,31 @@ use crate::manager::TxnManager;
 use crate::table::XidState;
 use crate::xid::Xid;
 
-/// What a commit means for readers' sessions.
+/// The effects of a commit on the sessions of read replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Effects {
-    /// What it had locked in ACCESS EXCLUSIVE mode.
+    /// The objects that the transaction had locked in ACCESS EXCLUSIVE mode.
     pub locks: Vec<LockTag>,
-    /// Whether it changed a system catalog.
+    /// Whether the transaction changed a system catalog.
     pub changes_catalog: bool,
 }
 
-/// What became of transactions between two positions of the log.
+/// The outcomes of the transactions that ended between two LSNs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcomes {
-    /// Those that committed, with the LSNs of their commits.
+    /// The committed transactions, with their commit LSNs.
     pub commits: Vec<(Xid, u64)>,
-    /// Every other transaction below has failed, or committed before.
+    /// Every other transaction with a lower ID has aborted, or committed earlier.
     pub settled: u64,
-    /// None from here on has committed.
+    /// No transaction with this ID or a higher one has committed.
     pub next_xid: u64,
-    /// When the last of them committed, in microseconds since 2000-01-01.
+    /// The time of the last of the commits, in microseconds since 2000-01-01.
     pub commit_time_us: Option<i64>,
-    /// Those of all the commits.
+    /// The combined effects of all the commits.
     pub effects: Effects,
 }
 
-/// A commit that readers have not been told of.
+/// A commit that has not been sent to the read replicas yet.
 pub(crate) struct Commit {
     pub(crate) lsn: Lsn,
     pub(crate) time_us: i64,
@@ -44,16 +45,17 @@ pub(crate) struct Commit {
     pub(crate) effects: Effects,
 }
 
-/// There is one only where there can be readers.
+/// The writer's state for its read replicas. It exists only if replicas are possible.
 pub(crate) struct Journal {
-    /// In the order of the log: they are entered inside the append.
+    /// The unsent commits, in log order, since they are added during the log append.
     pub(crate) commits: Mutex<VecDeque<Commit>>,
-    /// The oldest snapshot of any reader.
+    /// The LSN and `xmin` of the oldest snapshot on any read replica.
     pub(crate) held: Mutex<(Lsn, Xid)>,
 }
 
 impl TxnManager {
-    /// Keeps commits for readers from now on. Nothing is removed before [`TxnManager::hold_for_readers`] allows it.
+    /// Starts recording commits for read replicas. No row version is removed until [`TxnManager::set_replica_horizon`]
+    /// allows it.
     pub fn begin_journal(&self) {
         let held = Mutex::new((Lsn::ZERO, Xid::INVALID));
         self.inner.journal.get_or_init(|| Journal { commits: Mutex::default(), held });
@@ -63,18 +65,19 @@ impl TxnManager {
         self.inner.journal.get().expect("the journal was begun")
     }
 
-    /// No reader has or will have a snapshot older than this.
+    /// Records that no read replica has or will have a snapshot older than `lsn` and `xmin`.
     pub fn hold_for_readers(&self, lsn: Lsn, xmin: Xid) {
         *self.journal().held.lock() = (lsn, xmin);
     }
 
-    /// Every transaction below has failed, or committed at or below any VDL that is read afterwards.
+    /// Advances and returns the settled watermark. Every transaction with a lower ID has aborted, or committed at or
+    /// below any VDL that is read afterwards.
     pub fn settled(&self) -> Xid {
         self.inner.settle_all();
         Xid::new(self.inner.settled.load(Ordering::Acquire))
     }
 
-    /// Takes the commits up to `vdl`, which was read after `settled`.
+    /// Removes and returns the unsent commits up to `vdl`, which must have been read after `settled`.
     pub fn take_outcomes(&self, settled: Xid, vdl: Lsn) -> Outcomes {
         let mut outcomes =
             Outcomes { settled: settled.get(), next_xid: self.next_xid().get(), ..Outcomes::default() };
@@ -88,7 +91,8 @@ impl TxnManager {
         outcomes
     }
 
-    /// What a reader that begins at `vdl` cannot learn from the status pages: they will be ahead of its snapshots.
+    /// Returns the outcomes for a read replica that starts at `vdl`. It cannot read them from the status pages, which
+    /// will be ahead of its snapshots.
     pub fn outcomes_at(&self, settled: Xid, vdl: Lsn) -> Outcomes {
         let (settled, next_xid) = (settled.get(), self.next_xid().get());
         let directory = self.inner.table.directory();

@@ -1,26 +1,26 @@
-//! Transactions: numbers, status, snapshots, visibility, and locks.
+//! Transactions: IDs, commit status, snapshots, visibility, and locks.
 //!
-//! What upper crates use:
+//! Entry points for upper crates:
 //!
 //! | to | call |
 //! |---|---|
-//! | open a volume's transactions | [`TxnManager::open`] |
+//! | open a volume's transaction state | [`TxnManager::open`] |
 //! | register a connection | [`TxnManager::connect`] → `Arc<`[`Backend`]`>`; [`TxnManager::disconnect`] |
 //! | run a transaction | [`TxnManager::begin`] → [`Txn`]; [`Txn::commit`] (appends, never waits), [`Txn::abort`] |
-//! | savepoints | [`Txn::begin_sub`], [`Txn::commit_sub`], [`Txn::abort_sub`] |
-//! | see | [`Txn::statement_snapshot`] → [`Snapshot`]; [`Snapshot::sees`] a row version's [`Stamps`] |
+//! | use savepoints | [`Txn::begin_sub`], [`Txn::commit_sub`], [`Txn::abort_sub`] |
+//! | check visibility | [`Txn::statement_snapshot`] → [`Snapshot`]; [`Snapshot::is_visible`] with a row version's [`MvccHeader`] |
 //! | write | [`Txn::xid`], [`Txn::command_for_write`]; after the statement [`Txn::advance_command`] |
-//! | lock things | [`Txn::lock`] a [`LockTag`] in a [`LockMode`]; session-level: [`LockManager::acquire`] with [`LockLife::Session`] |
-//! | lock rows | [`RowLocks::try_lock`], under the row's page latch; then [`Txn::wait_for`] whoever is in the way |
-//! | be serializable | [`Snapshot::serial_reader`] for what is read, [`Txn::note_write`] for what is written |
+//! | lock objects | [`Txn::lock`] a [`LockTag`] in a [`LockMode`]; session-level: [`LockManager::acquire`] with [`LockScope::Session`] |
+//! | lock rows | [`RowLocks::try_lock`], under the row's page latch; then [`Txn::wait_for`] each conflicting transaction |
+//! | support SERIALIZABLE | [`Snapshot::serializable_reader`] for reads, [`Txn::record_serializable_write`] for writes |
 //! | commit in two phases | [`Txn::prepare`], [`TxnManager::finish_prepared`] |
-//! | replicate logically | [`Txn::log_change`]; [`TxnManager::hold_slot`] → [`HeldSlot::reader`] |
-//! | tell when a transaction committed | [`TxnManager::track_commit_timestamps`], [`TxnManager::commit_timestamp`] |
-//! | remove the dead | [`TxnManager::horizon`] → [`Horizon::all_see`] |
-//! | answer the client | when VDL has reached what `commit` returned; for rows and errors within a transaction, [`Backend::dependency`] |
-//! | stop | [`Backend::interrupts`] → [`Interrupts::raise`]; [`Backend::check_for_interrupts`] in every loop |
+//! | replicate logically | [`Txn::log_change`]; [`TxnManager::acquire_slot`] → [`AcquiredSlot::reader`] |
+//! | get commit timestamps | [`TxnManager::track_commit_timestamps`], [`TxnManager::commit_timestamp`] |
+//! | remove dead rows | [`TxnManager::horizon`] → [`Horizon::is_visible_to_all`] |
+//! | respond to the client | once VDL has reached the LSN that `commit` returned; for rows and errors within a transaction, [`Backend::dependency_lsn`] |
+//! | cancel | [`Backend::interrupts`] → [`Interrupts::raise`]; [`Backend::check_for_interrupts`] in every loop |
 //!
-//! `README.md` says how visibility follows from commit LSNs, and has the locking rules.
+//! `README.md` explains how visibility follows from commit LSNs, and has the locking rules.
 
 mod active;
 mod backend;

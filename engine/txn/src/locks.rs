@@ -1,8 +1,9 @@
-//! Heavyweight locks: on relations and other named things, with queues, deadlock detection and lifetimes.
+//! Heavyweight locks on relations and other objects, with wait queues, deadlock detection, and transaction or session
+//! scope.
 //!
-//! PostgreSQL's eight modes and its queueing (`backend/storage/lmgr/README`). Weak locks on relations, which
-//! every statement takes, stay with the backend (its "fast path"): they cost one uncontended mutex and touch
-//! nothing shared until somebody wants a lock that conflicts with them.
+//! The eight modes and the queueing rules are PostgreSQL's (`backend/storage/lmgr/README`). Weak relation locks, which
+//! every statement takes, are stored in the backend (the "fast path"). They cost one uncontended mutex, and modify no
+//! shared state until another backend requests a conflicting lock.
 
 mod contention;
 mod deadlock;
@@ -25,25 +26,25 @@ use std::fmt;
 
 use crate::xid::Xid;
 
-/// PostgreSQL's table lock modes, weakest first, under its numbers.
+/// PostgreSQL's table lock modes, weakest first, with PostgreSQL's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[repr(u8)]
 pub enum LockMode {
-    /// SELECT.
+    /// Taken by SELECT.
     AccessShare = 1,
-    /// SELECT FOR UPDATE and its kin.
+    /// Taken by SELECT FOR UPDATE and its variants.
     RowShare = 2,
-    /// INSERT, UPDATE, DELETE, MERGE.
+    /// Taken by INSERT, UPDATE, DELETE and MERGE.
     RowExclusive = 3,
-    /// VACUUM, ANALYZE, CREATE INDEX CONCURRENTLY.
+    /// Taken by VACUUM, ANALYZE and CREATE INDEX CONCURRENTLY.
     ShareUpdateExclusive = 4,
-    /// CREATE INDEX.
+    /// Taken by CREATE INDEX.
     Share = 5,
-    /// CREATE TRIGGER.
+    /// Taken by CREATE TRIGGER.
     ShareRowExclusive = 6,
-    /// REFRESH MATERIALIZED VIEW CONCURRENTLY; also what a transaction has on its own number.
+    /// Taken by REFRESH MATERIALIZED VIEW CONCURRENTLY, and by each transaction on its own ID.
     Exclusive = 7,
-    /// ALTER TABLE, DROP TABLE, TRUNCATE.
+    /// Taken by ALTER TABLE, DROP TABLE and TRUNCATE.
     AccessExclusive = 8,
 }
 
@@ -74,13 +75,14 @@ impl LockMode {
         }
     }
 
-    /// Whether one backend must wait for another that has `other` (documentation, "Conflicting Lock Modes").
+    /// Whether a request for this mode must wait for another backend that holds `other` (PostgreSQL's documentation,
+    /// "Conflicting Lock Modes").
     pub const fn conflicts_with(self, other: Self) -> bool {
         self.conflicts().has(other)
     }
 
     const fn conflicts(self) -> Modes {
-        // Bit n stands for mode n; each row is the documentation's table.
+        // Bit n represents mode n. Each line is a row of the table in the documentation.
         Modes(match self {
             Self::AccessShare => 0b1_0000_0000,
             Self::RowShare => 0b1_1000_0000,
@@ -93,18 +95,18 @@ impl LockMode {
         })
     }
 
-    /// Modes that conflict with none of each other: they may stay with the backend.
+    /// Whether this is one of the weak modes, which do not conflict with each other and can use the fast path.
     const fn is_weak(self) -> bool {
         (self as u8) < Self::ShareUpdateExclusive as u8
     }
 
-    /// Modes that conflict with some weak one.
+    /// Whether this mode conflicts with at least one weak mode.
     const fn is_strong(self) -> bool {
         (self as u8) > Self::ShareUpdateExclusive as u8
     }
 }
 
-/// A set of modes.
+/// A set of lock modes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Modes(u16);
 
@@ -140,7 +142,7 @@ impl Modes {
     }
 }
 
-/// What is locked.
+/// Identifies the object of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub enum LockTag {
     /// A table, index, sequence or view; database 0 for shared ones.
@@ -150,26 +152,26 @@ pub enum LockTag {
         /// OID of the relation.
         relation: u32,
     },
-    /// A row, while somebody queues for it.
+    /// A row version, locked while a transaction is queued for it.
     Tuple {
         /// OID of the database.
         database: u32,
         /// OID of the relation.
         relation: u32,
-        /// Block.
+        /// The row's block number.
         block: u32,
-        /// Slot, from 1.
+        /// The row's one-based slot.
         slot: u16,
     },
-    /// A transaction: its owner has it until it ends.
+    /// A transaction ID, which the transaction itself holds locked until it ends.
     Transaction(Xid),
-    /// A row that a transaction is inserting and may take back (ON CONFLICT): held until that is decided.
+    /// A transaction's speculative insertion (ON CONFLICT), locked until the insertion is confirmed or aborted.
     Speculation(Xid),
-    /// A transaction that need not have a number.
+    /// A virtual transaction, which need not have a transaction ID.
     VirtualTransaction {
-        /// The backend's number.
+        /// The backend's ID.
         backend: u32,
-        /// The backend's count of transactions.
+        /// The transaction's local number within the backend.
         local: u32,
     },
     /// Any other database object.
@@ -178,12 +180,12 @@ pub enum LockTag {
         database: u32,
         /// OID of the catalog that describes it.
         class: u32,
-        /// Its OID.
+        /// OID of the object.
         object: u32,
-        /// Its column, or 0.
+        /// The column number, or 0.
         sub: u16,
     },
-    /// Whatever the application means by it.
+    /// An advisory lock, whose meaning is defined by the application.
     Advisory {
         /// OID of the database.
         database: u32,
@@ -191,13 +193,13 @@ pub enum LockTag {
         key1: u32,
         /// Low half of the key, or the second of two keys.
         key2: u32,
-        /// 1 for one key of 64 bits, 2 for two of 32.
+        /// 1 for one 64-bit key, 2 for two 32-bit keys.
         kind: u16,
     },
 }
 
 impl LockTag {
-    /// Whether weak locks on it may stay with the backend.
+    /// Whether weak locks on this object can use the fast path.
     const fn has_fast_path(&self) -> bool {
         matches!(self, Self::Relation { .. })
     }
@@ -215,12 +217,12 @@ impl LockTag {
         }
     }
 
-    /// All that [`LockTag::type_name`] can be.
+    /// All values that [`LockTag::type_name`] can return.
     pub const TYPE_NAMES: [&'static str; 7] =
         ["relation", "tuple", "transactionid", "spectoken", "virtualxid", "object", "advisory"];
 }
 
-/// As messages name it.
+/// Formats the tag as it appears in messages.
 impl fmt::Display for LockTag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -241,35 +243,36 @@ impl fmt::Display for LockTag {
     }
 }
 
-/// What to do when a lock cannot be had at once.
+/// What to do if a lock cannot be granted immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockWait {
-    /// Queue for it.
+    /// Wait in the lock's queue.
     Block,
-    /// Answer [`LockOutcome::NotAvailable`].
+    /// Return [`LockOutcome::NotAvailable`].
     NoWait,
 }
 
-/// What came of asking for a lock.
+/// The result of a lock request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockOutcome {
-    /// Granted now.
+    /// The lock was granted by this request.
     Acquired,
-    /// The backend had this mode already.
+    /// The backend already held the lock in this mode.
     AlreadyHeld,
-    /// Somebody else has a conflicting one, and waiting was not asked for.
+    /// Another backend holds a conflicting lock, and the caller chose not to wait.
     NotAvailable,
 }
 
 /// How long a lock is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockLife {
-    /// To the end of the subtransaction at this depth (1: the transaction), or its parent's if it ends well.
+    /// Until the subtransaction at this depth (1 for the top-level transaction) ends. If it commits, the lock passes to
+    /// its parent.
     Transaction {
         /// See [`crate::Txn::nesting`].
         depth: u32,
     },
-    /// Until released as often as it was acquired, or to the end of the connection.
+    /// Until the lock is released as many times as it was acquired, or the connection ends.
     Session,
 }
 

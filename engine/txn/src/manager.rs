@@ -1,4 +1,4 @@
-//! The transaction manager: numbers, commits, snapshots, horizons.
+//! The transaction manager: transaction IDs, commits, snapshots and horizons.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -25,25 +25,27 @@ use crate::table::{CHUNK_XIDS, CommitTable, XidState};
 use crate::transaction::{Isolation, Txn};
 use crate::xid::{CommandId, Xid};
 
-/// Numbers that are made safe to use by one record; so many are lost in a crash.
+/// The number of transaction IDs that one log record reserves. Up to this many are skipped after a crash.
 const CEILING_STEP: u64 = 8192;
-/// Numbers that are made assignable at once. They share a status page and a chunk of the table.
+/// The number of transaction IDs that are made assignable at once. They share a status page and a chunk of the
+/// transaction table.
 const ASSIGNABLE_STEP: u64 = 256;
 const _: () = assert!(
     crate::status::PAGE_XIDS.is_multiple_of(ASSIGNABLE_STEP) && CHUNK_XIDS.is_multiple_of(ASSIGNABLE_STEP)
 );
-/// How far a snapshot moves the settled mark at most, so that none pays for all.
+/// The maximum number of IDs by which one snapshot advances the settled watermark, so that no single snapshot does all
+/// the work.
 const SETTLE_STEPS: usize = 1024;
-/// Between the Unix epoch and PostgreSQL's, 2000-01-01.
+/// The time from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
 const POSTGRES_EPOCH: Duration = Duration::from_secs(946_684_800);
 
-/// Everything about transactions of one volume. Cheap to clone.
+/// Manages the transactions of one volume. Cheap to clone.
 #[derive(Clone)]
 pub struct TxnManager {
     pub(crate) inner: Arc<Handle>,
 }
 
-/// The manager behind a reference count that has a cache line to itself.
+/// A reference to the manager's state. Its alignment gives the enclosing `Arc`'s reference count its own cache line.
 #[repr(align(64))]
 pub(crate) struct Handle(Arc<Inner>);
 
@@ -67,43 +69,45 @@ pub(crate) struct Inner {
     pub(crate) conflicts: Mutex<Graph>,
     pub(crate) prepared: PreparedTransactions,
     pub(crate) exported: parking_lot::RwLock<Vec<Exported>>,
-    /// Numbers below this are under the ceiling, and have a status page and room in the table.
+    /// IDs below this are durably reserved, and have a status page and an entry in the transaction table.
     assignable: AtomicU64,
-    /// Held while that is raised.
+    /// Held while `assignable_limit` is raised.
     extending: Mutex<()>,
     pub(crate) changes: ChangeLog,
     pub(crate) next_xid: AtomicU64,
-    /// All transactions below have failed, or committed at or below what VDL was at some time.
+    /// The settled watermark: all transactions with lower IDs have aborted or committed durably.
     pub(crate) settled: AtomicU64,
     settling: Mutex<()>,
-    /// The last commit that changed the catalogs.
+    /// The LSN of the last commit that changed the catalogs.
     last_catalog_commit: AtomicU64,
     pub(crate) journal: OnceLock<Journal>,
     /// Set by [`TxnManager::track_commit_timestamps`].
     pub(crate) timestamps: OnceLock<Option<Tracker>>,
-    /// See [`TxnManager::refuse_borrowing_below`].
+    /// See [`TxnManager::set_min_borrowable_lsn`].
     pub(crate) borrowable_from: AtomicU64,
 }
 
 impl TxnManager {
-    /// Opens the transactions of a volume. Whatever was running when it was last used has failed, unless it was
-    /// prepared: see [`TxnManager::recover_prepared`].
+    /// Opens the transaction state of a volume. Transactions that were running when it was last used count as aborted,
+    /// unless they were prepared; see [`TxnManager::recover_prepared`].
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn open(space: Arc<Space>) -> PgResult<Self> {
         let txns = Self::open_at(space.clone(), Xid::MAX)?;
         let Some(oldest) = txns.oldest_prepared()? else { return Ok(txns) };
-        // The table has to reach back to it. The commits since then are before every snapshot.
+        // The transaction table must extend back to the oldest prepared transaction. The commits since then precede
+        // every snapshot.
         let txns = Self::open_at(space, oldest)?;
         txns.replay(&txns.final_outcomes(Lsn::ZERO.next())?)?;
         Ok(txns)
     }
 
-    /// Opens them for a reader, which goes by the status pages below `settled` and by [`TxnManager::replay`] from there.
+    /// Opens the transaction state for a read replica, which uses the status pages for IDs below `settled` and
+    /// [`TxnManager::replay`] for the rest.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn open_at(space: Arc<Space>, settled: Xid) -> PgResult<Self> {
         let status = StatusLog::open(&space)?;
         let next = Xid::new(space.ceiling(Ceiling::Xid)).min(settled);
@@ -133,20 +137,21 @@ impl TxnManager {
         Ok(Self { inner: Arc::new(Handle(Arc::new(inner))) })
     }
 
-    /// The same manager for one session: its transactions and snapshots then write no reference count that others write.
+    /// Returns a handle for one session, so that its transactions and snapshots do not update a reference count shared
+    /// with other sessions.
     pub fn for_session(&self) -> Self {
         Self { inner: Arc::new(Handle(self.inner.0.clone())) }
     }
 
-    /// Registers a connection under the process id that its client is told.
+    /// Registers a connection, with the process ID that is reported to its client.
     pub fn connect(&self, pid: i32) -> Arc<Backend> {
         self.inner.backends.add(pid)
     }
 
-    /// Ends a connection. Its transaction has ended before; session-level locks go here.
+    /// Unregisters a connection, and releases its session-level locks. Its transaction must have ended.
     ///
     /// # Panics
-    /// When it has a transaction or a snapshot still.
+    /// If it still has a transaction or a snapshot.
     pub fn disconnect(&self, backend: &Arc<Backend>) {
         assert!(backend.top_xid().is_none(), "a connection ends after its transaction");
         assert!(backend.snapshots.lock().is_empty(), "a connection ends after its snapshots");
@@ -162,7 +167,7 @@ impl TxnManager {
         all
     }
 
-    /// Starts a transaction. It has no number until it asks for one.
+    /// Starts a transaction. It is not assigned an ID until it needs one.
     pub fn begin(&self, backend: &Arc<Backend>, isolation: Isolation) -> Txn {
         Txn::new(self.clone(), backend.clone(), isolation)
     }
@@ -177,49 +182,50 @@ impl TxnManager {
         &self.inner.row_locks
     }
 
-    /// The space allocator underneath.
+    /// The volume's space allocator.
     pub fn space(&self) -> &Arc<Space> {
         &self.inner.space
     }
 
-    /// The number that will be given out next.
+    /// Returns the next transaction ID to be assigned.
     pub fn next_xid(&self) -> Xid {
         Xid::new(self.inner.next_xid.load(Ordering::Acquire))
     }
 
-    /// The last commit's position, durable or not.
+    /// Returns the LSN of the last commit, whether or not it is durable.
     pub fn last_commit(&self) -> Lsn {
         self.inner.locks.last_commit()
     }
 
-    /// A snapshot of what is durable now, for `backend` at `command`. Waits until what the connection has
-    /// built on is durable.
+    /// Takes a snapshot of the durable commits, for `backend` at `command`. First waits until the commits that the
+    /// connection depends on are durable.
     ///
     /// # Errors
-    /// When this instance is fenced.
+    /// Fails if this instance is fenced.
     pub fn take_snapshot(&self, backend: &Arc<Backend>, command: CommandId) -> PgResult<Snapshot> {
         self.inner.space.pool().wait_durable(backend.dependency())?;
         Ok(self.snapshot_now(backend, command))
     }
 
-    /// As [`TxnManager::take_snapshot`], but commits that were met at rows are included without waiting for them.
+    /// Like [`TxnManager::take_snapshot`], but includes the commits encountered on rows without waiting for them to be
+    /// durable.
     pub(crate) fn take_dependent_snapshot(
         &self,
         backend: &Arc<Backend>,
         command: CommandId,
     ) -> PgResult<Snapshot> {
         let dependency = backend.dependency();
-        // A commit can be met while it is still entering its subtransactions into the table.
+        // A commit can be encountered while it is still recording its subtransactions in the table.
         if backend.observed() > self.last_commit() {
             return self.take_snapshot(backend, command);
         }
-        // Catalogs are read through shared caches, which would not note what they reveal.
+        // Catalogs are read through shared caches, which would not record the commits that they reveal.
         let catalogs = self.last_catalog_commit();
         self.inner.space.pool().wait_durable(backend.barrier().max(catalogs.min(dependency)))?;
         Ok(self.snapshot_including(backend, command, dependency))
     }
 
-    /// The last commit on this instance that changed the catalogs.
+    /// Returns the LSN of the last commit on this instance that changed the catalogs.
     pub fn last_catalog_commit(&self) -> Lsn {
         Lsn::new(self.inner.last_catalog_commit.load(Ordering::Acquire))
     }
@@ -231,11 +237,11 @@ impl TxnManager {
     fn snapshot_including(&self, backend: &Arc<Backend>, command: CommandId, commit: Lsn) -> Snapshot {
         let inner = &self.inner;
         let shared = {
-            // Registered under the same lock that a horizon looks under: it either finds this snapshot or was
-            // computed from values that are not above ours.
+            // Register under the same lock that a horizon computation takes. The horizon then either includes this
+            // snapshot, or was computed from values that are not above ours.
             let mut kept = inner.gate.pass(backend);
-            // In this order: what was settled before VDL was read committed at or below it, and what was not
-            // given out when VDL was read commits above it.
+            // The order matters. A transaction that was settled before VDL was read has committed at or below it, and
+            // one that had no ID when VDL was read commits above it.
             let xmin = Xid::new(inner.settled.load(Ordering::Acquire));
             let durable = inner.space.pool().vdl();
             // Commits enter the table in the order of the log, so all up to `commit` are there.
@@ -252,7 +258,8 @@ impl TxnManager {
         Snapshot::new(shared, command)
     }
 
-    /// What nobody needs any more. The answer stays right for ever; a later one may allow more.
+    /// Computes the horizon that determines which row versions no snapshot needs. It stays valid forever, although a
+    /// later horizon may allow removing more.
     pub fn horizon(&self) -> Horizon {
         let inner = &self.inner;
         let settled = Xid::new(inner.settled.load(Ordering::Acquire));
@@ -260,7 +267,8 @@ impl TxnManager {
             inner.journal.get().map_or((Lsn::MAX, settled), |journal| *journal.held.lock());
         let (mut lsn, mut xmin) = (inner.space.pool().vdl().min(of_readers), xmin.min(settled));
         let directory = inner.table.directory();
-        // No exporter lets go meanwhile: its snapshot could have passed to a backend that was looked at before.
+        // Prevent exports from being withdrawn meanwhile, since a snapshot could have been imported by a backend that
+        // was already scanned.
         let _exported = inner.exported.read();
         inner.backends.for_each_active(Holding::Snapshots, |backend| {
             let kept = backend.snapshots.lock();
@@ -275,21 +283,21 @@ impl TxnManager {
         Horizon { txns: inner.clone(), lsn, xmin, settled, of_readers, directory }
     }
 
-    /// The same for the rows of a session's temporary tables, which no other session's snapshot reads.
+    /// Like [`TxnManager::horizon`], for a session's temporary tables, which no other session's snapshot reads.
     pub fn private_horizon(&self, backend: &Backend) -> Horizon {
         let common = self.horizon();
         let durable = self.inner.space.pool().vdl();
         let lsn = backend.snapshots.lock().iter().map(|(lsn, _)| *lsn).fold(durable, Lsn::min);
-        // The session may yet import one of these.
+        // The session may still import one of the exported snapshots.
         let lsn =
             self.inner.exported.read().iter().map(|exported| exported.snapshot.lsn()).fold(lsn, Lsn::min);
         Horizon { lsn, ..common }
     }
 
-    /// What has become of a transaction by now.
+    /// Returns the current state of a transaction.
     ///
     /// # Errors
-    /// When a status page has to be loaded first; see [`TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`TxnManager::load_status`].
     pub fn state(&self, xid: Xid) -> Result<XidState, StatusMissing> {
         if !xid.is_normal() {
             return Ok(if xid.is_valid() { XidState::Committed(Lsn::ZERO) } else { XidState::Aborted });
@@ -304,10 +312,10 @@ impl TxnManager {
         }
     }
 
-    /// As [`TxnManager::state`], loading status pages; not to be called under a latch.
+    /// Like [`TxnManager::state`], but loads status pages as needed. Must not be called under a latch.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn state_blocking(&self, xid: Xid) -> PgResult<XidState> {
         loop {
             match self.state(xid) {
@@ -317,26 +325,26 @@ impl TxnManager {
         }
     }
 
-    /// Brings the missing status page into memory. To be called without a latch; then the caller looks again.
+    /// Loads a missing status page, after which the caller can retry. Must not be called under a latch.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn load_status(&self, missing: StatusMissing) -> PgResult<()> {
         self.inner.status.load(&self.inner.space, missing.xid)
     }
 
-    /// Frees relations that belong to nobody any more. Returns how many.
+    /// Frees the relations whose drop is final or whose creation was aborted, and returns how many.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn sweep_relations(&self) -> PgResult<usize> {
         self.inner.space.sweep(&mut self.fates())
     }
 
-    /// The same for the oldest transactions only; see [`Space::sweep_oldest`].
+    /// Like [`TxnManager::sweep_relations`], but only for the oldest transactions; see [`Space::sweep_oldest`].
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn sweep_oldest_relations(&self) -> PgResult<usize> {
         self.inner.space.sweep_oldest(&mut self.fates())
     }
@@ -361,7 +369,7 @@ impl TxnManager {
         }
     }
 
-    /// Waits until `xid` has finished; at once when it has. Not to be called under a latch.
+    /// Waits until `xid` has ended, returning immediately if it already has. Must not be called under a latch.
     ///
     /// # Errors
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
@@ -369,7 +377,7 @@ impl TxnManager {
         self.inner.locks.wait_for_transaction(&self.inner, backend, xid)
     }
 
-    /// Remembers that `backend` builds on what `xid` has committed, if that is not durable yet.
+    /// Records that `backend` depends on the commit of `xid`, if that is not durable yet.
     pub fn depend_on(&self, backend: &Backend, xid: Xid) {
         if let Some(XidState::Committed(lsn)) = self.inner.table.state(xid)
             && let vdl = self.inner.space.pool().vdl()
@@ -382,7 +390,7 @@ impl TxnManager {
 }
 
 impl Inner {
-    /// Gives out the next number to a transaction or subtransaction of `backend`.
+    /// Assigns the next transaction ID to a transaction or subtransaction of `backend`.
     pub(crate) fn assign(&self, backend: BackendId) -> PgResult<Xid> {
         if self.space.pool().is_replaying() {
             let message = "cannot assign TransactionIds during recovery";
@@ -395,7 +403,8 @@ impl Inner {
                 continue;
             }
             let is_ours = self.table.claim(Xid::new(next), backend);
-            // A snapshot that sees the number as given out finds its state in the table. Losers do not wait for the winner.
+            // A snapshot that sees the ID as assigned also finds its state in the table. Threads that lose the race do
+            // not wait for the winner.
             self.next_xid.fetch_max(next + 1, Ordering::AcqRel);
             if is_ours {
                 return Ok(Xid::new(next));
@@ -419,7 +428,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Commits `xids` (sorted): their status bits, one record, and the table and `on_append` told before it can be durable.
+    /// Commits `xids` (sorted) by writing their status bits in one record. Updates the transaction table and calls
+    /// `on_append` before the commit can become durable.
     pub(crate) fn commit(
         &self,
         backend: &Backend,
@@ -468,7 +478,7 @@ impl Inner {
         self.timestamps.get()?.as_ref()
     }
 
-    /// What follows a commit (at zero if it has no record), or is all of a failure.
+    /// Cleans up after a commit (whose LSN is zero if it has no record), or performs an abort if `commit` is `None`.
     pub(crate) fn finish(
         &self,
         backend: &Arc<Backend>,
@@ -485,7 +495,7 @@ impl Inner {
         self.release(backend, xids, commit.unwrap_or_default());
     }
 
-    /// Releases everything, after the table knows the end. `lsn` is the commit's, or zero.
+    /// Releases a transaction's resources, after the table has recorded its end. `lsn` is the commit's LSN, or zero.
     pub(crate) fn release(&self, backend: &Arc<Backend>, xids: &[Xid], lsn: Lsn) {
         backend.top_xid.store(0, Ordering::Release);
         backend.combos.clear();
@@ -496,7 +506,8 @@ impl Inner {
         self.locks.virtual_transaction_ended(backend);
     }
 
-    /// Moves the settled mark over transactions that have failed, or committed at or below `vdl`.
+    /// Advances the settled watermark past transactions that have aborted or committed at or below `vdl`, unless
+    /// another thread is doing so.
     fn settle(&self, vdl: Lsn, next: Xid) {
         if let Some(_turn) = self.settling.try_lock() {
             self.settle_some(vdl, next, SETTLE_STEPS);
@@ -530,12 +541,12 @@ impl Inner {
     }
 }
 
-/// `54000`, for a transaction whose commit would not fit one mini-transaction.
+/// Returns the `54000` error for a transaction whose commit would not fit in one mini-transaction.
 pub(crate) fn too_many_subtransactions() -> PgError {
     PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "too many subtransactions in one transaction")
 }
 
-/// The time in microseconds since 2000-01-01, as PostgreSQL counts.
+/// Returns the current time in microseconds since PostgreSQL's epoch, 2000-01-01.
 pub(crate) fn now_us() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH + POSTGRES_EPOCH).unwrap_or_default();
     i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)

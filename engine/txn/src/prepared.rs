@@ -1,4 +1,4 @@
-//! Two-phase commit: a prepared transaction runs on under a backend without a session (`README.md`).
+//! Two-phase commit. A prepared transaction keeps running under a backend that has no session (`README.md`).
 
 mod row_locks;
 mod store;
@@ -25,12 +25,12 @@ use store::{Contents, Record, Store};
 
 const MAX_GID_BYTES: usize = 199;
 
-/// What is known of a prepared transaction outside this crate.
+/// The public description of a prepared transaction.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct PreparedInfo {
-    /// Its number.
+    /// The transaction ID.
     pub xid: Xid,
-    /// The name that the client gave it.
+    /// The global identifier that the client chose.
     pub gid: String,
     /// When it was prepared, in microseconds since 2000-01-01.
     pub prepared_us: i64,
@@ -38,7 +38,7 @@ pub struct PreparedInfo {
     pub owner: u32,
     /// OID of its database.
     pub database: u32,
-    /// Whether its commit outdates cached catalog rows.
+    /// Whether its commit invalidates cached catalog rows.
     pub changes_catalog: bool,
 }
 
@@ -48,11 +48,11 @@ pub(crate) struct PreparedTransactions {
     store: Store,
 }
 
-/// Empty while the name is only reserved.
+/// A prepared transaction in the registry. Both fields are `None` while the name is only reserved.
 #[derive(Default)]
 struct Entry {
     info: Option<PreparedInfo>,
-    /// Taken by the session that ends it.
+    /// The transaction's resources. The session that commits or rolls it back takes them out.
     held: Option<Held>,
 }
 
@@ -64,12 +64,12 @@ struct Held {
 }
 
 impl Txn {
-    /// PREPARE TRANSACTION, of which there may be `limit` at a time. Returns when the record is durable, with its position.
-    /// No subtransaction is open. `version_at` reads the row version at a place.
+    /// Implements PREPARE TRANSACTION, allowing at most `limit` prepared transactions. Waits until the record is
+    /// durable, and returns its LSN. No subtransaction may be open. `version_at` reads the header of a row version.
     ///
     /// # Errors
-    /// For a name that cannot be had or a transaction that cannot be prepared; `40001`; what the volume says.
-    /// The caller aborts the transaction then, if it is still active.
+    /// Fails if the name is unavailable or the transaction cannot be prepared, with `40001`, or with an error from the
+    /// volume. The caller must then abort the transaction, if it is still active.
     pub fn prepare(
         &self,
         info: PreparedInfo,
@@ -81,7 +81,7 @@ impl Txn {
         let (held, lsn) = self
             .hand_over(info.clone(), version_at)
             .inspect_err(|_| drop(prepared.by_gid.lock().remove(&gid)))?;
-        // Even if the wait fails the record may count, so the transaction is not given up.
+        // Even if the wait fails, the record may become durable, so the transaction stays prepared.
         let durable = self.manager().space().pool().wait_durable(lsn);
         prepared.by_gid.lock().insert(gid, Entry { info: Some(info), held: Some(held) });
         durable.map(|()| lsn)
@@ -102,7 +102,7 @@ impl Txn {
         })?;
         session.changes.lock().iter_mut().try_for_each(|pending| inner.changes.spill(info.xid, pending))?;
         let changes = session.changes.lock().clone();
-        // Registered until the prepared transaction holds the horizon itself.
+        // This snapshot stays registered until the prepared transaction holds back the horizon itself.
         let now = self.manager().snapshot_now(session, self.command());
         let row_lock_tiles = row_locks::list(self, now.lsn(), version_at)?;
         let serial = self.serial();
@@ -144,11 +144,13 @@ impl TxnManager {
         all
     }
 
-    /// COMMIT PREPARED or ROLLBACK PREPARED, if `check` allows it. Returns when the end is durable, with its position.
-    /// `invalidate` learns of a commit that changes catalogs before any snapshot includes it. `origin` is the ending session's.
+    /// Implements COMMIT PREPARED or ROLLBACK PREPARED, if `check` allows it. Waits until the outcome is durable, and
+    /// returns its LSN. `invalidate` is called for a commit that changes catalogs, before any snapshot includes it.
+    /// `origin` is that of the calling session.
     ///
     /// # Errors
-    /// `42704`, `55000` when there is no such transaction or somebody is ending it; what `check` or the volume says.
+    /// `42704` if there is no such transaction, `55000` if another session is finishing it, or an error from `check` or
+    /// from the volume.
     pub fn finish_prepared(
         &self,
         gid: &str,
@@ -168,7 +170,7 @@ impl TxnManager {
                 }
             })
         } else {
-            // Readers must not hear of a failure that a crash could take back.
+            // Read replicas must not be notified of a rollback that a crash could undo.
             Store::cancel(&inner.space, &held.blocks).and_then(|lsn| pool.wait_durable(lsn).map(|()| lsn))
         };
         let Ok(lsn) = ended else {
@@ -176,17 +178,17 @@ impl TxnManager {
             return ended;
         };
         held.end(self, commit.then_some(lsn));
-        // A coordinator that no longer finds the name takes the transaction for ended.
+        // A coordinator that no longer finds the name assumes that the transaction has ended.
         pool.wait_durable(lsn)?;
         inner.prepared.by_gid.lock().remove(gid);
         Ok(lsn)
     }
 
-    /// Takes over what earlier writers have prepared, and their slots; whatever else they left running has failed. `version_at` reads the
-    /// row version at a place.
+    /// Recovers the prepared transactions and replication slots of earlier writers, and marks their other running
+    /// transactions as aborted. `version_at` reads the header of a row version.
     ///
     /// # Errors
-    /// `XX001` for a damaged record; what the volume says.
+    /// `XX001` for a corrupt record, or an error from the volume.
     pub fn recover_prepared(
         &self,
         mut version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
@@ -214,7 +216,7 @@ impl TxnManager {
         Ok(())
     }
 
-    /// The oldest transaction that the volume has as prepared.
+    /// Returns the oldest prepared transaction stored in the volume.
     pub(crate) fn oldest_prepared(&self) -> PgResult<Option<Xid>> {
         let contents = Store::read(self.space(), |xid| Ok(!self.has_commit_bits(xid)?))?;
         Ok(contents.records.first().map(|(record, _)| record.info.xid))
@@ -268,7 +270,7 @@ impl PreparedTransactions {
 
 impl Held {
     fn end(self, txns: &TxnManager, commit: Option<Lsn>) {
-        // The session that ends a prepared transaction was not charged with its locks.
+        // The memory of a prepared transaction's locks was not charged to the session that finishes it.
         redoubt_interrupts::memory::uncharged(|| {
             txns.inner.finish(&self.backend, &self.xids, self.serial, commit)
         });
@@ -279,7 +281,7 @@ impl Held {
 }
 
 impl Inner {
-    /// Makes the backend that has a record's numbers and heavyweight locks from now on.
+    /// Creates the backend that owns a prepared transaction's IDs and heavyweight locks from now on.
     fn adopt(&self, record: &Record) -> Arc<Backend> {
         let backend = self.backends.add(0);
         backend.top_xid.store(record.info.xid.get(), Ordering::Release);
@@ -292,11 +294,12 @@ impl Inner {
         backend
     }
 
-    /// A row locked FOR KEY SHARE may be updated. Recovery finds its newest version from the one in the record, so none
-    /// in between may be removed.
+    /// Holds back the horizon if the transaction has locked rows FOR KEY SHARE. Such a row may be updated, and recovery
+    /// finds its newest version from the one in the record, so no version in between may be removed.
     fn keep_versions(&self, backend: &Backend, record: &Record, since: Lsn) {
         if row_locks::has_key_share(record) {
-            // No horizon is computed meanwhile: it could look here too early and at the session too late.
+            // Block horizon computations meanwhile, since one could check this backend too early and the session too
+            // late.
             let _exported = self.exported.write();
             backend.snapshots_to_extend().push((since, record.xmin));
         }

@@ -1,4 +1,4 @@
-//! How far a connection's long command has come, for the `pg_stat_progress_*` views.
+//! Tracks the progress of a connection's long-running command, for the `pg_stat_progress_*` views.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU32};
 
 use crate::backend::Backend;
 
-/// `param1` to `param20` of `pg_stat_get_progress_info`.
+/// The number of progress parameters, `param1` to `param20` of `pg_stat_get_progress_info`.
 const PARAMS: usize = 20;
 const IDLE: u8 = 0;
 
-/// The commands that have a view.
+/// The commands that have a progress view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Command {
@@ -21,7 +21,8 @@ pub enum Command {
     Copy,
 }
 
-/// A command's parameter, from 1, by the name of its column in the view. The view has the words of phases and kinds.
+/// A command and the one-based number of one of its progress parameters. The constants are named after the view's
+/// columns, and the view translates phases and kinds to text.
 #[derive(Clone, Copy, Debug)]
 pub struct Param(Command, usize);
 
@@ -63,7 +64,8 @@ impl Param {
     pub const COPY_TYPE: Param = Param(Command::Copy, 6);
 }
 
-/// Written by its connection alone. Others may read numbers of different moments.
+/// A connection's progress counters. Only that connection writes them, and other connections may read values from
+/// different points in time.
 #[derive(Default)]
 pub struct Progress {
     command: AtomicU8,
@@ -72,7 +74,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Does nothing unless the parameter's command is the one that is shown.
+    /// Sets a parameter. Does nothing unless its command is the one being reported.
     #[inline]
     pub fn set(&self, Param(command, number): Param, value: impl TryInto<i64>) {
         if self.command.load(Relaxed) == command as u8 {
@@ -80,31 +82,32 @@ impl Progress {
         }
     }
 
-    /// As [`Progress::set`].
+    /// Adds to a parameter, under the same condition as [`Progress::set`].
     #[inline]
     pub fn add(&self, param: Param, more: usize) {
         self.set(param, self.get(param).saturating_add_unsigned(more as u64));
     }
 
-    /// It means something only while its command is shown.
+    /// Returns a parameter, which is meaningful only while its command is being reported.
     #[inline]
     pub fn get(&self, param: Param) -> i64 {
         self.params[param.1 - 1].load(Relaxed)
     }
 
-    /// The relation and the parameters, if this command is under way.
+    /// Returns the relation and the parameters, if `command` is in progress.
     pub fn of(&self, command: Command) -> Option<(u32, [i64; PARAMS])> {
         (self.command.load(Acquire) == command as u8)
             .then(|| (self.relation.load(Relaxed), self.params.each_ref().map(|param| param.load(Relaxed))))
     }
 }
 
-/// Shows a command until it is dropped.
+/// A guard that reports a command's progress until it is dropped.
 #[must_use]
 pub struct Shown(Option<Arc<Backend>>);
 
 impl Backend {
-    /// Shows a command on a relation with its first parameters, unless it is a part of one that is shown.
+    /// Starts reporting a command on a relation, with initial parameters. Does nothing if an enclosing command is
+    /// already being reported.
     pub fn show_progress(self: &Arc<Self>, command: Command, relation: u32, first: &[(Param, u32)]) -> Shown {
         let progress = &self.progress;
         if progress.command.load(Relaxed) != IDLE {

@@ -1,4 +1,5 @@
-//! Transactions on a reader: it has none that write, and learns of the writer's from the stream.
+//! Transactions on a read replica. It runs no writing transactions itself, and receives the outcomes of the writer's
+//! from the replication stream.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,17 +15,18 @@ use crate::manager::TxnManager;
 use crate::table::XidState;
 use crate::xid::Xid;
 
-/// Stands for all of the writer's backends.
+/// The backend ID that represents all of the writer's backends.
 pub(crate) const WRITER: BackendId = BackendId::new(u32::MAX - 1);
 
 impl TxnManager {
-    /// Enters what became of the writer's transactions, after their records were applied and before a snapshot includes them.
+    /// Records the outcomes of the writer's transactions. Call this after their records were applied and before a
+    /// snapshot includes them.
     ///
     /// # Errors
-    /// `XX001` when a transaction commits that was not running.
+    /// `XX001` if a transaction commits that was not running.
     pub fn replay(&self, outcomes: &Outcomes) -> PgResult<()> {
         let inner = &self.inner;
-        // Numbers above the durable ceiling would be given out again by the next writer.
+        // IDs above the durably reserved limit would be assigned again by the next writer.
         let next_xid = outcomes.next_xid.min(inner.space.ceiling(Ceiling::Xid));
         let settled = self.settled();
         for xid in (self.next_xid().get()..next_xid).map(Xid::new) {
@@ -46,10 +48,11 @@ impl TxnManager {
         Ok(())
     }
 
-    /// The outcomes that a writer has not told before it ended, from the status pages at the end of its log, `vdl`.
+    /// Returns the outcomes that a writer did not send before it stopped, read from the status pages at the end of its
+    /// log, `vdl`.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn final_outcomes(&self, vdl: Lsn) -> PgResult<Outcomes> {
         let inner = &self.inner;
         let ceiling = inner.space.ceiling(Ceiling::Xid);
@@ -72,8 +75,8 @@ impl TxnManager {
         }
     }
 
-    /// Takes the ACCESS EXCLUSIVE locks of commits up to `vdl`. While one cannot be had, `waiting` is called every `interval`
-    /// with the process ids of its holders.
+    /// Acquires the ACCESS EXCLUSIVE locks of the commits up to `vdl`. While a lock is unavailable, calls `waiting`
+    /// every `interval` with the process IDs of its holders.
     pub fn lock_for_replay(
         &self,
         tags: &[LockTag],
@@ -96,13 +99,14 @@ impl TxnManager {
 }
 
 impl crate::Txn {
-    /// Has readers take an ACCESS EXCLUSIVE lock before they show this transaction's commit, without taking it here.
+    /// Makes read replicas take an ACCESS EXCLUSIVE lock before this transaction's commit becomes visible there,
+    /// without taking the lock on the writer.
     pub fn lock_on_readers(&self, tag: LockTag) {
         self.backend().effects.lock().locks.push(tag);
     }
 }
 
-/// Locks that are released when snapshots see the commits that they stand for.
+/// The locks taken for replayed commits. They are released by dropping this once snapshots see those commits.
 pub struct ReplayLocks {
     txns: TxnManager,
     backend: Arc<Backend>,

@@ -1,8 +1,8 @@
-//! Row locks (`SELECT FOR UPDATE` and its kin), as bitmaps in memory (`README.md`).
+//! Row locks (`SELECT FOR UPDATE` and its variants), stored as bitmaps in memory (`README.md`).
 //!
-//! A row that is being updated or deleted has no lock here: its page says so. Lockers check both under the page's shared
-//! latch and updaters under its exclusive latch, so neither misses the other. Nothing here waits for a transaction: a
-//! conflict is answered with the transactions to wait for.
+//! An update or deletion takes no lock here, because it is recorded in the row's header. Lockers check both places
+//! under the page's shared latch, and updaters under its exclusive latch, so neither misses the other. Nothing here
+//! waits: on a conflict, the functions return the transactions to wait for.
 
 mod owners;
 mod tile;
@@ -25,20 +25,20 @@ use tile::Place;
 pub(crate) use tile::{Bitmap, Tile};
 
 const SHARDS: usize = 64;
-/// Rows that share a slot of [`RowLocks::released`] wait for each other's commits.
+/// The size of [`RowLocks::release_lsns`]. Rows that hash to the same slot depend on each other's commits.
 const RELEASE_SLOTS: usize = 4096;
 
 /// The holders of each tile, oldest first. No list is empty.
 type Shard = FxHashMap<Tile, Vec<Holder>>;
 
-/// How a row is locked, weakest first. Each covers those before it.
+/// The row lock modes, weakest first. Each mode implies those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub enum RowLockMode {
-    /// FOR KEY SHARE, and the foreign key's side of an insertion: the key stays.
+    /// FOR KEY SHARE, and the foreign key check of an insertion. Prevents changes to the key.
     KeyShare,
-    /// FOR SHARE: the row stays.
+    /// FOR SHARE. Prevents any change to the row.
     Share,
-    /// FOR NO KEY UPDATE, and an update that leaves the key alone.
+    /// FOR NO KEY UPDATE, and an update that does not change the key.
     NoKeyUpdate,
     /// FOR UPDATE, deletion, and an update of the key.
     Update,
@@ -47,7 +47,7 @@ pub enum RowLockMode {
 impl RowLockMode {
     pub(crate) const ALL: [Self; 4] = [Self::KeyShare, Self::Share, Self::NoKeyUpdate, Self::Update];
 
-    /// The documentation's table "Conflicting Row-Level Locks".
+    /// Whether two modes conflict, according to the table "Conflicting Row-Level Locks" in PostgreSQL's documentation.
     pub const fn conflicts_with(self, other: Self) -> bool {
         matches!(
             (self, other),
@@ -59,31 +59,31 @@ impl RowLockMode {
     }
 }
 
-/// A row version.
+/// Identifies a row version in any table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RowKey {
-    /// The table's storage.
+    /// The table's relation file number.
     pub node: RelNode,
-    /// The block.
+    /// The row's block number.
     pub block: u32,
-    /// The slot.
+    /// The row's slot within the block.
     pub slot: u16,
 }
 
 /// The row locks of one instance.
 ///
-/// A lock names a slot. It always means the row version that was there when it was taken, because only existing versions
-/// are locked and pruning calls [`RowLocks::forget`] for each one that it removes.
+/// A lock identifies a slot. It always refers to the row version that was there when it was taken, because only
+/// existing versions are locked, and pruning calls [`RowLocks::clear_locks`] for each version that it removes.
 pub struct RowLocks {
     shards: Box<[Mutex<Shard>]>,
-    /// By hash of the row: the last commit that has released a lock in each mode. It may not be durable yet, but a
-    /// transaction that gets past such a lock must see it.
+    /// For each row hash and mode, the LSN of the last commit that released such a lock. The commit may not be durable
+    /// yet, but a transaction that the lock would have blocked must see it.
     released: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
     /// The number of tiles in all shards. While it is zero, a look-up costs one load.
     tiles: AtomicUsize,
 }
 
-/// Who holds a lock, and in which mode.
+/// The transaction and backend that hold a lock, and its mode.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Owner {
     xid: Xid,
@@ -97,7 +97,7 @@ struct Holder {
     rows: Bitmap,
 }
 
-/// The owners of the locks on one row version.
+/// Iterates over the owners of the locks on one row version.
 struct Owners<'a> {
     holders: std::slice::Iter<'a, Holder>,
     place: Place,
@@ -123,8 +123,8 @@ impl Default for RowLocks {
 }
 
 impl RowLocks {
-    /// Locks a row version for `txn`, whose number is `xid`. If other running transactions have conflicting locks, it
-    /// locks nothing and returns them. The caller has the row's page latched, at least shared.
+    /// Locks a row version for `txn`, whose ID is `xid`. If other running transactions hold conflicting locks, locks
+    /// nothing and returns their IDs. The caller must hold at least a shared latch on the row's page.
     pub fn try_lock(&self, txn: &Txn, xid: Xid, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
         let inner = &txn.manager().inner;
         let own = Owner { xid, backend: txn.backend().id(), mode };
@@ -159,8 +159,8 @@ impl RowLocks {
         in_the_way
     }
 
-    /// The other running transactions that have the row version locked in a conflicting mode. The caller has the row's
-    /// page latched exclusively.
+    /// Returns the other running transactions that have locked the row version in a conflicting mode. The caller must
+    /// hold an exclusive latch on the row's page.
     pub fn in_the_way(&self, txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
         let (inner, own) = (&txn.manager().inner, txn.backend().id());
         let blocks = |owner: &Owner| {
@@ -168,12 +168,12 @@ impl RowLocks {
         };
         let in_the_way =
             self.with_owners(key, |owners| owners.filter(blocks).map(|owner| owner.xid).collect());
-        // This comes last, because a commit is noted before its lock is removed.
+        // This must come last, because a commit is recorded before its lock is removed.
         self.depend_on_releases(txn, key, mode);
         in_the_way
     }
 
-    /// The strongest lock that `txn` has on a row version.
+    /// Returns the strongest lock mode that `txn` holds on a row version.
     pub fn held_by(&self, txn: &Txn, key: RowKey) -> Option<RowLockMode> {
         let own = txn.backend().id();
         self.with_owners(key, |owners| {
@@ -181,18 +181,18 @@ impl RowLocks {
         })
     }
 
-    /// One of the transactions that have a row version locked, usually the latest.
+    /// Returns one of the transactions that have locked a row version, usually the latest.
     pub fn last_holder(&self, key: RowKey) -> Option<Xid> {
         self.with_owners(key, |owners| owners.last().map(|owner| owner.xid))
     }
 
-    /// The locks on a row version. Their transactions may have ended.
+    /// Returns the locks on a row version. Their transactions may have ended.
     pub fn holders(&self, key: RowKey) -> Vec<(Xid, RowLockMode)> {
         self.with_owners(key, |owners| owners.map(|owner| (owner.xid, owner.mode)).collect())
     }
 
-    /// Copies the locks of other transactions to the version with which `txn` has replaced a row version. The caller has
-    /// both pages latched exclusively.
+    /// Copies other transactions' locks from a row version to the version with which `txn` has replaced it. The caller
+    /// must hold exclusive latches on both pages.
     pub fn carry_over(&self, txn: &Txn, from: RowKey, to: RowKey) {
         let (inner, own) = (&txn.manager().inner, txn.backend().id());
         loop {
@@ -211,14 +211,14 @@ impl RowLocks {
         }
     }
 
-    /// Drops all locks on row versions that are being removed from their page, so that none passes to the next row in the
-    /// same slot. The caller has the page latched exclusively.
+    /// Clears all locks on row versions that are being removed from their page, so that the next row in the same slot
+    /// does not inherit them. The caller must hold an exclusive latch on the page.
     pub fn forget(&self, rows: impl Iterator<Item = RowKey>) {
         if self.is_empty() {
             return;
         }
         for (tile, place) in rows.map(Tile::of) {
-            // A holder without rows stays until its owner ends, because the owner lists it.
+            // A holder without rows remains until its owner ends, because the owner's list refers to it.
             self.shard(tile)
                 .get_mut(&tile)
                 .into_iter()
@@ -233,7 +233,7 @@ impl RowLocks {
         self.tiles.load(Ordering::Acquire) == 0
     }
 
-    /// The memory of the bitmaps and of the tables that find them.
+    /// Returns the memory used by the bitmaps and their hash tables.
     pub fn bytes(&self) -> usize {
         let of_shard = |shard: &Shard| {
             let holders: usize = shard.values().map(Vec::capacity).sum();
@@ -242,8 +242,8 @@ impl RowLocks {
         self.shards.iter().map(|shard| of_shard(&shard.lock())).sum()
     }
 
-    /// Passes the owners of the locks on a row version to `read`, under the shard's mutex. Without locks, the result is the
-    /// default.
+    /// Calls `read` with the owners of the locks on a row version, under the shard's mutex. Returns the default value
+    /// if there are no locks.
     #[inline]
     fn with_owners<T: Default>(&self, key: RowKey, read: impl FnOnce(Owners<'_>) -> T) -> T {
         if self.is_empty() {
@@ -265,12 +265,12 @@ impl RowLocks {
         holders.push(Holder { owner, rows });
     }
 
-    /// Whether a lock's transaction is still running. If it has committed, that is noted as by a release.
+    /// Whether a lock's transaction is still running. If it has committed, records its commit LSN as a release would.
     fn is_held(&self, inner: &Inner, key: RowKey, owner: Owner) -> bool {
         match inner.table.state(owner.xid) {
             Some(XidState::Running(_)) => return true,
             Some(XidState::Committed(lsn)) => self.note_release(key, owner.mode, lsn),
-            // A transaction leaves the table of transactions only when it is durable.
+            // A transaction leaves the transaction table only once its outcome is durable.
             Some(XidState::Aborted) | None => (),
         }
         false
@@ -281,7 +281,7 @@ impl RowLocks {
         self.releases(key)[mode as usize].fetch_max(commit.get(), Ordering::AcqRel);
     }
 
-    /// Makes a transaction that has got past the locks on a row see the commits that released them.
+    /// Makes `txn` depend on the commits that released conflicting locks on the row.
     fn depend_on_releases(&self, txn: &Txn, key: RowKey, mode: RowLockMode) {
         let mut last = 0;
         for (lsn, other) in self.releases(key).iter().zip(&RowLockMode::ALL) {
@@ -303,7 +303,7 @@ impl RowLocks {
     }
 }
 
-/// The upper half of a hash, since the shards' tables choose their buckets by the lower half.
+/// Returns the upper half of a hash, since the shards' hash tables choose buckets by the lower half.
 #[inline]
 fn hash(value: impl Hash) -> usize {
     (BuildHasherDefault::<FxHasher>::default().hash_one(value) >> 32) as usize

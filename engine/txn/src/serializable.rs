@@ -24,14 +24,14 @@ use crate::transaction::Txn;
 use crate::xid::Xid;
 use reads::Reads;
 
-/// What a serializable transaction is told before its first snapshot.
+/// The options of a serializable transaction, which must be set before its first snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SerialOptions {
-    /// READ ONLY.
+    /// Whether the transaction is READ ONLY.
     pub read_only: bool,
-    /// DEFERRABLE.
+    /// Whether the transaction is DEFERRABLE.
     pub deferrable: bool,
-    /// When its locks become coarser.
+    /// The thresholds at which its predicate locks are promoted to coarser ones.
     pub promotion: Promotion,
 }
 
@@ -46,15 +46,15 @@ impl SerialOptions {
 pub struct PredicateLock {
     /// The table or index.
     pub relation: TableId,
-    /// How much of it.
+    /// The part of the relation that the lock covers.
     pub extent: Extent,
-    /// The session that took it; 0 for prepared and summarized transactions.
+    /// The process ID of the session that took the lock, or 0 for prepared and summarized transactions.
     pub pid: i32,
-    /// Its backend's number, and that one's count of transactions.
+    /// The virtual transaction ID: the backend ID and the transaction's local number.
     pub virtual_xid: (u32, u32),
 }
 
-/// The part of a serializable transaction that is used without the graph's mutex.
+/// The state of a serializable transaction that can be accessed without the conflict graph's mutex.
 pub(crate) struct Serial {
     id: u64,
     pid: AtomicI32,
@@ -63,14 +63,15 @@ pub(crate) struct Serial {
     snapshot: Lsn,
     pub(crate) options: SerialOptions,
     reads: Mutex<Reads>,
-    /// The writer that it has read past last: neighbouring rows mostly have the same.
+    /// The last writer whose change this transaction read without seeing it. Cached because adjacent rows usually have
+    /// the same writer.
     last_passed: AtomicU64,
     has_written: AtomicBool,
-    /// Another transaction has chosen it to fail.
+    /// Whether another transaction has marked this one to be aborted.
     is_doomed: AtomicBool,
-    /// It is not in the graph: its snapshot is safe, or it has failed.
+    /// Whether it has left the conflict graph, because its snapshot is safe or it has aborted.
     is_released: AtomicBool,
-    /// It only reads, and its snapshot will never be safe.
+    /// Whether it is read-only and its snapshot can never become safe.
     is_unsafe: AtomicBool,
 }
 
@@ -94,7 +95,7 @@ impl Serial {
         serial
     }
 
-    /// A transaction that an earlier writer has prepared, with the tables that it had read.
+    /// Restores a transaction that an earlier writer prepared, with locks on the tables that it had read.
     pub(crate) fn recover(inner: &Inner, backend: &Backend, xids: &[Xid], tables: &[TableId]) -> Arc<Self> {
         let mut graph = inner.conflicts.lock();
         let serial = Self::join(&mut graph, backend, Lsn::ZERO, SerialOptions::default());
@@ -105,18 +106,20 @@ impl Serial {
         serial
     }
 
-    /// It leaves its session at PREPARE. Returns what [`Serial::recover`] needs.
+    /// Detaches the transaction from its session at PREPARE. Returns the tables that [`SerializableTxn::recover`]
+    /// needs.
     pub(crate) fn detach(&self) -> Vec<TableId> {
         self.pid.store(0, Ordering::Relaxed);
         self.reads.lock().tables().collect()
     }
 
-    /// The last chance to fail.
+    /// Runs the final check for a serialization failure, before commit or PREPARE.
     pub(crate) fn decide(&self, inner: &Inner) -> PgResult<()> {
         inner.conflicts.lock().decide(self, inner.space.pool().vdl())
     }
 
-    /// Called once the table of transactions knows the end. A commit without a record is at zero.
+    /// Ends the transaction in the conflict graph, after the transaction table has recorded its end. A commit without a
+    /// record has LSN zero.
     pub(crate) fn end(self: &Arc<Self>, inner: &Inner, commit: Option<Lsn>) {
         let mut graph = inner.conflicts.lock();
         match commit {
@@ -135,11 +138,11 @@ impl Serial {
     }
 
     fn tracks(&self, table: TableId) -> bool {
-        // System catalogs are read as of now at every isolation level, and take no part.
+        // System catalogs are read with the latest snapshot at every isolation level, so they are not tracked.
         !is_built_in(table.relation) && !self.is_released.load(Ordering::SeqCst)
     }
 
-    /// Whether it is known if its snapshot is safe.
+    /// Whether it is known yet if the transaction's snapshot is safe.
     fn is_judged(&self) -> bool {
         self.is_released.load(Ordering::SeqCst) || self.is_unsafe.load(Ordering::SeqCst)
     }
@@ -160,7 +163,7 @@ impl Serial {
     }
 }
 
-/// A serializable transaction reading one table. It never waits, and may be used under a page's latch.
+/// Tracks a serializable transaction's reads of one table. It never waits, and may be used under a page's latch.
 #[derive(Clone, Copy)]
 pub struct SerialReader<'a> {
     snapshot: &'a Snapshot,
@@ -169,15 +172,15 @@ pub struct SerialReader<'a> {
 }
 
 impl SerialReader<'_> {
-    /// Takes a predicate lock: before reading, or under the same latch (rule 1).
+    /// Takes a predicate lock. Call this before reading, or under the same latch (rule 1).
     pub fn lock(self, read: Read<'_>) {
         self.serial.lock(self.table, read);
     }
 
-    /// Notes a conflict with whoever has changed a row version unseen by the snapshot.
+    /// Records a read-write conflict if the row version has a change that the snapshot does not see.
     ///
     /// # Errors
-    /// `40001`.
+    /// `40001` on a serialization failure.
     pub fn met(self, stamps: &Stamps, is_visible: bool) -> PgResult<()> {
         let Self { snapshot, serial, .. } = self;
         serial.check_not_doomed("conflict out checking")?;
@@ -202,24 +205,24 @@ impl SerialReader<'_> {
 }
 
 impl Snapshot {
-    /// Where reads of a table have to be reported, if anywhere.
+    /// Returns the tracker for reads of `table`, or `None` if they need not be tracked.
     #[inline]
     pub fn serial_reader(&self, table: TableId) -> Option<SerialReader<'_>> {
         let serial = self.serial.as_deref().filter(|serial| serial.tracks(table))?;
         Some(SerialReader { snapshot: self, serial, table })
     }
 
-    /// The same snapshot for reads that decide nothing, such as ANALYZE's.
+    /// Returns the same snapshot without conflict tracking, for reads that affect no result, such as ANALYZE's.
     pub fn untracked(&self) -> Self {
         self.clone().tracked_by(None)
     }
 }
 
 impl Txn {
-    /// Notes conflicts with those who have read what was just written (rule 1).
+    /// Records conflicts with the transactions that have read the data just written (rule 1).
     ///
     /// # Errors
-    /// `40001`.
+    /// `40001` on a serialization failure.
     #[inline]
     pub fn note_write(&self, table: TableId, write: Write<'_>) -> PgResult<()> {
         let Some(serial) = self.serial().filter(|serial| serial.tracks(table)) else { return Ok(()) };
@@ -228,7 +231,7 @@ impl Txn {
         self.manager().inner.conflicts.lock().written(&serial, table, write)
     }
 
-    /// Names the heap and the indexes that a statement will write, before it does (rule 2).
+    /// Declares the storage of the heap and indexes that a statement will write. Call this before writing (rule 2).
     #[inline]
     pub fn note_target(&self, table: TableId, storage: impl Iterator<Item = RelNode>) {
         if let Some(serial) = self.serial() {
@@ -237,7 +240,7 @@ impl Txn {
         }
     }
 
-    /// Whether it is serializable and has read as READ ONLY, so that it must stay so.
+    /// Whether the transaction is serializable and has already read as READ ONLY, so that it must stay read-only.
     pub fn is_bound_to_read_only(&self) -> bool {
         self.serial().is_some_and(|serial| serial.options.read_only)
     }
@@ -254,7 +257,8 @@ impl Txn {
         }
         loop {
             inner.space.pool().wait_durable(backend.dependency().max(backend.last_temporary_commit()))?;
-            // Under the mutex, so that no commit that the snapshot misses is forgotten meanwhile.
+            // Take the snapshot under the graph's mutex, so that no commit that it misses is removed from the graph
+            // meanwhile.
             let mut graph = inner.conflicts.lock();
             let snapshot = self.manager().snapshot_now(backend, self.command());
             let serial = Serial::join(&mut graph, backend, snapshot.lsn(), options);
@@ -271,7 +275,7 @@ impl Txn {
         }
     }
 
-    /// Joins at the snapshot of `source`, which is open.
+    /// Joins the conflict graph with the snapshot of `source`, which must still be open.
     pub(crate) fn join_beside(&self, source: &Serial, options: SerialOptions) -> Arc<Serial> {
         Serial::join(&mut self.manager().inner.conflicts.lock(), self.backend(), source.snapshot, options)
     }

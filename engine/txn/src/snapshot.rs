@@ -1,8 +1,8 @@
-//! Snapshots: which transactions a statement sees.
+//! Snapshots, which determine the transactions that a statement sees.
 //!
-//! A snapshot is one position in the log: it sees the transactions whose commit record is at or below it
-//! (engine.md, "Visibility order is commit-LSN order"). Two numbers make looking cheap: below `xmin` all
-//! transactions were settled when it was taken, and from `xmax` on none had been given out.
+//! A snapshot is a single LSN: it sees the transactions whose commit record is at or below it (engine.md, "Visibility
+//! order is commit-LSN order"). Two transaction IDs make the check cheap. When the snapshot was taken, all transactions
+//! below `xmin` had aborted or committed durably, and no ID from `xmax` on had been assigned.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,12 +19,13 @@ use crate::table::{Directory, XidState};
 use crate::temporary_commits::Positions;
 use crate::xid::{CommandId, Xid};
 
-/// A snapshot. Cheap to clone; what it needs is kept until the last clone goes.
+/// An MVCC snapshot. It is cheap to clone, and the row versions that it needs are retained until the last clone is
+/// dropped.
 #[derive(Clone)]
 pub struct Snapshot {
     pub(crate) shared: Arc<Shared>,
     command: CommandId,
-    /// The serializable transaction that reads through it.
+    /// The serializable transaction whose reads through this snapshot are tracked.
     pub(crate) serial: Option<Arc<Serial>>,
 }
 
@@ -32,38 +33,38 @@ pub(crate) struct Shared {
     pub(crate) txns: Arc<Handle>,
     pub(crate) backend: Arc<Backend>,
     pub(crate) lsn: Lsn,
-    /// VDL when it was taken. Only a dependent snapshot has `lsn` above.
+    /// The VDL when the snapshot was taken. `lsn` is higher only in a snapshot that includes non-durable dependencies.
     pub(crate) durable: Lsn,
     pub(crate) xmin: Xid,
     pub(crate) xmax: Xid,
     pub(crate) directory: Arc<Directory>,
-    /// Commits that it sees wherever they are in the log.
+    /// The session's commits of temporary tables, which are visible regardless of their LSNs.
     pub(crate) temporary: Positions,
 }
 
-/// What a snapshot thinks of a transaction.
+/// The visibility of a transaction to a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum View {
     /// Committed at or before the snapshot.
     Committed,
-    /// Running, failed, or committed after it.
+    /// Running, aborted, or committed after the snapshot.
     Invisible,
-    /// The transaction that took the snapshot, or one of its living subtransactions.
+    /// The transaction that took the snapshot, or one of its subtransactions that has not aborted.
     Own,
 }
 
-/// The two transactions that a row version carries, and the command that says when they did it.
+/// The header fields of a row version that determine its visibility: two transaction IDs and a command ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamps {
-    /// Who made it; [`Xid::INVALID`] when the making was taken back.
+    /// The inserting transaction, or [`Xid::INVALID`] after an aborted speculative insertion.
     pub xmin: Xid,
-    /// Who deleted or replaced it, if anyone has.
+    /// The deleting or updating transaction, if any.
     pub xmax: Xid,
-    /// By which of their commands.
+    /// The command of the insertion, of the deletion or update, or of both.
     pub command: RowCommand,
 }
 
-/// The last answer, kept by a scan: neighbouring rows mostly come from the same transaction.
+/// Caches a scan's last visibility result, since adjacent rows usually come from the same transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct ViewCache {
     xid: Xid,
@@ -86,33 +87,33 @@ impl Snapshot {
         Self { serial, ..self }
     }
 
-    /// Everything committed up to here is seen.
+    /// Returns the LSN up to which commits are visible.
     pub fn lsn(&self) -> Lsn {
         self.shared.lsn
     }
 
-    /// All transactions below were settled when it was taken.
+    /// Returns the ID below which all transactions had aborted or committed durably when the snapshot was taken.
     pub fn xmin(&self) -> Xid {
         self.shared.txns.first_in_doubt().unwrap_or(self.shared.xmin)
     }
 
-    /// No transaction from here on had been given out.
+    /// Returns the first transaction ID that had not been assigned when the snapshot was taken.
     pub fn xmax(&self) -> Xid {
         self.shared.xmax
     }
 
-    /// Its own transaction's commands below this one are seen.
+    /// Returns the snapshot's command. Changes by earlier commands of its own transaction are visible.
     #[inline]
     pub fn command(&self) -> CommandId {
         self.command
     }
 
-    /// The same snapshot for a later (or earlier) command of its transaction.
+    /// Returns a copy of the snapshot for another command of its transaction.
     pub fn at_command(&self, command: CommandId) -> Self {
         Self { command, ..self.clone() }
     }
 
-    /// The same snapshot for another connection, whose commits of temporary tables are at `temporary`.
+    /// Copies the snapshot for another connection, whose commits of temporary tables are `temporary`.
     pub(crate) fn copy_for(&self, backend: &Arc<Backend>, command: CommandId, temporary: Positions) -> Self {
         let Shared { lsn, durable, xmin, xmax, .. } = *self.shared;
         backend.snapshots_to_extend().push((lsn, xmin));
@@ -121,14 +122,14 @@ impl Snapshot {
         Self::new(Shared { txns, backend, lsn, durable, xmin, xmax, directory, temporary }, command)
     }
 
-    /// Whether it may see more of temporary tables than [`Snapshot::lsn`] says.
+    /// Whether the snapshot may see commits of temporary tables above [`Snapshot::lsn`].
     pub fn has_temporary_commits(&self) -> bool {
         !self.shared.temporary.is_empty()
     }
 
-    /// The transactions in `[xmin, xmax)` that it does not see and that have not failed, for
-    /// `pg_current_snapshot()`. A subtransaction has the backend or the commit of a lower number, and is left out. A reader
-    /// cannot tell those that still run.
+    /// Returns the transactions in `[xmin, xmax)` that are invisible and have not aborted, for `pg_current_snapshot()`.
+    /// A subtransaction shares its backend or its commit with a lower ID, and is omitted. A read replica cannot
+    /// recognize subtransactions that are still running.
     pub fn in_progress(&self) -> Vec<Xid> {
         let range = self.shared.xmin.get()..self.shared.xmax.get();
         let (mut backends, mut commits) = (BTreeSet::new(), BTreeSet::new());
@@ -144,10 +145,10 @@ impl Snapshot {
         unseen.collect()
     }
 
-    /// What it thinks of `xid`. Takes no lock but for old transactions that have left memory.
+    /// Returns the visibility of `xid`. Takes no lock, except for old transactions that are no longer in memory.
     ///
     /// # Errors
-    /// When a status page has to be loaded first; see [`crate::TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
     pub fn view(&self, xid: Xid) -> Result<View, StatusMissing> {
         if self.is_recent_durable_commit(xid) { Ok(View::Committed) } else { self.view_by_state(xid) }
@@ -179,7 +180,8 @@ impl Snapshot {
         if xid.is_normal() { Ok(self.view_of_later(xid)) } else { Ok(view_of_special(xid)) }
     }
 
-    /// For whoever reads rows as of this snapshot without asking it about each: any answer may tell of all that it sees.
+    /// Marks every commit that the snapshot includes as revealed. For callers that read rows as of this snapshot
+    /// without checking each one, since any response may then reveal any of those commits.
     #[inline]
     pub fn reveal_all(&self) {
         if self.shared.lsn > self.shared.durable {
@@ -187,7 +189,8 @@ impl Snapshot {
         }
     }
 
-    /// The transaction's own rows may be computed from those of its dependencies.
+    /// Returns [`XidVisibility::Own`] and reveals all dependencies, since the transaction's own rows may have been
+    /// computed from theirs.
     #[inline]
     fn view_of_own(&self) -> View {
         self.reveal_all();
@@ -195,12 +198,13 @@ impl Snapshot {
     }
 
     fn view_from_status(&self, xid: Xid) -> Result<View, StatusMissing> {
-        // It left the table before the snapshot was taken, so it was settled by then.
+        // The transaction left the table before the snapshot was taken, so its outcome was final by then.
         let committed = self.shared.txns.status.has_committed(&self.shared.txns.space, xid)?;
         Ok(if committed { View::Committed } else { View::Invisible })
     }
 
-    /// A transaction given out after the snapshot was taken can only be its own.
+    /// Returns the visibility of an ID assigned after the snapshot was taken, which is visible only if it belongs to
+    /// the snapshot's own transaction.
     fn view_of_later(&self, xid: Xid) -> View {
         let own_first = self.shared.backend.top_xid.load(Ordering::Acquire);
         if own_first == 0 || xid.get() < own_first {
@@ -212,14 +216,14 @@ impl Snapshot {
         }
     }
 
-    /// Whether it sees a row version.
+    /// Whether a row version is visible to this snapshot.
     ///
     /// # Errors
-    /// When a status page has to be loaded first; see [`crate::TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
     pub fn sees(&self, stamps: &Stamps, cache: &mut ViewCache) -> Result<bool, StatusMissing> {
         if stamps.xmax.is_valid() {
-            // Its maker has then committed no later, and so has nothing to reveal.
+            // The inserting transaction then committed no later, so it reveals nothing new.
             if self.is_recent_durable_commit(stamps.xmax) {
                 return Ok(false);
             }
@@ -258,7 +262,7 @@ impl Snapshot {
     }
 }
 
-/// Numbers that were never given out: none, and the two that are always committed.
+/// Returns the visibility of the special IDs: the invalid ID, and the two that always count as committed.
 fn view_of_special(xid: Xid) -> View {
     if xid.is_valid() { View::Committed } else { View::Invisible }
 }
@@ -280,39 +284,41 @@ impl std::fmt::Debug for Snapshot {
     }
 }
 
-/// What everybody alive or to come sees alike: row versions deleted before it may be removed.
+/// The point up to which all current and future snapshots see the same commits. Row versions deleted before it may be
+/// removed.
 #[derive(Clone)]
 pub struct Horizon {
     pub(crate) txns: Arc<Handle>,
     pub(crate) lsn: Lsn,
     pub(crate) xmin: Xid,
-    /// Every transaction below has ended, though not for every snapshot.
+    /// Every transaction with a lower ID has ended, although some snapshots may not see that yet.
     pub(crate) settled: Xid,
-    /// The oldest snapshot of any reader.
+    /// The LSN of the oldest snapshot on any read replica.
     pub(crate) of_readers: Lsn,
     pub(crate) directory: Arc<Directory>,
 }
 
 impl Horizon {
-    /// Every snapshot, now and later, is at or above this position.
+    /// Returns the LSN that every current and future snapshot is at or above.
     pub fn lsn(&self) -> Lsn {
         self.lsn
     }
 
-    /// Every transaction below is settled for every snapshot.
+    /// Returns the ID below which every transaction has ended as seen by every snapshot.
     pub fn xmin(&self) -> Xid {
         self.xmin
     }
 
-    /// Whether nobody can be on the way to an index page that left its tree at `lsn`, when `next_xid` was next.
+    /// Whether no search can still reach an index page that was unlinked at `lsn`, when `next_xid` was the next
+    /// transaction ID.
     pub fn may_recycle(&self, next_xid: Xid, lsn: Lsn) -> bool {
         next_xid < self.xmin && lsn <= self.of_readers
     }
 
-    /// Whether every snapshot, now and later, sees `xid` as committed.
+    /// Whether every current and future snapshot sees `xid` as committed.
     ///
     /// # Errors
-    /// When a status page has to be loaded first; see [`crate::TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
     pub fn all_see(&self, xid: Xid) -> Result<bool, StatusMissing> {
         if !xid.is_normal() {
@@ -326,10 +332,10 @@ impl Horizon {
         }
     }
 
-    /// Whether `xid` has committed, wherever.
+    /// Whether `xid` has committed, at any LSN.
     ///
     /// # Errors
-    /// When a status page has to be loaded first; see [`crate::TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
     pub fn has_committed(&self, xid: Xid) -> Result<bool, StatusMissing> {
         match self.directory.state(xid) {
@@ -341,10 +347,10 @@ impl Horizon {
         }
     }
 
-    /// Whether `xid` has failed, so that no snapshot will ever see it.
+    /// Whether `xid` has aborted, so that no snapshot will ever see it.
     ///
     /// # Errors
-    /// When a status page has to be loaded first; see [`crate::TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
     pub fn none_sees(&self, xid: Xid) -> Result<bool, StatusMissing> {
         if !xid.is_normal() {

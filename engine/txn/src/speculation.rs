@@ -1,5 +1,6 @@
-//! Rows that are inserted and perhaps taken back (INSERT ... ON CONFLICT). Whoever meets one waits until that is decided,
-//! not for the whole transaction (PostgreSQL's `SpeculativeInsertionWait` in lmgr.c).
+//! Speculative insertions (INSERT ... ON CONFLICT), which may be aborted individually. A transaction that encounters
+//! such a row waits only for that decision, not for the whole transaction (PostgreSQL's `SpeculativeInsertionWait` in
+//! lmgr.c).
 
 use redoubt_error::PgResult;
 
@@ -7,11 +8,11 @@ use crate::locks::{LockMode, LockOutcome, LockTag, LockWait};
 use crate::transaction::Txn;
 use crate::xid::Xid;
 
-/// An insertion that is not decided; it is when this is dropped.
+/// A guard for an in-progress speculative insertion. Drop it once the insertion is confirmed or aborted.
 pub struct Speculation<'a> {
     txn: &'a Txn,
     tag: LockTag,
-    /// One inside another has the outer one's lock.
+    /// Whether this guard acquired the lock. A nested insertion shares the outer one's lock.
     is_acquired: bool,
 }
 
@@ -24,21 +25,22 @@ impl Drop for Speculation<'_> {
 }
 
 impl Txn {
-    /// Tells others that this transaction inserts a row that it may take back; to be released when that is decided.
+    /// Starts a speculative insertion, which other transactions can wait for. Drop the guard once the insertion is
+    /// confirmed or aborted.
     ///
     /// # Errors
-    /// As [`Txn::lock`].
+    /// Same as [`Txn::lock`].
     pub fn speculate(&self) -> PgResult<Speculation<'_>> {
         let tag = LockTag::Speculation(self.xid_for_temporary_work()?);
         let outcome = self.lock(tag, LockMode::Exclusive, LockWait::Block)?;
         Ok(Speculation { txn: self, tag, is_acquired: outcome == LockOutcome::Acquired })
     }
 
-    /// Waits until it is decided whether a row stays that `xid` has inserted: until the row is taken back or, once it is
-    /// in for good, until the transaction has ended.
+    /// Waits for the outcome of a row that `xid` has inserted: for the end of its speculative insertion if one is in
+    /// progress, otherwise for the end of the transaction.
     ///
     /// # Errors
-    /// As [`Txn::wait_for`].
+    /// Same as [`Txn::wait_for`].
     pub fn wait_for_insertion(&self, xid: Xid) -> PgResult<()> {
         let tag = LockTag::Speculation(xid);
         let free = self.lock(tag, LockMode::Share, LockWait::NoWait)? != LockOutcome::NotAvailable;

@@ -1,9 +1,9 @@
-//! Which transactions have committed: two bits each, on pages of a relation of their own.
+//! Commit status: two bits per transaction, on the pages of a dedicated relation.
 //!
-//! Only commits are written. A number below the ceiling without a commit is of a transaction that failed or
-//! that a crash ended; that is all the recovery transactions need (storage.md, Recovery).
+//! Only commits are written. An ID below the reserved limit that has no commit belongs to a transaction that aborted or
+//! was ended by a crash, so transactions need no other recovery (storage.md, Recovery).
 //!
-//! Old pages are replaced by summaries (`status/summary.rs`) and cut (`status/history.rs`).
+//! Old pages are replaced by summaries (`status/summary.rs`) and truncated (`status/history.rs`).
 
 mod history;
 mod summary;
@@ -23,55 +23,56 @@ use crate::xid::Xid;
 use history::History;
 use summary::{Summary, SummaryCache};
 
-/// Bytes before the bits: when the last transaction on the page committed.
+/// The offset of the status bits. They are preceded by the time of the last commit on the page.
 const AT_BITS: usize = 8;
 const BITS_BYTES: usize = 8000;
-/// Behind the bits: which block the page is, since pages are used again. Formats 2 and 3 wrote none.
+/// The offset of the page's block number, which follows the bits and is needed because pages are reused. Formats 2 and
+/// 3 did not write it.
 const AT_BLOCK: usize = AT_BITS + BITS_BYTES;
-/// Transactions on one page.
+/// The number of transactions per status page.
 pub(crate) const PAGE_XIDS: u64 = BITS_BYTES as u64 * 4;
 
 const COMMITTED: u8 = 0b01;
 /// The length of [`StatusLog::known_commits`].
 const KNOWN_COMMITS: usize = 4096;
-/// The most bytes of bits in one patch.
+/// The maximum number of bytes of status bits in one patch.
 const PATCH_BYTES: usize = 64;
 
-/// The status of an old transaction is on a page that is not in memory; see [`crate::TxnManager::load_status`].
+/// The error for a transaction whose status page is not in memory; see [`crate::TxnManager::load_status`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StatusMissing {
-    /// The transaction.
+    /// The transaction whose status is needed.
     pub xid: Xid,
 }
 
-/// What the mini-transaction of a commit writes beside the status bits.
+/// The data that a commit's mini-transaction writes in addition to the status bits.
 pub(crate) struct CommitExtras<'a> {
-    /// Readers must take locks for it.
+    /// Whether read replicas must take locks for the commit.
     pub(crate) is_exclusive: bool,
-    /// Its item in the change log.
+    /// The commit's item in the change log.
     pub(crate) logged: Option<&'a NewItem<'a>>,
     pub(crate) timestamp: Option<&'a PendingTimestamp<'a>>,
 }
 
-/// The status pages.
+/// The commit status pages, like PostgreSQL's `pg_xact`.
 pub(crate) struct StatusLog {
     relation: Arc<Relation>,
     history: History,
     cache: SummaryCache,
-    /// Transactions that were found committed, direct-mapped by number. They do what PostgreSQL's hint bits do: the next
-    /// look at such a row takes no lock and writes nothing.
+    /// A direct-mapped cache of transactions that were found committed. It serves the purpose of PostgreSQL's hint
+    /// bits: the next check of such a row takes no lock and writes nothing.
     known_commits: Box<[AtomicU64; KNOWN_COMMITS]>,
 }
 
 impl StatusLog {
-    /// Opens the pages, making the relation on a new volume.
+    /// Opens the status pages, creating their relation on a new volume.
     pub(crate) fn open(space: &Space) -> PgResult<Self> {
         let key = RelKey::main(TRANSACTION_STATUS_NODE);
         let relation = match space.relation(key)? {
             Some(relation) => relation,
             None => space.create_relation(key, 0)?,
         };
-        // An empty cell holds a number that belongs in another one.
+        // An empty cell holds an ID that maps to a different cell, so it never matches.
         let known_commits = Box::new(std::array::from_fn(|at| AtomicU64::new(at as u64 + 1)));
         Ok(Self { relation, history: History::default(), cache: SummaryCache::default(), known_commits })
     }
@@ -85,7 +86,7 @@ impl StatusLog {
         Ok(())
     }
 
-    /// All transactions below have ended.
+    /// Returns the first transaction whose status page has not been truncated. All earlier transactions have ended.
     pub(crate) fn first_uncut(&self) -> Xid {
         Xid::new((u64::from(self.relation.first_block()) * PAGE_XIDS).max(1))
     }
@@ -107,7 +108,7 @@ impl StatusLog {
     fn look_up(&self, space: &Space, xid: Xid) -> Result<bool, StatusMissing> {
         let missing = StatusMissing { xid };
         if block_of(xid) >= self.relation.nblocks() {
-            // Below the ceiling, but none of its neighbours was ever used.
+            // The ID is below the reserved limit, but no ID on its page was ever used.
             return Ok(false);
         }
         let (block, index) = (block_of(xid), (xid.get() % PAGE_XIDS) as u16);
@@ -130,7 +131,7 @@ impl StatusLog {
         Ok(has_committed)
     }
 
-    /// Brings the page that knows of `xid` into memory. May block.
+    /// Loads the page that holds the status of `xid`. May block.
     pub(crate) fn load(&self, space: &Space, xid: Xid) -> PgResult<()> {
         let block = block_of(xid);
         if block >= self.relation.first_block() {
@@ -145,9 +146,9 @@ impl StatusLog {
         self.history.load(space, block)
     }
 
-    /// Records that `xids` (sorted, the first being the transaction itself) have committed at `time_us`
-    /// (microseconds since 2000-01-01), in one mini-transaction; `on_cpl` learns its position before it can be
-    /// durable. Fails only before anything is written.
+    /// Records in one mini-transaction that `xids` (sorted, starting with the top-level transaction) committed at
+    /// `time_us` (microseconds since 2000-01-01). Calls `on_cpl` with the commit's LSN before it can become durable.
+    /// Fails only before anything is written.
     pub(crate) fn commit(
         &self,
         space: &Space,
@@ -180,7 +181,7 @@ impl StatusLog {
     }
 }
 
-/// The bits of `block`; nothing when the page has been cut since.
+/// Returns the status bits of `block`, or `None` if the page has since been truncated and reused.
 fn bits_of(page: &Page, block: BlockNo) -> Option<&[u8]> {
     let (bits, number) = page.special().get(AT_BITS..)?.split_at_checked(BITS_BYTES)?;
     (number.is_empty() || number == block.to_le_bytes()).then_some(bits)
@@ -195,7 +196,7 @@ fn damaged(block: BlockNo) -> PgError {
     PgError::damaged_data(format!("could not access status of transaction {first}"))
 }
 
-/// Whether one mini-transaction can record transactions that lie so far apart.
+/// Whether one mini-transaction can record the commit of IDs ranging from `first` to `last`.
 pub(crate) fn fits_one_commit(first: Xid, last: Xid, has_timestamp: bool) -> bool {
     let pages = block_of(last) - block_of(first) + 1;
     pages as usize + 2 + usize::from(has_timestamp) * PendingTimestamp::PAGES <= MAX_MTR_PAGES
@@ -205,7 +206,8 @@ fn mark_committed(mtr: &mut Mtr<'_>, pin: &PinnedPage, group: &[Xid], time_us: i
     let page = mtr.latch(pin);
     let target = PatchTarget::Special;
     mtr.change(page, &Op::PatchBytes { target, offset: 0, bytes: &time_us.to_le_bytes() });
-    // Numbers of one transaction are mostly neighbours: runs of bytes are cheaper than single ones.
+    // The IDs of one transaction are usually adjacent, and patching runs of bytes is cheaper than patching single
+    // bytes.
     let patch_of = |xid: &Xid| place_of(*xid).0 / PATCH_BYTES;
     for run in group.chunk_by(|a, b| b.get() - a.get() <= 16 && patch_of(a) == patch_of(b)) {
         let (first, _) = place_of(run[0]);
@@ -227,7 +229,7 @@ fn block_of(xid: Xid) -> BlockNo {
     BlockNo::try_from(xid.get() / PAGE_XIDS).expect("transaction numbers stay below 2^46")
 }
 
-/// The byte within the special area, and how far to shift it.
+/// Returns the offset in the special area of the byte that holds the bits for `xid`, and their shift.
 fn place_of(xid: Xid) -> (usize, u32) {
     let index = xid.get() % PAGE_XIDS;
     (AT_BITS + (index / 4) as usize, (index % 4) as u32 * 2)

@@ -1,7 +1,7 @@
-//! What became of recent transactions, in memory: one word each, readable without a lock.
+//! The in-memory table of recent transactions' states: one word each, readable without a lock.
 //!
-//! The words live in chunks, and the chunks in a directory that is replaced as a whole when it grows. A
-//! snapshot keeps the directory of its time, so that looking at a transaction costs two loads.
+//! The words are stored in chunks, and the chunks in a directory that is replaced as a whole when it grows. A snapshot
+//! keeps the directory from the time it was taken, so looking up a transaction costs two loads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -13,11 +13,11 @@ use crate::backend::BackendId;
 use crate::xid::Xid;
 
 pub(crate) const CHUNK_XIDS: u64 = 8192;
-/// Chunks kept after all their transactions are settled: a million transactions, 8 MiB. What falls out is
-/// read from the status pages.
+/// The number of chunks retained even if all their transactions have ended: a million transactions, 8 MiB. Older
+/// transactions are looked up in the status pages.
 const RETAINED_CHUNKS: usize = 128;
 
-/// Copies of the directory, so that threads share neither a lock nor a reference count.
+/// The number of copies of the directory, so that threads share neither a lock nor a reference count.
 const STRIPES: usize = 32;
 
 thread_local! {
@@ -27,26 +27,26 @@ thread_local! {
     };
 }
 
-/// Set in the word of a running transaction; the rest is its backend's number.
+/// The flag in the state word of a running transaction. The other bits hold its backend ID.
 const RUNNING: u64 = 1 << 63;
-/// The word of a failed transaction.
+/// The state word of an aborted transaction.
 const ABORTED: u64 = u64::MAX;
 
-/// What became of a transaction.
+/// The state of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum XidState {
-    /// Not finished; whose it is.
+    /// Still running, in this backend.
     Running(BackendId),
-    /// Committed; where its commit record is, or [`Lsn::ZERO`] when that was long ago.
+    /// Committed at this LSN, which is [`Lsn::ZERO`] if the commit is too old to be known.
     Committed(Lsn),
-    /// Failed, or lost in a crash.
+    /// Aborted, or lost in a crash.
     Aborted,
 }
 
-/// The state words of some consecutive transactions.
+/// The state words of a range of consecutive transactions.
 type Chunk = [AtomicU64; CHUNK_XIDS as usize];
 
-/// All chunks at one time.
+/// The list of all chunks at one point in time.
 #[derive(Clone)]
 #[repr(align(64))]
 pub(crate) struct Directory {
@@ -55,7 +55,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// The state of `xid`; nothing when it is not kept here, so that the status page has to say.
+    /// Returns the state of `xid`, or `None` if it is not in this directory and must be looked up on a status page.
     #[inline]
     pub(crate) fn state(&self, xid: Xid) -> Option<XidState> {
         match self.word(xid)?.load(Ordering::Acquire) {
@@ -66,15 +66,15 @@ impl Directory {
         }
     }
 
-    /// Whether `xid` is kept here and has committed at or below `lsn`.
+    /// Whether `xid` is in this directory and has committed at or below `lsn`.
     #[inline]
     pub(crate) fn has_committed_by(&self, xid: Xid, lsn: Lsn) -> bool {
-        // Positions are below the words of running and failed transactions, and 0 wraps to above them.
+        // LSNs are lower than the words of running and aborted transactions, and 0 wraps around to a higher value.
         self.word(xid)
             .is_some_and(|word| word.load(Ordering::Acquire).wrapping_sub(1) < lsn.get().min(RUNNING - 1))
     }
 
-    /// Whether no chunk from that of `xid` on has been dropped.
+    /// Whether the chunk for `xid` and all later chunks are still present.
     pub(crate) fn reaches_back_to(&self, xid: Xid) -> bool {
         xid.get() / CHUNK_XIDS >= self.first_chunk
     }
@@ -87,7 +87,7 @@ impl Directory {
     }
 }
 
-/// The current directory.
+/// The table of recent transactions, which holds the current directory.
 pub(crate) struct CommitTable {
     stripes: Box<[Stripe]>,
 }
@@ -96,7 +96,7 @@ pub(crate) struct CommitTable {
 struct Stripe(RwLock<Arc<Directory>>);
 
 impl CommitTable {
-    /// A table for transactions from `first` on; those before are on the status pages.
+    /// Creates a table for transactions from `first` on. Earlier ones are looked up in the status pages.
     pub(crate) fn new(first: Xid) -> Self {
         let directory = Directory { first_chunk: first.get() / CHUNK_XIDS, chunks: vec![new_chunk()] };
         Self { stripes: (0..STRIPES).map(|_| Stripe(RwLock::new(Arc::new(directory.clone())))).collect() }
@@ -107,20 +107,20 @@ impl CommitTable {
         &self.stripes[STRIPE.with(|stripe| *stripe)].0
     }
 
-    /// The directory of now.
+    /// Returns the current directory.
     #[inline]
     pub(crate) fn directory(&self) -> Arc<Directory> {
         self.current().read().clone()
     }
 
-    /// Looks without keeping the directory.
+    /// Returns the state of `xid` without cloning the directory.
     #[inline]
     pub(crate) fn state(&self, xid: Xid) -> Option<XidState> {
         self.current().read().state(xid)
     }
 
-    /// Makes room for `xid`, the next to be given out, and drops chunks whose transactions are all below
-    /// `settled`. Callers take turns.
+    /// Adds a chunk if one is needed for `xid`, the next ID to be assigned, and drops excess chunks whose transactions
+    /// are all below `settled`. Calls must not overlap.
     pub(crate) fn make_room(&self, xid: Xid, settled: Xid) {
         let now = self.directory();
         if now.word(xid).is_some() {
@@ -137,7 +137,7 @@ impl CommitTable {
         self.stripes.iter().for_each(|stripe| *stripe.0.write() = Arc::new(grown.clone()));
     }
 
-    /// Enters `xid` as running, unless somebody else has taken the number.
+    /// Marks `xid` as running in `backend`. Returns false if another thread has already taken the ID.
     pub(crate) fn claim(&self, xid: Xid, backend: BackendId) -> bool {
         let running = RUNNING | u64::from(backend.get());
         let take =
@@ -185,7 +185,7 @@ mod tests {
             table.make_room(Xid::new(xid), Xid::new(xid.min(30 * CHUNK_XIDS)));
             table.set_running(Xid::new(xid), me);
         }
-        // Nothing above the settled ones went, although that is more than is retained by itself.
+        // No chunk above the settled transactions was dropped, although that exceeds the number normally retained.
         for xid in [30 * CHUNK_XIDS, last - 1] {
             assert_eq!(table.state(Xid::new(xid)), Some(XidState::Running(me)));
         }

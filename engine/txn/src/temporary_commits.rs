@@ -1,5 +1,5 @@
-//! Commits that have changed nothing but temporary tables. Only their own session reads those, and it ends with a crash.
-//! So its snapshots see such commits at once, and no answer waits for them.
+//! Commits that changed only temporary tables. Only their own session reads those tables, and it does not survive a
+//! crash. So its snapshots see such commits immediately, and no response waits for them to be durable.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use redoubt_buffer::Lsn;
 
 use crate::backend::Backend;
 
-/// Positions of commits, ascending.
+/// A list of commit LSNs, in ascending order.
 #[derive(Clone, Default)]
 pub(crate) struct Positions(Option<Arc<VecDeque<Lsn>>>);
 
@@ -24,7 +24,7 @@ impl Positions {
     }
 }
 
-/// Those of one session that may not be durable yet.
+/// One session's temporary-table commits that may not be durable yet.
 #[derive(Default)]
 pub(crate) struct TemporaryCommits {
     last: AtomicU64,
@@ -40,7 +40,7 @@ impl TemporaryCommits {
         self.last.store(lsn.get(), Ordering::Relaxed);
     }
 
-    /// At least those above `vdl`.
+    /// Returns a list that includes at least all commits above `vdl`.
     #[inline]
     pub(crate) fn above(&self, vdl: Lsn) -> Positions {
         Positions((self.last.load(Ordering::Relaxed) > vdl.get()).then(|| self.positions.lock().clone()))
@@ -48,7 +48,8 @@ impl TemporaryCommits {
 }
 
 impl Backend {
-    /// Its last commit that changed only temporary tables. [`Backend::dependency`] leaves those out.
+    /// Returns the backend's last commit that changed only temporary tables. [`Backend::dependency_lsn`] excludes such
+    /// commits.
     pub fn last_temporary_commit(&self) -> Lsn {
         Lsn::new(self.temporary_commits.last.load(Ordering::Relaxed))
     }

@@ -1,4 +1,4 @@
-//! One transaction: its numbers, its commands, its subtransactions, its end.
+//! A transaction: its IDs, commands and subtransactions, and its commit or abort.
 
 mod numbers;
 
@@ -19,14 +19,15 @@ use crate::status::StatusMissing;
 use crate::table::XidState;
 use crate::xid::{CommandId, Xid};
 
-/// How much a transaction sees of others that commit while it runs.
+/// The isolation level, which determines what a transaction sees of concurrent commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
     /// Each statement sees what had committed when it started. READ UNCOMMITTED is the same.
     ReadCommitted,
-    /// All statements see what had committed when the first started.
+    /// All statements see what had committed when the first one started.
     RepeatableRead,
-    /// As that, and it fails where the serializable transactions together would fit no serial order.
+    /// Like `RepeatableRead`, but the transaction fails if the serializable transactions would not be equivalent to any
+    /// serial order.
     Serializable,
 }
 
@@ -35,29 +36,30 @@ pub enum Isolation {
 pub struct SubId(pub u32);
 
 impl SubId {
-    /// The transaction itself.
+    /// The top-level transaction.
     pub const TOP: Self = Self(1);
 }
 
-/// A running transaction. One thread drives it; it may be shared with those that look at it. Dropping it
-/// without an end aborts it.
+/// A running transaction. One thread runs it, and other threads may read its state. Dropping it before it has ended
+/// aborts it.
 pub struct Txn {
     txns: TxnManager,
     backend: Arc<Backend>,
-    /// An [`Isolation`].
+    /// The [`Isolation`] level, stored as an integer.
     isolation: AtomicU8,
-    /// The number of the innermost subtransaction, 0 until it may write with one.
+    /// The ID of the innermost subtransaction, or 0 until it has one that it may write with.
     current: AtomicU64,
-    /// Open levels, for those who need only that.
+    /// The number of open nesting levels, readable without locking `state`.
     depth: AtomicU32,
     command: AtomicU32,
-    /// The highest command so far: one that is gone back to is below it.
+    /// The highest command ID so far. A resumed command is below it.
     last_command: AtomicU32,
     command_used: AtomicBool,
-    /// Whether a statement has had a snapshot.
+    /// Whether any statement has taken a snapshot.
     has_read: AtomicBool,
     has_used_temporary: AtomicBool,
-    /// Its number may be in something that outlasts the session.
+    /// Whether the transaction's ID may be stored in data that outlasts the session, so that its commit must be
+    /// durable.
     needs_quorum: AtomicBool,
     relation_locks: AtomicU32,
     state: Mutex<State>,
@@ -66,14 +68,15 @@ pub struct Txn {
 struct State {
     /// The transaction and its open subtransactions, outermost first; empty when it has ended.
     levels: Vec<Level>,
-    /// The numbers of the transaction and of its subtransactions that have not failed, ascending.
+    /// The IDs of the transaction and of its subtransactions that have not aborted, in ascending order.
     xids: Vec<Xid>,
-    /// So many numbers at the end of `xids` were used only for row locks, and are free for the next subtransactions.
+    /// The number of IDs at the end of `xids` that were used only for row locks, and can be reused by the next
+    /// subtransactions.
     spare_xids: usize,
     next_sub: u32,
-    /// The one snapshot of a repeatable-read transaction.
+    /// The single snapshot of a REPEATABLE READ or SERIALIZABLE transaction.
     snapshot: Option<Snapshot>,
-    /// How many snapshots it has exported.
+    /// The number of snapshots that the transaction has exported.
     exports: u32,
     serial_options: SerialOptions,
 }
@@ -81,7 +84,7 @@ struct State {
 struct Level {
     sub: SubId,
     xid: Option<Xid>,
-    /// True if its number may be stored somewhere. False if it has only locked rows.
+    /// Whether this level's ID may be stored somewhere. False if it has only locked rows.
     may_write: bool,
 }
 
@@ -123,29 +126,29 @@ impl Txn {
         }
     }
 
-    /// The manager that it belongs to.
+    /// Returns the transaction manager.
     #[inline]
     pub fn manager(&self) -> &TxnManager {
         &self.txns
     }
 
-    /// The connection that runs it.
+    /// Returns the backend that runs the transaction.
     #[inline]
     pub fn backend(&self) -> &Arc<Backend> {
         &self.backend
     }
 
-    /// Its isolation level.
+    /// Returns the isolation level.
     #[inline]
     pub fn isolation(&self) -> Isolation {
         let levels = [Isolation::ReadCommitted, Isolation::RepeatableRead, Isolation::Serializable];
         levels[usize::from(self.isolation.load(Ordering::Relaxed))]
     }
 
-    /// Changes its isolation level. The next statement takes a new snapshot.
+    /// Changes the isolation level. The next statement takes a new snapshot.
     ///
     /// # Panics
-    /// When it has read as a serializable transaction.
+    /// If the transaction has already read at the SERIALIZABLE level.
     pub fn set_isolation(&self, isolation: Isolation) {
         assert!(self.serial().is_none(), "a serializable transaction stays so");
         self.isolation.store(isolation as u8, Ordering::Relaxed);
@@ -153,22 +156,23 @@ impl Txn {
         drop(snapshot);
     }
 
-    /// Whether a statement has had a snapshot.
+    /// Whether any statement has taken a snapshot.
     pub fn has_read(&self) -> bool {
         self.has_read.load(Ordering::Relaxed)
     }
 
-    /// It has made, locked or dropped a temporary object, and so must end with its session.
+    /// Records that the transaction has created, locked or dropped a temporary object, so that it cannot outlive its
+    /// session.
     pub fn note_temporary_use(&self) {
         self.has_used_temporary.store(true, Ordering::Relaxed);
     }
 
-    /// See [`Txn::note_temporary_use`].
+    /// Whether [`Txn::mark_used_temporary`] has been called.
     pub fn has_used_temporary(&self) -> bool {
         self.has_used_temporary.load(Ordering::Relaxed)
     }
 
-    /// Says what counts if it is serializable when it takes its snapshot.
+    /// Sets the options that apply if the transaction is serializable when it takes its snapshot.
     pub fn set_serial_options(&self, options: SerialOptions) {
         self.state.lock().serial_options = options;
     }
@@ -182,18 +186,19 @@ impl Txn {
         if self.isolation() == Isolation::Serializable { self.state.lock().serial() } else { None }
     }
 
-    /// The number of the innermost subtransaction, given out now if need be. Enclosing ones get theirs first, so
-    /// that a child's number is above its parent's.
+    /// Returns the ID of the innermost subtransaction, assigning one if necessary. Enclosing levels are assigned theirs
+    /// first, so that a child's ID is higher than its parent's.
     ///
     /// # Errors
-    /// What the volume says, or `54000` when there are too many subtransactions.
+    /// An error from the volume, or `54000` if there are too many subtransactions.
     #[inline]
     pub fn xid(&self) -> PgResult<Xid> {
         self.needs_quorum.store(true, Ordering::Relaxed);
         self.xid_for_temporary_work()
     }
 
-    /// As [`Txn::xid`], for what ends with the session. That alone does not make the commit wait for the log.
+    /// Like [`Txn::xid`], for data that does not outlast the session. This alone does not make the commit wait for
+    /// durability.
     #[inline]
     pub fn xid_for_temporary_work(&self) -> PgResult<Xid> {
         match self.current.load(Ordering::Relaxed) {
@@ -202,11 +207,11 @@ impl Txn {
         }
     }
 
-    /// A number to lock rows with, in a temporary table or another one. It must not be stored: if the subtransaction commits
-    /// without having asked for [`Txn::xid`], the next one gets the same number.
+    /// Returns an ID for locking rows, in a temporary or a permanent table. The ID must not be stored: if the
+    /// subtransaction commits without calling [`Txn::xid`], the next one reuses it.
     ///
     /// # Errors
-    /// As [`Txn::xid`].
+    /// Same as [`Txn::xid`].
     #[inline]
     pub fn xid_for_row_locks(&self, is_temporary: bool) -> PgResult<Xid> {
         if !is_temporary {
@@ -215,38 +220,39 @@ impl Txn {
         self.xid_if_assigned().map_or_else(|| self.assign(false), Ok)
     }
 
-    /// The number of the innermost subtransaction, if it has one that it may write with.
+    /// Returns the ID of the innermost subtransaction, if it has one that it may write with.
     pub fn xid_if_assigned(&self) -> Option<Xid> {
         let xid = Xid::new(self.current.load(Ordering::Relaxed));
         xid.is_valid().then_some(xid)
     }
 
-    /// The number of the whole transaction, if it has one.
+    /// Returns the ID of the top-level transaction, if it has one.
     pub fn top_xid(&self) -> Option<Xid> {
         self.backend.top_xid()
     }
 
-    /// Whether `xid` is this transaction or one of its living subtransactions.
+    /// Whether `xid` is this transaction or one of its subtransactions that has not aborted.
     pub fn is_own(&self, xid: Xid) -> bool {
         let running = XidState::Running(self.backend.id());
         self.backend.top_xid().is_some_and(|top| xid >= top)
             && self.txns.inner.table.state(xid) == Some(running)
     }
 
-    /// The command that is running.
+    /// Returns the current command ID.
     #[inline]
     pub fn command(&self) -> CommandId {
         CommandId::new(self.command.load(Ordering::Relaxed))
     }
 
-    /// The command that is running, to be written into a row: the next [`Txn::advance_command`] will count.
+    /// Returns the current command ID for storing in a row, and marks it as used, so that the next
+    /// [`Txn::advance_command`] takes effect.
     #[inline]
     pub fn command_for_write(&self) -> CommandId {
         self.command_used.store(true, Ordering::Relaxed);
         self.command()
     }
 
-    /// What a row version that `xmin` has made carries when the running command ends it.
+    /// Returns the command ID to store when the current command deletes or updates a row version that `xmin` inserted.
     pub fn command_for_end(&self, xmin: Xid, carried: RowCommand) -> RowCommand {
         let ended = self.command_for_write();
         if self.is_own(xmin) {
@@ -256,17 +262,17 @@ impl Txn {
         }
     }
 
-    /// The command that made a row version of this transaction.
+    /// Returns the command that inserted a row version of this transaction.
     pub fn made_by(&self, carried: RowCommand) -> CommandId {
         self.backend.combos.made(carried)
     }
 
-    /// The command of this transaction that ended a row version.
+    /// Returns the command of this transaction that deleted or updated a row version.
     pub fn ended_by(&self, carried: RowCommand) -> CommandId {
         self.backend.combos.ended(carried)
     }
 
-    /// Ends the command: snapshots taken from now on see what it did. Costs nothing if it wrote nothing.
+    /// Ends the current command, so that later snapshots see its changes. Does nothing if it wrote nothing.
     ///
     /// # Errors
     /// `54000` after 2^32 - 2 commands.
@@ -285,19 +291,19 @@ impl Txn {
         Ok(())
     }
 
-    /// Goes back to a command that has called functions with commands of their own: what it writes from now on is
-    /// its own again, and whatever comes after it sees all that was done meanwhile.
+    /// Returns to a command after it has called functions that ran commands of their own. Further writes belong to
+    /// `command` again, and the next command sees everything done in between.
     pub fn resume_command(&self, command: CommandId) {
         if self.command.swap(command.get(), Ordering::Relaxed) != command.get() {
             self.command_used.store(true, Ordering::Relaxed);
         }
     }
 
-    /// The snapshot for a statement that starts now: a new one, or the transaction's own under repeatable read.
-    /// It includes what the connection has built on.
+    /// Returns the snapshot for a new statement: a fresh one under READ COMMITTED, otherwise the transaction's
+    /// snapshot. It includes the commits that the connection depends on.
     ///
     /// # Errors
-    /// When this instance is fenced.
+    /// Fails if this instance is fenced.
     pub fn statement_snapshot(&self) -> PgResult<Snapshot> {
         let command = self.command();
         if self.isolation() == Isolation::ReadCommitted {
@@ -315,19 +321,19 @@ impl Txn {
         Ok(snapshot)
     }
 
-    /// Whether the one snapshot of repeatable read has been taken.
+    /// Whether the transaction-level snapshot has been taken.
     pub(crate) fn has_snapshot(&self) -> bool {
         self.state.lock().snapshot.is_some()
     }
 
-    /// The number of a snapshot that it exports, from 1.
+    /// Counts an exported snapshot, and returns its one-based number.
     pub(crate) fn count_export(&self) -> u32 {
         let mut state = self.state.lock();
         state.exports += 1;
         state.exports
     }
 
-    /// Makes the transaction see through `snapshot` (`SET TRANSACTION SNAPSHOT`, parallel workers).
+    /// Makes `snapshot` the transaction's snapshot (`SET TRANSACTION SNAPSHOT`, parallel workers).
     pub fn adopt_snapshot(&self, snapshot: Snapshot) {
         let mut state = self.state.lock();
         if let Some(serial) = &snapshot.serial {
@@ -337,11 +343,11 @@ impl Txn {
         self.has_read.store(true, Ordering::Relaxed);
     }
 
-    /// A new snapshot, whatever the isolation level: for catalog look-ups and
-    /// constraint checks, which must see the latest.
+    /// Takes a new snapshot regardless of the isolation level, for catalog lookups and constraint checks, which must
+    /// see the latest commits.
     ///
     /// # Errors
-    /// When this instance is fenced.
+    /// Fails if this instance is fenced.
     pub fn latest_snapshot(&self) -> PgResult<Snapshot> {
         if self.isolation() == Isolation::ReadCommitted {
             return self.txns.take_dependent_snapshot(&self.backend, self.command());
@@ -356,10 +362,12 @@ impl Txn {
             && snapshot.lsn() == self.txns.inner.space.pool().vdl().max(self.backend.dependency())
     }
 
-    /// Notes that its commit changes the catalogs: readers invalidate their caches, and dependent snapshots wait for it.
+    /// Records that the commit changes the catalogs, so that read replicas invalidate their caches and dependent
+    /// snapshots wait for it.
     ///
     /// # Errors
-    /// As [`Txn::xid`]: a change in place needs a commit record to travel with.
+    /// Same as [`Txn::xid`]. An ID is needed because even an in-place change reaches the replicas through a commit
+    /// record.
     pub fn note_catalog_change(&self) -> PgResult<()> {
         if self.txns.inner.journal.get().is_some() {
             self.xid()?;
@@ -373,13 +381,13 @@ impl Txn {
         self.state.lock().levels.last().map_or(SubId::TOP, |level| level.sub)
     }
 
-    /// How deep subtransactions are nested; 1 is the transaction itself.
+    /// Returns the nesting depth of subtransactions, which is 1 for the top-level transaction.
     #[inline]
     pub fn nesting(&self) -> u32 {
         self.depth.load(Ordering::Relaxed)
     }
 
-    /// Acquires a heavyweight lock to the end of the innermost subtransaction. Not to be called under a latch.
+    /// Acquires a heavyweight lock for the innermost subtransaction. Must not be called under a latch.
     ///
     /// # Errors
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
@@ -394,20 +402,20 @@ impl Txn {
         Ok(outcome)
     }
 
-    /// How many locks on relations it has been granted so far.
+    /// Returns the number of relation locks that the transaction has been granted so far.
     #[inline]
     pub fn relation_locks(&self) -> u32 {
         self.relation_locks.load(Ordering::Relaxed)
     }
 
-    /// A snapshot for the catalogs, with what the earlier holders of its locks on relations have changed there. It need
-    /// not wait, as [`Txn::lock`] has.
+    /// Returns a snapshot for reading the catalogs. It includes the catalog changes of earlier holders of this
+    /// transaction's relation locks. It need not wait for them, because [`Txn::lock`] already has.
     pub fn catalog_snapshot(&self) -> Snapshot {
         self.txns.snapshot_now(&self.backend, CommandId::MAX)
     }
 
-    /// Waits until `xid` has finished; at once when it has. Not to be called under a latch. What it then
-    /// finds committed, the caller passes to [`Txn::depend_on`] if it builds on it.
+    /// Waits until `xid` has ended, returning immediately if it already has. Must not be called under a latch. A caller
+    /// that then relies on its commit must call [`Txn::depend_on`].
     ///
     /// # Errors
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.
@@ -415,42 +423,43 @@ impl Txn {
         self.txns.wait_for(&self.backend, xid)
     }
 
-    /// Remembers that this connection builds on what `xid` has committed, if that is not durable yet.
+    /// Records that this connection depends on the commit of `xid`, if that is not durable yet.
     #[inline]
     pub fn depend_on(&self, xid: Xid) {
         self.txns.depend_on(&self.backend, xid);
     }
 
-    /// Whether `xid` has a commit that is not durable, and that this connection need not see.
+    /// Whether `xid` has a commit that is not durable yet and that this connection does not depend on.
     pub fn is_committing(&self, xid: Xid) -> bool {
         let inner = &self.txns.inner;
         matches!(inner.table.state(xid),
             Some(XidState::Committed(lsn)) if lsn > inner.space.pool().vdl().max(self.backend.dependency()))
     }
 
-    /// Waits until the commits that it has observed are durable: before data leaves by another way than to the client.
+    /// Waits until the commits that the transaction has observed are durable. Call this before sending data anywhere
+    /// other than to the client.
     ///
     /// # Errors
-    /// When this instance is fenced.
+    /// Fails if this instance is fenced.
     pub fn wait_for_observed(&self) -> PgResult<()> {
         self.txns.space().pool().wait_durable(self.backend.observed())
     }
 
-    /// What has become of a transaction by now.
+    /// Returns the current state of a transaction.
     ///
     /// # Errors
-    /// When a status page has to be loaded first; see [`TxnManager::load_status`].
+    /// If a status page must be loaded first; see [`TxnManager::load_status`].
     #[inline]
     pub fn state_of(&self, xid: Xid) -> Result<XidState, StatusMissing> {
         self.txns.state(xid)
     }
 
-    /// Commits, and returns the position that must be durable before the client may be told: its own commit
-    /// record, or for a transaction that has no number what it has built on and changed for good. Waits for neither. Subtransactions
-    /// still open end well.
+    /// Commits the transaction and any open subtransactions, without waiting for durability. Returns the LSN that must
+    /// be durable before the client is notified: that of the commit record or, for a transaction without an ID, that of
+    /// its dependencies and non-transactional changes.
     ///
     /// # Errors
-    /// `40001`, or when nothing could be written; the transaction has then failed.
+    /// `40001`, or a failure to write the commit. The transaction has then aborted.
     pub fn commit(&self) -> PgResult<Lsn> {
         while self.nesting() > 1 {
             self.commit_sub();
@@ -472,17 +481,18 @@ impl Txn {
         Ok(self.backend.dependency().max(self.backend.permanent()))
     }
 
-    /// Ends the transaction with nothing done. Instant, and needs no record: what has no commit has failed.
+    /// Aborts the transaction. This is immediate and writes no record, since a transaction without a commit record
+    /// counts as aborted.
     pub fn abort(&self) {
         let serial = self.serial();
         self.txns.inner.finish(&self.backend, &self.end(), serial, None);
     }
 
-    /// Starts the next transaction in the place of this one, which has ended: for procedures, which end transactions
-    /// while their callers look on.
+    /// Reuses this ended transaction's handle for the next transaction. Procedures need this, because they end
+    /// transactions while their callers still hold the handle.
     ///
     /// # Panics
-    /// When this one has not ended.
+    /// If this transaction has not ended.
     pub fn begin_next(&self) {
         let mut state = self.state.lock();
         assert!(state.levels.is_empty(), "a transaction ends before the next begins");
@@ -498,12 +508,12 @@ impl Txn {
         self.needs_quorum.store(false, Ordering::Relaxed);
     }
 
-    /// Whether it has neither committed nor aborted.
+    /// Whether the transaction has neither committed nor aborted.
     pub fn is_active(&self) -> bool {
         !self.state.lock().levels.is_empty()
     }
 
-    /// Takes the levels away, so that there is one end. Returns their numbers, ascending.
+    /// Removes all nesting levels, so that the transaction cannot end twice. Returns their IDs in ascending order.
     pub(crate) fn end(&self) -> Vec<Xid> {
         let mut state = self.state.lock();
         assert!(!state.levels.is_empty(), "a transaction ends once");

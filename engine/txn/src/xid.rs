@@ -1,8 +1,8 @@
-//! Numbers of transactions and of commands within them.
+//! Transaction IDs and command IDs.
 
 use std::fmt;
 
-/// A transaction's or subtransaction's number. 64 bits: never reused, never frozen.
+/// The ID of a transaction or subtransaction. It has 64 bits, so it is never reused and needs no freezing.
 #[repr(transparent)]
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
@@ -10,36 +10,36 @@ use std::fmt;
 pub struct Xid(u64);
 
 impl Xid {
-    /// No transaction.
+    /// The ID that refers to no transaction.
     pub const INVALID: Self = Self(0);
-    /// What the bootstrap facts were written by: always committed, before everything.
+    /// The ID that wrote the bootstrap catalog rows. It always counts as committed before every other transaction.
     pub const BOOTSTRAP: Self = Self(1);
-    /// Always committed, before everything; for rows whose writer no longer matters.
+    /// The ID for rows whose writer no longer matters. It always counts as committed before every other transaction.
     pub const FROZEN: Self = Self(2);
-    /// The first that is given out.
+    /// The first ID that is assigned to a transaction.
     pub const FIRST_NORMAL: Self = Self(3);
-    /// Above all that can exist.
+    /// A value above every real transaction ID.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// Wraps the bare number.
+    /// Creates an ID from its raw value.
     #[inline]
     pub const fn new(number: u64) -> Self {
         Self(number)
     }
 
-    /// The bare number.
+    /// Returns the raw value.
     #[inline]
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// Whether it is a transaction at all.
+    /// Whether this is not [`Xid::INVALID`].
     #[inline]
     pub const fn is_valid(self) -> bool {
         self.0 != 0
     }
 
-    /// Whether it was given out, so that its fate is on a status page.
+    /// Whether this is an ordinary assigned ID, whose outcome is recorded on a status page.
     #[inline]
     pub const fn is_normal(self) -> bool {
         self.0 >= Self::FIRST_NORMAL.0
@@ -57,7 +57,7 @@ impl fmt::Display for Xid {
     }
 }
 
-/// A command's number within its transaction, from 0. A command does not see what it does itself.
+/// The zero-based number of a command within its transaction. A command does not see its own changes.
 #[repr(transparent)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CommandId(u32);
@@ -65,16 +65,16 @@ pub struct CommandId(u32);
 impl CommandId {
     /// The first command.
     pub const FIRST: Self = Self(0);
-    /// Above all commands: with it, a snapshot sees everything its own transaction has done.
+    /// A value above all command IDs. A snapshot with it sees all changes of its own transaction.
     pub const MAX: Self = Self(u32::MAX);
 
-    /// Wraps the bare number.
+    /// Creates an ID from its raw value.
     #[inline]
     pub const fn new(number: u32) -> Self {
         Self(number)
     }
 
-    /// The bare number.
+    /// Returns the raw value.
     #[inline]
     pub const fn get(self) -> u32 {
         self.0

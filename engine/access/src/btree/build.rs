@@ -1,5 +1,5 @@
-//! Building an index from entries in order: leaves from left to right, each written once, and the levels above as
-//! they fill.
+//! Builds an index from sorted entries. Leaves are filled from left to right and each is written once; inner nodes are
+//! written as they fill up.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,20 +14,20 @@ use crate::btree::node::{CHILD_BYTES, NONE, SPECIAL_BYTES, inner_item, separator
 use crate::btree::{AT_ROOT, BTree, encode_root};
 use crate::tuple::Tid;
 
-/// How full leaves are made, in percent, as in PostgreSQL.
+/// The default fill factor of leaves, in percent, as in PostgreSQL.
 const LEAF_FILL: usize = 90;
-/// Bytes for items, their slots, and the high key.
+/// The space on a node that is available for items, their slots, and the high key.
 const CAPACITY: usize = PAGE_BYTES - PAGE_HEADER_BYTES - SPECIAL_BYTES - SLOT_BYTES;
-/// How full inner nodes are made.
+/// The fill factor of inner nodes, in percent.
 const INNER_FILL: usize = 70;
 
-/// Fills a new index. Nobody else uses it meanwhile.
+/// Bulk-loads a new index. The index must not be used concurrently.
 pub struct BulkBuilder {
     tree: Arc<BTree>,
-    /// From the leaves up: the node of each level that is being filled.
+    /// The node currently being filled on each level, starting with the leaf level.
     levels: Vec<Filling>,
     leaf_fill: usize,
-    /// The last item, which may take further entries.
+    /// The most recent leaf item, into which further entries with the same key may still be merged.
     open: Option<ListBuilder>,
 }
 
@@ -45,10 +45,10 @@ impl Filling {
 }
 
 impl BulkBuilder {
-    /// Starts filling a tree that has just been created. `fillfactor` is that of the leaves, in percent.
+    /// Starts loading a newly created tree. `fillfactor` applies to the leaves, in percent.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn new(tree: Arc<BTree>, fillfactor: Option<u8>) -> PgResult<Self> {
         let (root, level) = tree.cached_root();
         assert_eq!(level, 0, "only a new index is filled");
@@ -58,14 +58,14 @@ impl BulkBuilder {
         Ok(Self { tree, levels: vec![leaf], leaf_fill, open: None })
     }
 
-    /// Adds an entry, which comes behind all that were added before: by key, and by place where keys are equal.
-    /// The caller takes a [`crate::LongKey`] apart before it sorts.
+    /// Adds an entry. Entries must be added in ascending order of key and then TID. The caller must split a
+    /// [`crate::LongKey`] into its entries before sorting.
     ///
     /// # Errors
-    /// `54000` when the entry is too long, or what the volume says.
+    /// `54000` if the entry is too long, or an error from the volume.
     ///
     /// # Panics
-    /// When the order is wrong.
+    /// If the entries are out of order.
     pub fn add(&mut self, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
         Entry::check_size(key, payload)?;
         let entry = LeafItem::entry(key, tid, payload);
@@ -87,10 +87,10 @@ impl BulkBuilder {
         Ok(())
     }
 
-    /// Writes what is left, and makes the tree usable.
+    /// Writes the remaining nodes and makes the tree usable.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn finish(mut self) -> PgResult<()> {
         if let Some(last) = self.open.take() {
             self.add_item(last.bytes)?;
@@ -127,7 +127,7 @@ impl BulkBuilder {
         filling.bytes + item_len + SLOT_BYTES > fill && filling.items.len() >= 2
     }
 
-    /// Writes the node being filled on `level`, whose successor starts at `bound`, and starts that one.
+    /// Writes the node being filled on `level` and starts its right sibling, whose lower bound is `bound`.
     fn close(&mut self, level: usize, bound: &[u8]) -> PgResult<()> {
         let mut bound = bound.to_vec();
         let mut next = Filling::new(self.tree.allocate()?);

@@ -1,7 +1,8 @@
-//! Checking a whole index beside writers, as PostgreSQL's amcheck does, and counting its pages.
+//! Verifies a whole index concurrently with writers, as PostgreSQL's amcheck does, and counts its pages.
 //!
-//! Nodes are copied one at a time. What one says of another holds only until it changes, so a contradiction is damage
-//! only if the node that was copied first is still the same. The caller's snapshot keeps blocks from being used again.
+//! Nodes are copied one at a time. A node's links and bounds describe other nodes only until it changes, so an
+//! inconsistency between two nodes is corruption only if the node that was copied first is still unchanged. The
+//! caller's snapshot prevents blocks from being reused.
 
 use redoubt_buffer::{Access, BlockNo, ReadAhead};
 use redoubt_error::PgResult;
@@ -14,12 +15,12 @@ use crate::btree::{BTree, KeyRange, TID_BYTES, corrupted};
 use crate::census::{Census, visit_blocks};
 use crate::tuple::Tid;
 
-/// What to check beyond each node and its left sibling.
+/// The optional checks to run, in addition to checking each node on its own and against its left sibling.
 #[derive(Clone, Copy, Debug)]
 pub struct TreeCheck {
-    /// That each inner node names exactly the nodes below it, with their bounds.
+    /// Check that each inner node points to exactly its children, with the correct bounds.
     pub parents: bool,
-    /// That a search from the root finds each item.
+    /// Check that a search from the root finds each item.
     pub descents: bool,
 }
 
@@ -29,10 +30,10 @@ struct Copied {
 }
 
 impl BTree {
-    /// Checks order, bounds and links of every node, and returns all entries in order.
+    /// Checks the order, bounds and links of every node, and returns all entries in order.
     ///
     /// # Errors
-    /// As for [`BTree::verify`].
+    /// Same as [`BTree::verify`].
     pub fn check(&self) -> PgResult<Vec<(Vec<u8>, Tid)>> {
         let mut entries = Vec::new();
         self.verify(TreeCheck { parents: true, descents: false }, &mut |key, tid| {
@@ -41,10 +42,10 @@ impl BTree {
         Ok(entries)
     }
 
-    /// Goes through each level from left to right, and shows `visit` the entries.
+    /// Checks each level from left to right, and calls `visit` for each entry.
     ///
     /// # Errors
-    /// `XX002` for the first thing found wrong, or what the volume says.
+    /// `XX002` for the first inconsistency found, or an error from the volume.
     pub fn verify(&self, check: TreeCheck, visit: &mut dyn FnMut(&[u8], Tid)) -> PgResult<()> {
         let (mut first, top) = self.reload_root()?;
         let mut ahead = ReadAhead::default();
@@ -76,10 +77,10 @@ impl BTree {
         Ok(())
     }
 
-    /// Counts pages and entries.
+    /// Counts the pages and entries of the index.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn census(&self) -> PgResult<Census> {
         let mut census = Census { blocks: self.nblocks(), root: self.reload_root()?, ..Census::default() };
         visit_blocks(&self.space, &self.main, 1..census.blocks, Access::Once, |block, page| {
@@ -97,7 +98,7 @@ impl BTree {
         Ok(census)
     }
 
-    /// A node that so many right links have led to.
+    /// Copies and validates a node. `steps` is the number of right links followed so far, used to detect cycles.
     fn copy(&self, block: BlockNo, steps: BlockNo) -> PgResult<Copied> {
         interrupts::check()?;
         let mut page = Page::absent(PageId::new(0));
@@ -130,7 +131,7 @@ impl BTree {
 
     fn check_sibling(&self, left: &Page, page: &Page) -> PgResult<()> {
         let (low, node) = (Node::new(left)?.high().unwrap_or_default(), Node::new(page)?);
-        // Replay may be in the middle of the deletion.
+        // Replay may have applied only part of the deletion.
         if node.is_deleted() && !self.pool().is_replaying() {
             return Err(corrupted(page, "it is deleted, and its left sibling leads to it"));
         }
@@ -159,7 +160,8 @@ impl BTree {
         Ok(())
     }
 
-    /// Each child, with what has been split off it and is not entered yet, ends where the next begins and leads to it.
+    /// Checks that each child ends where the next child begins and links to it. Nodes that were split off a child but
+    /// are not in the parent yet count as part of that child.
     fn check_children(&self, parent: &Copied, ahead: &mut ReadAhead) -> PgResult<()> {
         let node = Node::new(&parent.page)?;
         let sibling = (node.right() != NONE).then(|| self.copy(node.right(), 0)).transpose()?;
@@ -202,7 +204,7 @@ fn check_node(page: &Page, node: Node<'_>, level: u16) -> PgResult<()> {
     check_order(page, node, &[])
 }
 
-/// Keys ascend, at or above `low` and below the high key.
+/// Checks that the keys ascend, and are at or above `low` and below the high key.
 fn check_order(page: &Page, node: Node<'_>, low: &[u8]) -> PgResult<()> {
     let mut last: Option<Vec<u8>> = None;
     for slot in FIRST..node.end() {

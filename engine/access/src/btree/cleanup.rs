@@ -1,4 +1,4 @@
-//! Making room on leaves between vacuums: deletion of dead entries, and deduplication.
+//! Frees space on leaves between vacuums, by deleting dead entries and by deduplication.
 
 use std::sync::atomic::Ordering;
 
@@ -13,28 +13,29 @@ use crate::btree::node::{FIRST, Node};
 use crate::heap::Heap;
 use crate::tuple::Tid;
 
-/// Room in an MTR for replacing or deleting every item of a leaf.
+/// The MTR space needed to replace or delete every item of a leaf.
 pub(super) const EDIT_BYTES: usize = 2 * PAGE_BYTES;
-/// So many entries that may be dead are worth judging and a change of their leaf.
+/// The number of possibly dead entries that justifies checking their rows and modifying their leaf.
 pub(super) const WORTH_JUDGING: usize = 8;
-/// A full leaf that cannot gain this much is split: it would soon be full again.
+/// A full leaf is split if cleanup cannot free this much extra space, since it would soon be full again.
 const SPARE_BYTES: usize = 256;
-/// Rows that are judged to decide whether all of a leaf's are.
+/// The number of rows to sample when deciding whether to check all rows of an [`ItemClass`] on a leaf.
 const SAMPLES: usize = 8;
 
-/// The kinds of a leaf's items, whose rows are sampled and judged apart.
+/// The classes of leaf items. The rows of each class are sampled and checked for liveness separately.
 #[derive(Clone, Copy, PartialEq)]
 enum Class {
-    /// Single entries that share their key. Updates and rollbacks leave these behind.
+    /// Single entries whose key is shared with a neighbour. Updates and rollbacks leave these behind.
     Duplicates,
     Unique,
     ShortLists,
-    /// A leaf has thousands of rows in them, which a dead row elsewhere says nothing about.
+    /// Long posting lists. These can reference thousands of rows per leaf, and a dead row in another class is no sign
+    /// that any of them is dead.
     LongLists,
 }
 
 impl Class {
-    /// In the order in which they are tried.
+    /// All classes, in the order in which cleanup tries them.
     const ALL: [Class; 4] = [Class::Duplicates, Class::ShortLists, Class::LongLists, Class::Unique];
 
     fn is_of_lists(self) -> bool {
@@ -42,16 +43,16 @@ impl Class {
     }
 }
 
-/// How many passes of vacuum had ended before some entries were read. While it is the tree's, the places in these
-/// entries have not been given to other rows; README, rule 8.
+/// The number of vacuum passes that had completed before some entries were read. As long as it equals the tree's
+/// current count, the TIDs in those entries have not been reused for other rows (README, rule 8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct VacuumCycle(u64);
 
-/// New bytes for items of a leaf, by ascending slot; nothing deletes the item.
+/// Changes to a leaf's items, in ascending slot order: the new bytes of each item, or `None` to delete it.
 pub(super) type Edits = Vec<(u16, Option<Vec<u8>>)>;
 
 impl BTree {
-    /// Whether new posting lists are made: the index's `deduplicate_items`.
+    /// Sets whether new posting lists are created (the index's `deduplicate_items` option).
     pub fn set_deduplication(&self, is_on: bool) {
         if self.deduplicates.load(Ordering::Relaxed) != is_on {
             self.deduplicates.store(is_on, Ordering::Relaxed);
@@ -66,7 +67,8 @@ impl BTree {
         self.vacuum_cycles.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Makes room for `bytes` on the full leaf of `key`, by a split if nothing else helps. The caller looks again.
+    /// Frees `bytes` of space on the full leaf for `key`, splitting it if nothing else helps. The caller must then
+    /// retry.
     pub(super) fn make_room(
         &self,
         leaf: &Found,
@@ -85,7 +87,7 @@ impl BTree {
                 && self.delete_bottom_up(leaf, heap, class, sample)?
                 && !has_room()
             {
-                // What is left may be of another class now.
+                // The remaining items may belong to a different class now.
                 samples = sample_rows(leaf)?;
             }
         }
@@ -95,8 +97,8 @@ impl BTree {
         if has_room() { Ok(()) } else { self.split(leaf.block, key, wanted) }
     }
 
-    /// Deletes the dead ones among a leaf's entries of one class, if a sample has any. So the
-    /// work is in proportion to what it gains. False if the sample has none.
+    /// Deletes a leaf's dead entries of one class, but only if `sample` contains a dead row, which keeps the work
+    /// proportional to the gain. Returns false if the sample has no dead row.
     fn delete_bottom_up(
         &self,
         leaf: &Found,
@@ -117,8 +119,8 @@ impl BTree {
         Ok(true)
     }
 
-    /// Deletes the entries of the dead ones among `rows` from the leaf of `key`, and the leaf if that empties it.
-    /// False if too few are dead.
+    /// Deletes the entries of those `rows` that are dead from the leaf for `key`, and deletes the leaf if it becomes
+    /// empty. Returns false if too few rows are dead.
     pub(super) fn delete_dead(
         &self,
         heap: &Heap,
@@ -131,7 +133,7 @@ impl BTree {
         }
         let enough = rows.len().min(WORTH_JUDGING / 2);
         heap.keep_dead(&mut rows, &self.txns.horizon());
-        // Queries come here too, and must go on while the log has no room.
+        // Read-only queries also get here, and must not block when the log is full.
         if rows.len() < enough
             || self.pool().is_throttled()
             || !matches!(self.pool().volume().try_reserve(4, 2 * EDIT_BYTES as u32), Ok(Some(_)))
@@ -148,7 +150,7 @@ impl BTree {
         Ok(true)
     }
 
-    /// From the items that `is_concerned`. `dead` ascends.
+    /// Removes the TIDs in `dead`, which must be sorted, from the items for which `is_concerned` returns true.
     fn delete_rows(
         &self,
         leaf: &Found,
@@ -163,7 +165,8 @@ impl BTree {
         })
     }
 
-    /// Plans and makes changes under one latch. Together they must not take more room than the old items.
+    /// Computes edits with `plan` and applies them under the same latch. In total, the new items must not be larger
+    /// than the old ones.
     pub(super) fn edit(&self, leaf: &Found, plan: impl FnOnce(Node<'_>) -> Edits) -> PgResult<()> {
         let mut mtr = self.pool().begin_mtr(1, EDIT_BYTES)?;
         let page = mtr.latch(&leaf.pin);
@@ -174,7 +177,8 @@ impl BTree {
     }
 }
 
-/// What removes the entries of some rows from some items of a leaf. `is_dead` is asked once for each of their entries.
+/// Returns the edits that remove the entries of dead rows from the items for which `is_concerned` returns true. Calls
+/// `is_dead` once for each entry of those items.
 pub(super) fn without(
     node: Node<'_>,
     is_concerned: impl Fn(LeafItem<'_>) -> bool,
@@ -199,7 +203,7 @@ pub(super) fn without(
     edits
 }
 
-/// What merges neighbouring items into posting lists.
+/// Returns the edits that merge adjacent items into posting lists.
 fn deduplicated(node: Node<'_>) -> Edits {
     let (mut edits, mut slot) = (Edits::new(), FIRST);
     while slot + 1 < node.end() {
@@ -217,7 +221,7 @@ fn deduplicated(node: Node<'_>) -> Edits {
     edits
 }
 
-/// Deletions come first, which make the room for items that grow.
+/// Applies edits to a leaf. Deletions come first, to free space for the items that grow.
 fn apply(mtr: &mut Mtr<'_>, page: Latched, edits: &Edits) {
     for (slot, _) in edits.iter().rev().filter(|(_, bytes)| bytes.is_none()) {
         mtr.change(page, &Op::DeleteItem { slot: *slot, shift: true });
@@ -231,7 +235,7 @@ fn apply(mtr: &mut Mtr<'_>, page: Latched, edits: &Edits) {
     }
 }
 
-/// For each class, up to [`SAMPLES`] rows that are spread over its items.
+/// Returns up to [`SAMPLES`] TIDs for each class, spread over the items of that class.
 fn sample_rows(leaf: &Found) -> PgResult<[Vec<Tid>; Class::ALL.len()]> {
     let page = leaf.pin.read();
     let node = Node::new(&page)?;

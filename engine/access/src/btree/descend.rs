@@ -1,5 +1,6 @@
-//! Finding nodes. One latch at a time, and none while a page is fetched: a node that was split meanwhile is found by
-//! going right, as Lehman and Yao have it. Nodes above the wanted level are read without pin or latch.
+//! Searches the tree for a node. At most one latch is held at a time, and none while a page is fetched. A concurrent
+//! split is handled by following right links, as in Lehman and Yao. Nodes above the target level are read without a pin
+//! or latch.
 
 use redoubt_buffer::{BlockNo, PinnedPage};
 use redoubt_error::{PgError, PgResult};
@@ -9,17 +10,17 @@ use crate::btree::node::{NONE, Node};
 use crate::btree::{BTree, META_BLOCK, corrupted, root_of};
 use crate::link_steps::LinkSteps;
 
-/// A node that was found, not latched.
+/// The node that a search ended at, pinned but not latched.
 pub(super) struct Found {
     pub(super) block: BlockNo,
     pub(super) pin: PinnedPage,
 }
 
-/// Where a descent goes from a node: a block and its level. Nothing if it has arrived.
+/// The block and level that a descent visits next, or `None` if it has reached its target.
 type Step = Option<(BlockNo, u16)>;
 
 impl BTree {
-    /// The node at `level` where `key` belongs.
+    /// Returns the node at `level` whose key range contains `key`.
     pub(super) fn find(&self, key: &[u8], level: u16) -> PgResult<Found> {
         self.descend(level, |node, page| {
             if node.is_left_of(key) {
@@ -34,13 +35,14 @@ impl BTree {
         })
     }
 
-    /// The leaf with the last entry below `key` (nothing: the last of all), if there is one, and that leaf's lower
-    /// bound (nothing: it is the first). Whatever is below `key` and not on it is below the bound.
+    /// Returns the leaf that holds the last entry below `key`, if there is such an entry, and that leaf's lower bound
+    /// (`None` for the first leaf). If `key` is `None`, returns the last leaf. All other entries below `key` are below
+    /// the returned bound.
     pub(super) fn find_before(&self, key: Option<&[u8]>) -> PgResult<(Found, Option<Vec<u8>>)> {
         let mut bound = Vec::new();
         let found = self.descend(0, |node, page| {
             if node.is_passed_by(key) {
-                // What a deleted node had between its bounds belongs to its right sibling now.
+                // The key range of a deleted node now belongs to its right sibling.
                 if !node.is_deleted() {
                     bound = node.high().unwrap_or_default().to_vec();
                 }
@@ -50,7 +52,7 @@ impl BTree {
                     Some(key) => node.child_slot_before(key),
                     None => node.end() - 1,
                 };
-                // The first child of a node starts where the node does.
+                // A node's first child has the same lower bound as the node itself.
                 if !node.bound(slot).is_empty() {
                     bound = node.bound(slot).to_vec();
                 }
@@ -62,7 +64,7 @@ impl BTree {
         Ok((found, (!bound.is_empty()).then_some(bound)))
     }
 
-    /// The leaf that a leaf's right link leads to. No latch may be held.
+    /// Follows a leaf's right link to `block`. The caller must not hold a latch.
     pub(super) fn step_right(&self, block: BlockNo, steps: &mut LinkSteps) -> PgResult<Found> {
         let pin = self.pin(block)?;
         let page = pin.read();
@@ -74,7 +76,7 @@ impl BTree {
         Ok(Found { block, pin })
     }
 
-    /// Goes where `step` says, from the root to a node at `level`.
+    /// Descends from the root to a node at `level`, calling `step` on each node to choose the next.
     #[inline]
     fn descend(
         &self,
@@ -101,10 +103,10 @@ impl BTree {
         }
     }
 
-    /// Where to start looking for a node at `level`, and the level there.
+    /// Returns the block and level at which to start searching for a node at `level`.
     #[inline]
     fn root_for(&self, level: u16) -> PgResult<(BlockNo, u16)> {
-        // A reader is not told of a new root, and an old one may have been recycled.
+        // A read replica is not notified of a new root, and the cached root's block may have been recycled.
         let is_known = !self.pool().is_replaying();
         let root = self.cached_root();
         if root.1 >= level
@@ -120,7 +122,7 @@ impl BTree {
     }
 }
 
-/// The right sibling of a node that has one.
+/// Returns the right sibling of a node that must have one.
 pub(super) fn right_of(node: Node<'_>, page: &Page) -> PgResult<BlockNo> {
     match node.right() {
         NONE => Err(corrupted(page, "it has no right sibling")),

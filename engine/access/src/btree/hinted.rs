@@ -1,6 +1,7 @@
-//! Look-ups of single entries that try first where the entry was last seen: one page instead of a descent.
+//! Single-entry lookups that first try the position where the entry was last found, which reads one page instead of
+//! descending the tree.
 //!
-//! A hint is believed only if a living leaf has the key in that slot, so nothing has to keep hints up to date.
+//! A hint is used only if a live leaf has the key in the hinted slot, so hints never need to be invalidated.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -17,18 +18,21 @@ use crate::btree::node::{FIRST, Node};
 use crate::link_steps::LinkSteps;
 
 const HINTS_PER_BLOCK: usize = 32;
-/// 16 MiB for one tree.
+/// Limits the hints of one tree to 16 MiB.
 const MAX_HINTS: usize = 1 << 21;
-/// Cells that a key may have. With one, a quarter of the keys would push each other out.
+/// The associativity of the hint table: the number of cells that a key may use. With only one, a quarter of the keys
+/// would evict each other.
 const WAYS: usize = 8;
 const TAG_MASK: u64 = 0xffff << 48;
 
-/// By the hash of a key: 16 further bits of that hash, a block and a slot. Zero is no hint.
+/// A table of position hints, indexed by key hash. Each cell holds 16 more bits of the hash, a block number and a slot.
+/// Zero marks an empty cell.
 #[derive(Clone, Default)]
 pub(crate) struct Hints(Arc<[AtomicU64]>);
 
 impl Hints {
-    /// Of the cells that a key may have: its own, or else a free one, or else one to take over.
+    /// Returns the cell for a key's hash: the one that holds its hint, otherwise an empty one, otherwise one to
+    /// overwrite.
     fn cell(&self, hash: u64) -> &AtomicU64 {
         let at = hash as usize & (self.0.len() - 1);
         let is_usable = |hint: u64| hint == 0 || hint & TAG_MASK == hash & TAG_MASK;
@@ -38,7 +42,8 @@ impl Hints {
 }
 
 impl BTree {
-    /// The hints that all its users share. They begin anew when the tree has doubled.
+    /// Returns the tree's shared hint table. It is replaced by an empty, larger one whenever the tree has doubled in
+    /// size.
     pub(crate) fn hints(&self) -> Hints {
         let wanted = (self.nblocks() as usize * HINTS_PER_BLOCK).next_power_of_two().clamp(WAYS, MAX_HINTS);
         let mut hints = self.hints.lock();
@@ -48,7 +53,7 @@ impl BTree {
         hints.clone()
     }
 
-    /// Calls `read`, under a latch, with the key and the payload of the only entry that begins with `prefix`.
+    /// Calls `read`, under a latch, with the key and payload of the single entry that starts with `prefix`.
     pub(crate) fn read_hinted<T>(
         &self,
         hints: &Hints,

@@ -1,4 +1,4 @@
-//! Insertion of entries that need not be unique.
+//! Inserts entries without checking uniqueness.
 
 use redoubt_buffer::{Latched, Mtr};
 use redoubt_error::{PgError, PgResult, code};
@@ -13,49 +13,49 @@ use crate::heap::Heap;
 use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
-/// What came of an insertion.
+/// The result of inserting an index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inserted {
-    /// The entry is in.
+    /// The entry was inserted.
     Done,
-    /// It is not: this row has the same key.
+    /// The entry was not inserted, because the row with this TID has the same key.
     Conflict(Tid),
-    /// It is in, and there may be another with the same key: to be checked again at the end.
+    /// The entry was inserted, but another may have the same key, so a deferred uniqueness check is needed.
     PerhapsDuplicate,
 }
 
-/// A row version's entry.
+/// An index entry to insert for a row version.
 #[derive(Clone, Copy, Debug)]
 pub struct NewEntry<'a> {
-    /// What it is found by.
+    /// The index key.
     pub key: &'a [u8],
-    /// The version's place.
+    /// The TID of the row version.
     pub tid: Tid,
-    /// What is stored along.
+    /// Extra data stored with the entry.
     pub payload: &'a [u8],
-    /// The version that the caller has just replaced by this one, or [`Tid::INVALID`]. A unique check need not judge it.
+    /// The version that the caller has just replaced with this one, or [`Tid::INVALID`]. A unique check can skip it.
     pub replaced: Tid,
 }
 
 impl<'a> NewEntry<'a> {
-    /// For a version that replaces none.
+    /// Creates an entry for a version that does not replace another.
     #[inline]
     pub fn new(key: &'a [u8], tid: Tid, payload: &'a [u8]) -> Self {
         Self { key, tid, payload, replaced: Tid::INVALID }
     }
 }
 
-/// An entry on its way in.
+/// An encoded entry, ready to be inserted.
 pub(super) struct Entry {
-    /// The leaf's item.
+    /// The bytes of the leaf item.
     pub(super) item: Vec<u8>,
 }
 
 impl Entry {
-    /// Makes an entry.
+    /// Encodes an entry.
     ///
     /// # Errors
-    /// `54000` when it is longer than [`MAX_ENTRY_BYTES`].
+    /// `54000` if it is longer than [`MAX_ENTRY_BYTES`].
     pub(super) fn new(key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<Self> {
         Self::check_size(key, payload)?;
         Ok(Self { item: LeafItem::entry(key, tid, payload).to_bytes() })
@@ -63,7 +63,7 @@ impl Entry {
 
     pub(super) fn check_size(key: &[u8], payload: &[u8]) -> PgResult<()> {
         let bytes = key.len() + crate::btree::TID_BYTES + payload.len();
-        // A head takes one byte more. Two entries and a high key still fit on a node.
+        // The head of a long key exceeds the limit by one byte. Two entries and a high key still fit on a node.
         if bytes > MAX_ENTRY_BYTES && (key.len(), payload.len()) != (HEAD_BYTES, 0) {
             let message = format!("index row size {bytes} exceeds btree version 4 maximum {MAX_ENTRY_BYTES}");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
@@ -71,49 +71,51 @@ impl Entry {
         Ok(())
     }
 
-    /// Key and place.
+    /// Returns the entry's key followed by its TID.
     pub(super) fn full(&self) -> &[u8] {
         first_full_key(&self.item)
     }
 
-    /// Room for the insertion in an MTR. It may cut a posting list in two.
+    /// Returns the MTR space needed to insert the entry, which may split a posting list in two.
     pub(super) fn mtr_bytes(&self) -> usize {
         self.item.len() + 2 * MAX_LIST_BYTES + 32
     }
 }
 
-/// What an attempt at inserting came to.
+/// The result of trying to insert an entry on one leaf.
 pub(super) enum Attempt {
     Done,
-    /// The node's split has to be finished first.
+    /// The node has an incomplete split, which must be finished first.
     FinishSplit,
-    /// The leaf lacks room for so many bytes.
+    /// The leaf does not have this many bytes free.
     Full(usize),
 }
 
 impl BTree {
-    /// Inserts an entry. Keys of one index are prefix-free: none begins with all of another, which
-    /// `redoubt_functions::key` sees to.
+    /// Inserts an entry. The keys of an index must be prefix-free (no key is a prefix of another), which
+    /// `redoubt_functions::key` guarantees.
     ///
     /// # Errors
-    /// `54000` when the payload is too long, `XX002` when the index is damaged or has the entry already, or what the
-    /// volume says.
+    /// `54000` if the payload is too long, `XX002` if the index is corrupt or already has the entry, or an error from
+    /// the volume.
     pub fn insert(&self, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
         self.insert_near(None, NewEntry::new(key, tid, payload), &mut LeafHint::default())
     }
 
-    /// As [`BTree::insert`], where all entries are for rows of `heap`: a full leaf first gives up those of dead rows.
+    /// Like [`BTree::insert`], for an index whose entries all point to rows of `heap`. The entries of dead rows are
+    /// removed from a full leaf before it is split.
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`BTree::insert`].
     pub fn insert_row(&self, heap: &Heap, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
         self.insert_near(Some(heap), NewEntry::new(key, tid, payload), &mut LeafHint::default())
     }
 
-    /// Either of the two, for one of a series of insertions.
+    /// Like [`BTree::insert_row`], or [`BTree::insert`] if `heap` is `None`, but uses `hint` to speed up a series of
+    /// insertions.
     ///
     /// # Errors
-    /// As [`BTree::insert`].
+    /// Same as [`BTree::insert`].
     pub fn insert_near(&self, heap: Option<&Heap>, new: NewEntry<'_>, hint: &mut LeafHint) -> PgResult<()> {
         match LongKey::new(new.key) {
             Some(long) => self.insert_long(heap, long, new.tid),
@@ -158,10 +160,10 @@ impl BTree {
         }
     }
 
-    /// Whether there is an entry of this key for this row.
+    /// Whether the index has an entry with this key and TID.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn contains(&self, key: &[u8], tid: Tid) -> PgResult<bool> {
         let key = &*identity(key);
         let mut full = Vec::with_capacity(key.len() + crate::btree::TID_BYTES);
@@ -184,13 +186,13 @@ impl BTree {
         }
     }
 
-    /// Puts the entry on a latched leaf to which it belongs, if it fits.
+    /// Inserts the entry on a latched leaf if it fits. The leaf must be the correct one for the entry.
     pub(super) fn try_insert(&self, mtr: &mut Mtr<'_>, page: Latched, entry: &Entry) -> PgResult<Attempt> {
         let slot = Node::new(mtr.page(page))?.seek(entry.full());
         self.try_insert_at(mtr, page, slot, entry)
     }
 
-    /// The same, where `slot` is what [`Node::seek`] says of the entry.
+    /// Like [`BTree::try_insert`], where `slot` is the result of [`Node::seek`] for the entry.
     pub(super) fn try_insert_at(
         &self,
         mtr: &mut Mtr<'_>,
@@ -213,7 +215,7 @@ impl BTree {
     }
 }
 
-/// Inserts an entry that lies between the first and the last one of the item in `slot`.
+/// Inserts an entry that sorts between the first and last entries of the posting list in `slot`.
 fn insert_into_list(mtr: &mut Mtr<'_>, page: Latched, slot: u16, entry: &Entry) -> PgResult<Attempt> {
     let old = Node::new(mtr.page(page))?.item(slot);
     let (list, new) = (LeafItem::new(old), LeafItem::new(&entry.item));
@@ -231,7 +233,7 @@ fn insert_into_list(mtr: &mut Mtr<'_>, page: Latched, slot: u16, entry: &Entry) 
         [list.with_tids(&tids[..at]), Some(entry.item.clone()), list.with_tids(&tids[at..])]
     };
     let bytes: usize = items.iter().flatten().map(|item| item.len() + SLOT_BYTES).sum();
-    // The old item has a slot, and `fits` allows for one more.
+    // The old item already has a slot, and `fits` accounts for one more.
     let growth = bytes.saturating_sub(old.len() + 2 * SLOT_BYTES);
     if !mtr.page(page).fits(growth) {
         return Ok(Attempt::Full(growth));

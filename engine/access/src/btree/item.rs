@@ -1,27 +1,29 @@
-//! The items of a leaf: one entry, or a posting list of entries that differ only in their places.
+//! The format of leaf items. An item is either one entry, or a posting list of entries that differ only in their TIDs.
 //!
 //! ```text
-//! entry         u16 length,          key and place,       payload
-//! posting list  u16 length | 0x8000, key and first place, varint length, payload, a delta for each further place
+//! entry         u16 length,          key and TID,       payload
+//! posting list  u16 length | 0x8000, key and first TID, varint length, payload, a delta for each further TID
 //! delta         in the same block: varint (slots ahead * 2); else: varint (blocks ahead * 2 + 1), varint slot
 //! ```
 //!
-//! Removing a place never makes an item longer.
+//! Removing a TID never makes an item longer.
 
 use std::cmp::Ordering;
 
 use crate::btree::{MAX_ENTRY_BYTES, TID_BYTES, tid_bytes, tid_of};
 use crate::tuple::Tid;
 
-/// The longest posting list. Both parts of one that is cut in two fit where the longest entry does.
+/// The maximum size of a posting list. When a list is split in two, both parts fit in the space of a maximum-size
+/// entry.
 pub(super) const MAX_LIST_BYTES: usize = MAX_ENTRY_BYTES / 2 - 8;
-/// The deltas of a list with a short key. An insertion into a list logs all of it, so lists are kept short.
+/// The size limit for the deltas of a list with a short key. An insertion into a list logs the whole list, so lists are
+/// kept short.
 const DELTAS_BYTES: usize = 256;
-/// The longest delta, and the longest length of a payload.
+/// The maximum size of one delta plus that of the encoded payload length.
 const GROWTH_BYTES: usize = 8 + 2;
 const IS_LIST: u16 = 0x8000;
 
-/// A leaf's item, taken apart.
+/// A parsed leaf item.
 #[derive(Clone, Copy)]
 pub(super) struct LeafItem<'a> {
     pub(super) key: &'a [u8],
@@ -35,7 +37,7 @@ impl<'a> LeafItem<'a> {
         Self { key, first, payload, deltas: &[] }
     }
 
-    /// Damaged bytes give an item whose place is no row's.
+    /// Parses an item. Corrupt bytes yield an item with an invalid TID.
     #[inline]
     pub(super) fn new(item: &'a [u8]) -> Self {
         Self::parse(item).unwrap_or(Self::entry(&[], Tid::INVALID, &[]))
@@ -56,13 +58,13 @@ impl<'a> LeafItem<'a> {
         !self.deltas.is_empty()
     }
 
-    /// Whether it has more than about a dozen places. They are not decoded for that.
+    /// Whether the item has more than about a dozen TIDs, estimated without decoding them.
     pub(super) fn is_long_list(self) -> bool {
         const SHORT_LIST_BYTES: usize = 24;
         self.deltas.len() > SHORT_LIST_BYTES
     }
 
-    /// Its places, ascending.
+    /// Returns the item's TIDs in ascending order.
     #[inline]
     pub(super) fn tids(self) -> impl Iterator<Item = Tid> {
         let mut deltas = self.deltas;
@@ -73,12 +75,12 @@ impl<'a> LeafItem<'a> {
         self.tids().last().unwrap_or(self.first)
     }
 
-    /// Key and place of its last entry.
+    /// Returns the key and TID of the item's last entry.
     pub(super) fn last_full_key(self) -> Vec<u8> {
         [self.key, &tid_bytes(self.last())].concat()
     }
 
-    /// How many of its entries are below a bound; [`usize::MAX`] may stand for all.
+    /// Returns how many of the item's entries are below `bound`. May return [`usize::MAX`] if all are.
     pub(super) fn count_below(self, bound: &[u8]) -> usize {
         match (bound.strip_prefix(self.key), self.key.cmp(bound)) {
             (Some(place), _) => self.tids().take_while(|tid| &tid_bytes(*tid)[..] < place).count(),
@@ -87,7 +89,7 @@ impl<'a> LeafItem<'a> {
         }
     }
 
-    /// Whether one list can hold its entries and those of the next item.
+    /// Whether this item and `next` can be merged into one posting list.
     pub(super) fn can_take(self, next: LeafItem<'_>) -> bool {
         let (shared, deltas) = (self.key.len() + self.payload.len(), self.deltas.len() + next.deltas.len());
         self.key == next.key
@@ -96,7 +98,7 @@ impl<'a> LeafItem<'a> {
             && 2 + shared + TID_BYTES + deltas + GROWTH_BYTES <= MAX_LIST_BYTES
     }
 
-    /// The bytes of an item with the same key and payload for other places, ascending; nothing for no places.
+    /// Encodes an item with the same key and payload but the given ascending TIDs. Returns `None` if `tids` is empty.
     pub(super) fn with_tids(self, tids: &[Tid]) -> Option<Vec<u8>> {
         let (first, rest) = tids.split_first()?;
         let mut list = ListBuilder::new(Self::entry(self.key, *first, self.payload));
@@ -120,7 +122,7 @@ impl<'a> LeafItem<'a> {
     }
 }
 
-/// An item that takes further places.
+/// Builds a posting list by appending TIDs to an item.
 pub(super) struct ListBuilder {
     pub(super) bytes: Vec<u8>,
     pub(super) last: Tid,
@@ -135,7 +137,7 @@ impl ListBuilder {
         LeafItem::new(&self.bytes)
     }
 
-    /// Takes the entries of the next item, if it can.
+    /// Appends the entries of `next` if they can be merged into this list, and returns whether it did.
     pub(super) fn take(&mut self, next: LeafItem<'_>) -> bool {
         let takes = self.last < next.first && self.item().can_take(next);
         if takes {
@@ -156,14 +158,14 @@ impl ListBuilder {
     }
 }
 
-/// Key and place of an item's first entry, by which items are ordered.
+/// Returns the key and TID of an item's first entry. Items are sorted by these bytes.
 #[inline]
 pub(super) fn first_full_key(item: &[u8]) -> &[u8] {
     let Some((header, rest)) = item.split_first_chunk() else { return &[] };
     rest.get(..usize::from(u16::from_le_bytes(*header) & !IS_LIST)).unwrap_or(rest)
 }
 
-/// The place of an item that is one entry with its whole key.
+/// Returns the item's TID, or `None` if it is a posting list or the head of a long key.
 #[inline]
 pub(super) fn single_tid(item: &[u8]) -> Option<Tid> {
     let (header, rest) = item.split_first_chunk()?;

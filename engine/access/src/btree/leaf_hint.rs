@@ -1,4 +1,5 @@
-//! Insertions that begin at the leaf of the one before: ascending keys, and statements that change rows in an index's order.
+//! Lets an insertion start at the leaf of the previous insertion. This helps with ascending keys, and with statements
+//! that modify rows in index order.
 
 use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
@@ -7,16 +8,18 @@ use crate::btree::BTree;
 use crate::btree::descend::Found;
 use crate::btree::node::{FIRST, Node};
 
-/// Where one caller's last insertion into one tree began. It may be of any age: the leaf's own entries say whether it is right.
+/// The leaf at which a caller's last insertion into a tree started. The hint may be arbitrarily stale, because it is
+/// validated against the leaf's own entries.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LeafHint {
     block: BlockNo,
-    /// The insertion before began there too. Scattered keys thus pay for no look at a wrong leaf.
+    /// Whether the last two insertions started at the same leaf. The hint is tried only then, so random keys do not pay
+    /// for reading a wrong leaf.
     is_repeated: bool,
 }
 
 impl BTree {
-    /// The leaf where `key` belongs.
+    /// Returns the leaf for `key`, trying the hinted leaf first.
     pub(super) fn find_near(&self, key: &[u8], hint: &mut LeafHint) -> PgResult<Found> {
         if hint.is_repeated && hint.block < self.nblocks() {
             let pin = self.pin(hint.block)?;
@@ -30,7 +33,8 @@ impl BTree {
     }
 }
 
-/// A leaf does not know its lower bound, but that is not above its first entry.
+/// Whether `key` certainly belongs on this leaf. A leaf does not store its lower bound, so its first entry is used
+/// instead.
 fn is_leaf_of(node: Node<'_>, key: &[u8]) -> bool {
     node.level() == 0
         && !node.is_free()

@@ -1,13 +1,13 @@
-//! Keys that are too long for one entry. Each becomes several entries, all with its row's place:
+//! Keys that are too long for one entry. Each is stored as several entries, all with the row's TID:
 //!
 //! ```text
-//! head     the key's first HEAD_BYTES, one more than any whole key has
+//! head     the key's first HEAD_BYTES, one byte more than the longest ordinary key
 //! digest   AUXILIARY, 'd', the key's SHA-256
-//! chunks   AUXILIARY, 'k', place, u32 number; their payloads together are the SHA-256 and the compressed key
+//! chunks   AUXILIARY, 'k', TID, u32 number; their payloads together are the SHA-256 and the compressed key
 //! ```
 //!
-//! A head sorts as its key does among all keys but those with the same head. Scans put these in order by their chunks.
-//! Unique checks look for the digest. Whatever removes the entries of a dead row removes these too, in any order.
+//! A head sorts like its key, except among keys with the same head. Scans sort those by reading their chunks. Unique
+//! checks search for the digest. These entries are removed like any other entries of a dead row, in any order.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -22,19 +22,19 @@ use crate::compression::{compress, expand};
 use crate::heap::Heap;
 use crate::tuple::Tid;
 
-/// A key of this length or more is long.
+/// The length of a long key's head. Keys of at least this length are stored as long keys.
 pub(super) const HEAD_BYTES: usize = MAX_ENTRY_BYTES - TID_BYTES + 1;
-/// Digests and chunks begin so. It is above every key of every index method.
+/// The key prefix of digest and chunk entries. It sorts above every key of every index method.
 pub(super) const AUXILIARY: &[u8] = &[0xff; 12];
 const CHUNK_BYTES: usize = 2000;
 const DIGEST_BYTES: usize = 32;
 
-/// A key that takes several entries. It has no payload.
+/// A key that is too long for one entry and is stored as several. It cannot have a payload.
 #[derive(Clone, Copy)]
 pub struct LongKey<'a>(&'a [u8]);
 
 impl<'a> LongKey<'a> {
-    /// Nothing if the key fits into one entry.
+    /// Returns `None` if the key fits in one entry.
     #[inline]
     pub fn new(key: &'a [u8]) -> Option<Self> {
         (key.len() >= HEAD_BYTES).then_some(Self(key))
@@ -46,14 +46,15 @@ impl<'a> LongKey<'a> {
         key.starts_with(AUXILIARY)
     }
 
-    /// The key of the entry that only equal keys share.
+    /// Returns the key of the digest entry. Two long keys have the same digest only if they are equal.
     pub fn digest(self) -> Vec<u8> {
         [AUXILIARY, b"d", &Sha256::digest(self.0)].concat()
     }
 
-    /// Keys and payloads of its other entries. The head is last, so that a scan finds it only when the key is whole.
+    /// Returns the keys and payloads of the chunk and head entries. The head comes last, so that a scan finds it only
+    /// once all chunks are stored.
     pub fn parts(self, tid: Tid) -> Vec<(Vec<u8>, Vec<u8>)> {
-        // The leading zero keeps a key that is not compressed from looking as if it were.
+        // The leading zero prevents an uncompressed key from being mistaken for a compressed one.
         let plain = [&[0], self.0].concat();
         let stored = [&Sha256::digest(self.0), &compress(&plain, 'l').unwrap_or(plain)[..]].concat();
         let chunks = (0_u32..).zip(stored.chunks(CHUNK_BYTES));
@@ -64,13 +65,13 @@ impl<'a> LongKey<'a> {
     }
 }
 
-/// The key of the entry by which a key's rows are looked up.
+/// Returns the key to use for equality lookups: the digest of a long key, otherwise the key itself.
 #[inline]
 pub(super) fn identity(key: &[u8]) -> Cow<'_, [u8]> {
     LongKey::new(key).map_or(Cow::Borrowed(key), |long| Cow::Owned(long.digest()))
 }
 
-/// All of a short key, or the head of a long one.
+/// Returns a short key unchanged, or the head of a long key.
 #[inline]
 pub(super) fn head_of(key: &[u8]) -> &[u8] {
     &key[..key.len().min(HEAD_BYTES)]
@@ -110,7 +111,8 @@ impl BTree {
             .try_for_each(|(key, payload)| self.insert_entry(heap, NewEntry::new(key, tid, payload), hint))
     }
 
-    /// The keys with one head, each with the ascending places that are `wanted`.
+    /// Returns the long keys that start with `head`, each with those of its TIDs that pass `wanted`, in ascending
+    /// order.
     pub(super) fn long_keys(
         &self,
         head: &[u8],
@@ -119,7 +121,7 @@ impl BTree {
         let mut keys = BTreeMap::<_, Vec<Tid>>::new();
         for tid in self.places(head)? {
             interrupts::check()?;
-            // The place may be another row's by now.
+            // The TID may have been reused for another row by now.
             if let Some(key) = self.long_key_of(tid)?.filter(|key| key.starts_with(head) && wanted(key, tid))
             {
                 memory::check()?;
@@ -129,7 +131,7 @@ impl BTree {
         Ok(keys)
     }
 
-    /// Nothing if chunks are missing, which they are only for a dead row.
+    /// Reassembles the long key of a row. Returns `None` if chunks are missing, which happens only for a dead row.
     fn long_key_of(&self, tid: Tid) -> PgResult<Option<Vec<u8>>> {
         let mut stored = Vec::new();
         self.visit_prefix(&chunks_of(tid), |item| stored.extend_from_slice(item.payload))?;

@@ -1,4 +1,4 @@
-//! Insertion of several entries that belong on one leaf, with one descent and one redo record.
+//! Inserts several entries that belong on the same leaf, with one descent and one redo record.
 
 use redoubt_error::PgResult;
 use redoubt_page::PAGE_BYTES;
@@ -10,12 +10,12 @@ use crate::btree::{BTree, LongKey};
 use crate::tuple::Tid;
 
 impl BTree {
-    /// Inserts leading entries (key, place, payload) and says how many, perhaps none. It stops at the first that belongs
-    /// on another leaf, needs a split, is long, or has the key of another entry in a `unique` index. That one is for
-    /// [`BTree::insert`] or [`BTree::insert_unique`].
+    /// Inserts a prefix of `entries` (key, TID, payload) and returns how many were inserted, possibly zero. Stops at
+    /// the first entry that belongs on another leaf, needs a split, has a long key, or duplicates a key in a `unique`
+    /// index. The caller inserts that one with [`BTree::insert`] or [`BTree::insert_unique`].
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn insert_neighbours<'e>(
         &self,
         entries: impl Iterator<Item = (&'e [u8], Tid, &'e [u8])>,
@@ -25,7 +25,7 @@ impl BTree {
             .take_while(|(key, ..)| LongKey::new(key).is_none())
             .map_while(|(key, tid, payload)| Some((key, Entry::new(key, tid, payload).ok()?)))
             .peekable();
-        // A leaf does not know its lower bound, but that is not above what it was found by.
+        // A leaf does not store its lower bound, but the bound cannot be above the key used to find the leaf.
         let Some(floor) =
             entries.peek().map(|(key, entry)| if unique { key.to_vec() } else { entry.full().to_vec() })
         else {
@@ -45,7 +45,8 @@ impl BTree {
             {
                 break;
             }
-            // No error may leave the entries so far unlogged; it comes again when this one is inserted alone.
+            // Do not return an error here, which would leave the earlier entries unlogged. The error recurs when this
+            // entry is inserted on its own.
             let Ok(Attempt::Done) = self.try_insert(&mut mtr, page, &entry) else { break };
             count += 1;
         }
@@ -56,7 +57,7 @@ impl BTree {
     }
 }
 
-/// Whether this leaf has an entry with the key, or its right sibling may.
+/// Whether this leaf has an entry with `key`, or its right sibling might.
 fn may_have(node: Node<'_>, key: &[u8]) -> bool {
     let slot = node.lower_bound(key);
     slot < node.end() && node.leaf_key(slot).starts_with(key) || may_go_on(node, key)

@@ -1,14 +1,14 @@
-//! What lies on a node's page.
+//! The page format of a B-tree node.
 //!
 //! ```text
 //! special   0 u32 right sibling (0: none), 4 u16 level (0: leaf), 6 u16 flags, 8 u64 deleting transaction (leaves)
 //! slot 0    high key: the lower bound of the right sibling; empty on the rightmost node of a level
 //! slots 1.. leaf: an entry or a posting list, see `item.rs`
-//!           inner: u32 child, then the lower bound of what is below it; the first entry's may be empty
+//!           inner: u32 child, then the lower bound of the child's subtree, which may be empty in the first entry
 //! ```
 //!
-//! Every key on a node is at or above its lower bound and below its high key. Bounds are cut to as few
-//! bytes as tell the two sides apart.
+//! Every key on a node is at or above the node's lower bound and below its high key. Bounds are truncated to the fewest
+//! bytes that separate the two sides.
 
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{BlockNo, Latched, Mtr, kinds};
@@ -21,27 +21,28 @@ use crate::btree::corrupted;
 use crate::btree::item::{LeafItem, first_full_key, single_tid};
 
 pub(super) const SPECIAL_BYTES: usize = 16;
-/// Inner nodes are never deleted. Without that field and their first bound they hold three children with the longest
-/// bounds; with only two, every split could reach the root. Those of format 3 have both.
+/// The size of an inner node's special area. Inner nodes are never deleted, so they omit the deleting transaction.
+/// Without that field and their first bound, they fit three children with maximum-size bounds; with only two, every
+/// split could propagate to the root. Inner nodes written in format 3 still have the field and the bound.
 const INNER_SPECIAL_BYTES: usize = 8;
-/// The child's number before an inner item's bound.
+/// The size of the child block number that precedes the bound in an inner item.
 pub(super) const CHILD_BYTES: usize = 4;
-/// No sibling: block 0 is the meta page.
+/// The right link of a node without a right sibling. Block 0 is the meta page, so it is never a sibling.
 pub(super) const NONE: BlockNo = 0;
 
-/// The node was taken out of the tree; whoever comes here goes right.
+/// The node was unlinked from the tree. A search that reaches it must move right.
 pub(super) const DELETED: u16 = 1;
-/// The parent does not know the right sibling yet.
+/// The node was split, and its new right sibling is not in the parent yet.
 pub(super) const INCOMPLETE_SPLIT: u16 = 2;
-/// The block has never been a node, or is one no more.
+/// The block is not in use as a node.
 pub(super) const FREE: u16 = 4;
 
-/// The first slot behind the high key.
+/// The slot of the first item, after the high key.
 pub(super) const FIRST: u16 = 1;
 
 const AT_FLAGS: u16 = 6;
 
-/// A node's special area.
+/// Encodes a node's special area.
 pub(super) fn special_of(right: BlockNo, level: u16, flags: u16) -> [u8; SPECIAL_BYTES] {
     let mut special = [0; SPECIAL_BYTES];
     special[..4].copy_from_slice(&right.to_le_bytes());
@@ -50,7 +51,7 @@ pub(super) fn special_of(right: BlockNo, level: u16, flags: u16) -> [u8; SPECIAL
     special
 }
 
-/// Makes a page a node with this high key and these items.
+/// Initializes a page as a node with the given high key and items.
 pub(super) fn write_node(
     mtr: &mut Mtr<'_>,
     page: Latched,
@@ -69,14 +70,14 @@ pub(super) fn write_node(
     }
 }
 
-/// The special area of a block that is not in use; `since` is the number given out next.
+/// Encodes the special area of an unused block. `since` is the next transaction ID to be assigned.
 pub(super) fn special_of_free(since: Xid) -> [u8; SPECIAL_BYTES] {
     let mut special = special_of(NONE, 0, FREE);
     special[8..].copy_from_slice(&since.get().to_le_bytes());
     special
 }
 
-/// A page read as a node.
+/// A read-only view of a page as a B-tree node.
 #[derive(Clone, Copy)]
 pub(super) struct Node<'a> {
     page: &'a Page,
@@ -97,12 +98,12 @@ impl<'a> Node<'a> {
         Ok(node)
     }
 
-    /// The right sibling, or [`NONE`].
+    /// Returns the right sibling, or [`NO_SIBLING`].
     pub(super) fn right(self) -> BlockNo {
         self.links as BlockNo
     }
 
-    /// 0 for leaves.
+    /// Returns the node's level, which is 0 for leaves.
     #[inline]
     pub(super) fn level(self) -> u16 {
         (self.links >> 32) as u16
@@ -125,12 +126,13 @@ impl<'a> Node<'a> {
         self.flags() & INCOMPLETE_SPLIT != 0
     }
 
-    /// No transaction from here on can have learnt of the node while it was in the tree.
+    /// Returns the next transaction ID at the time of the node's deletion. Transactions with this ID or a higher one
+    /// cannot have seen the node in the tree.
     pub(super) fn deleted_by(self) -> Xid {
         Xid::new(u64_at(self.page.special(), 8))
     }
 
-    /// The lower bound of the right sibling; nothing on the rightmost node.
+    /// Returns the high key, which is the lower bound of the right sibling. The rightmost node has none.
     #[inline]
     pub(super) fn high(self) -> Option<&'a [u8]> {
         self.page.item(0).filter(|high| !high.is_empty())
@@ -142,7 +144,7 @@ impl<'a> Node<'a> {
         self.is_deleted() || self.high().is_some_and(|high| !is_below(key, high))
     }
 
-    /// Whether the last entry below `key` (nothing: the last of all) lies further right.
+    /// Whether the last entry below `key` (or the last entry of all, if `key` is `None`) is on a node further right.
     pub(super) fn is_passed_by(self, key: Option<&[u8]>) -> bool {
         self.is_deleted() || self.high().is_some_and(|high| key.is_none_or(|key| high < key))
     }
@@ -153,7 +155,7 @@ impl<'a> Node<'a> {
         self.page.slot_count()
     }
 
-    /// How many items there are.
+    /// Returns the number of items, not counting the high key.
     pub(super) fn len(self) -> u16 {
         self.end().saturating_sub(FIRST)
     }
@@ -163,7 +165,7 @@ impl<'a> Node<'a> {
         self.page.item(slot).unwrap_or(&[])
     }
 
-    /// The key and the first place of a leaf's item.
+    /// Returns the key and first TID of a leaf item.
     #[inline]
     pub(super) fn leaf_key(self, slot: u16) -> &'a [u8] {
         first_full_key(self.item(slot))
@@ -174,12 +176,13 @@ impl<'a> Node<'a> {
         LeafItem::new(self.item(slot))
     }
 
-    /// A leaf's items from a slot on.
+    /// Iterates over a leaf's items, starting at slot `from`.
     pub(super) fn leaf_items(self, from: u16) -> impl Iterator<Item = LeafItem<'a>> {
         (from..self.end()).map(move |slot| self.leaf_item(slot))
     }
 
-    /// The first slot of a leaf with an entry at or above `key`. A posting list there may begin below it.
+    /// Returns the first slot of a leaf that has an entry at or above `key`. A posting list in that slot may start
+    /// below `key`.
     #[inline]
     pub(super) fn seek(self, key: &[u8]) -> u16 {
         let slot = self.lower_bound(key);
@@ -213,7 +216,8 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The same on a leaf, but not before `from`. It is often one of the next two.
+    /// Like [`Node::lower_bound`] on a leaf, but the result is at least `from`. Tries the two slots at `from` first,
+    /// since it is often one of them.
     pub(super) fn lower_bound_from(self, from: u16, key: &[u8]) -> u16 {
         let is_before = |slot| slot < self.end() && is_below(self.leaf_key(slot), key);
         let near = from..from.saturating_add(2);
@@ -234,25 +238,25 @@ impl<'a> Node<'a> {
         low
     }
 
-    /// The slot of the child where `key` is: the last whose bound is at or below it.
+    /// Returns the slot of the child whose range contains `key`: the last child whose bound is at or below `key`.
     pub(super) fn child_slot(self, key: &[u8]) -> u16 {
         let key = Headed::new(key);
         self.partition_point(FIRST + 1, |slot| !key.is_below(Headed::new(self.bound(slot)))) - 1
     }
 
-    /// The slot of the child where the last key below `key` is, if there is one.
+    /// Returns the slot of the child that holds the last key below `key`, if there is such a key.
     pub(super) fn child_slot_before(self, key: &[u8]) -> u16 {
         self.lower_bound(key).saturating_sub(1).max(FIRST)
     }
 }
 
-/// `left < right`, mostly without a call.
+/// Computes `left < right`, usually without calling `memcmp`.
 #[inline(always)]
 pub(super) fn is_below(left: &[u8], right: &[u8]) -> bool {
     Headed::new(left).is_below(Headed::new(right))
 }
 
-/// A key with its [`leading_word`].
+/// A key together with its [`leading_word`], which decides most comparisons.
 #[derive(Clone, Copy)]
 struct Headed<'a>(u64, &'a [u8]);
 
@@ -267,7 +271,7 @@ impl<'a> Headed<'a> {
         if self.0 != other.0 {
             return self.0 < other.0;
         }
-        // A `bigint` ends in the ninth byte.
+        // Compare the ninth byte directly, since a `bigint` key ends there.
         match (self.1.get(8), other.1.get(8)) {
             (Some(own), Some(others)) if own != others => own < others,
             (Some(_), Some(_)) => self.1 < other.1,
@@ -276,7 +280,7 @@ impl<'a> Headed<'a> {
     }
 }
 
-/// Makes an inner node's item.
+/// Encodes an item of an inner node.
 pub(super) fn inner_item(child: BlockNo, bound: &[u8]) -> Vec<u8> {
     let mut item = Vec::with_capacity(4 + bound.len());
     item.extend_from_slice(&child.to_le_bytes());
@@ -284,7 +288,7 @@ pub(super) fn inner_item(child: BlockNo, bound: &[u8]) -> Vec<u8> {
     item
 }
 
-/// The shortest bytes above `left` and at or below `right`: a bound between the two.
+/// Returns the shortest byte string above `left` and at or below `right`, to use as the bound between them.
 pub(super) fn separator<'a>(left: &[u8], right: &'a [u8]) -> &'a [u8] {
     assert!(left < right, "entries are different and in order");
     let common = left.iter().zip(right).take_while(|(a, b)| a == b).count();

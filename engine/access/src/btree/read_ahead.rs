@@ -1,4 +1,4 @@
-//! Reading ahead in B-trees. What is found here only chooses pages to fetch, so a tree that changes meanwhile does no harm.
+//! Read-ahead for B-trees. This code only chooses pages to prefetch, so concurrent changes to the tree are harmless.
 
 use std::sync::Arc;
 
@@ -8,7 +8,8 @@ use crate::btree::node::{FIRST, Node};
 use crate::btree::{BTree, KeyRange};
 use crate::heap::{Direction, Heap};
 
-/// Searches that will be made soon. They descend together, in one round trip for each level and one for the rows.
+/// A batch of upcoming index searches whose pages are to be prefetched. They descend together, using one storage round
+/// trip per level and one for the heap pages.
 #[derive(Default)]
 pub struct Lookups(Vec<Lookup>);
 
@@ -18,13 +19,13 @@ struct Lookup {
     direction: Direction,
     /// The table whose rows will be read.
     heap: Option<Arc<Heap>>,
-    /// How far it has come.
+    /// The block that the descent has reached.
     block: BlockNo,
     level: u16,
 }
 
 impl Lookups {
-    /// A scan will begin at one end of `range`, and read the rows in `heap`.
+    /// Adds a scan that will start at one end of `range` and read its rows from `heap`.
     pub fn add_scan(
         &mut self,
         tree: &Arc<BTree>,
@@ -38,17 +39,18 @@ impl Lookups {
         }
     }
 
-    /// The leaf where a key's entries end will be needed, and their rows in `heap`.
+    /// Adds a lookup that will need the last leaf with entries for `key`, and their rows in `heap`.
     pub fn add_key(&mut self, tree: &Arc<BTree>, key: &[u8], heap: Option<&Arc<Heap>>) {
         self.add_scan(tree, KeyRange::prefix(key), Direction::Backward, heap);
     }
 
-    /// Whether there are as many as the pool should be asked for at once. Further ones are dropped.
+    /// Whether the batch has as many searches as should be prefetched at once. Further searches are ignored.
     pub fn is_full(&self) -> bool {
         self.0.first().is_some_and(|first| self.0.len() >= 4 * ReadAhead::max_window(first.tree.pool()))
     }
 
-    /// Waits for the pages that lead to others, and starts to fetch the last ones. No latch may be held.
+    /// Fetches the pages that are needed to find other pages, then starts fetching the final pages without waiting for
+    /// them. The caller must not hold a latch.
     pub fn start(self) {
         let mut lookups = self.0;
         let Some(pool) = lookups.first().map(|first| first.tree.pool().clone()) else { return };
@@ -62,7 +64,7 @@ impl Lookups {
     }
 }
 
-/// Of one search. A scan that goes further reads ahead by itself.
+/// The maximum number of rows to prefetch for one search. A longer scan does its own read-ahead.
 const MAX_ROWS: usize = 8;
 
 impl Lookup {
@@ -70,7 +72,7 @@ impl Lookup {
         self.tree.space.pages_of(&self.tree.main, [self.block]).next()
     }
 
-    /// Goes down a level. At a leaf it ends, and adds the pages of its first rows.
+    /// Descends one level. At a leaf, adds the heap pages of the first rows to `pages` and returns `None`.
     fn descend(&mut self, max_rows: usize, pages: &mut Vec<PageId>) -> Option<()> {
         let pin = self.tree.pool().peek(self.page().filter(|_| self.level > 0 || self.heap.is_some())?)?;
         let page = pin.read();
@@ -102,7 +104,8 @@ fn living(page: &redoubt_page::Page, level: u16) -> Option<Node<'_>> {
 }
 
 impl BTree {
-    /// The leaves that a scan of `range` comes to from the one with `key` on, as far as one parent names them.
+    /// Returns the leaves that a scan of `range` will visit, starting with the leaf for `key` and limited to the
+    /// children of that leaf's parent.
     pub(super) fn leaves_from(&self, key: &[u8], range: &KeyRange, direction: Direction) -> Vec<BlockNo> {
         let Ok(parent) = self.find(key, 1) else { return Vec::new() };
         let page = parent.pin.read();

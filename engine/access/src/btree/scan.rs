@@ -1,8 +1,8 @@
-//! Range scans, in both directions.
+//! Forward and backward range scans.
 //!
-//! The entries of one leaf that lie in the range are copied under one latch and then handed out. Going forward, the
-//! next leaf is the right sibling; going backward, it is looked for from the root, as the leaf with the last entry
-//! below this one's lower bound. So nodes need no left siblings, and a scan may stop, or turn round, anywhere.
+//! A scan copies a leaf's entries in the range under one latch, and then returns them one by one. A forward scan
+//! continues at the right sibling. A backward scan searches from the root for the leaf with the last entry below the
+//! current leaf's lower bound. So nodes need no left links, and a scan may stop or change direction anywhere.
 
 mod batch;
 mod long;
@@ -27,39 +27,39 @@ use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 use batch::Batch;
 
-/// A batch takes no further item when it has so many entries. Only a leaf with posting lists has more.
+/// No further item is added to a batch once it has this many entries. Only a leaf with posting lists can have more.
 const BATCH_ENTRIES: usize = 640;
 
-/// A range of keys: at or above `low`, below `high`; nothing means no bound.
+/// A range of keys, from `low` (inclusive) to `high` (exclusive). `None` means unbounded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyRange {
     low: Option<Vec<u8>>,
     high: Option<Vec<u8>>,
     is_empty: bool,
-    /// The range that was asked for, if this one is wider because of long bounds.
+    /// The range originally requested, if this one was widened because its bounds were long keys.
     exact: Option<Box<KeyRange>>,
 }
 
 impl KeyRange {
-    /// All keys.
+    /// Returns the range of all keys.
     pub fn all() -> Self {
         Self::default()
     }
 
-    /// All keys that begin with `prefix`: equality on an index's first columns.
+    /// Returns the range of all keys that start with `prefix`, for equality on an index's leading columns.
     pub fn prefix(prefix: &[u8]) -> Self {
         Self::new(Bound::Included(prefix), Bound::Included(prefix))
     }
 
-    /// Between two bounds. A bound may be the beginning of a key (of an index's first columns); it then stands for all
-    /// keys that begin so: all of them are included, or all excluded.
+    /// Returns the range between two bounds. A bound may be a key prefix (an index's leading columns), in which case
+    /// all keys with that prefix are included or excluded together.
     pub fn new(low: Bound<&[u8]>, high: Bound<&[u8]>) -> Self {
         let mut range = Self::default();
         range.set(low, high);
         range
     }
 
-    /// As [`KeyRange::new`], in the memory that this one has.
+    /// Like [`KeyRange::new`], but reuses this range's allocations.
     pub fn set(&mut self, low: Bound<&[u8]>, high: Bound<&[u8]>) {
         match low {
             Bound::Unbounded => self.low = None,
@@ -82,36 +82,36 @@ impl KeyRange {
         }
     }
 
-    /// Whether it has a bound so long that a scan may find more than was asked for.
+    /// Whether a bound is so long that the range was widened, so that a scan may find more than was requested.
     #[inline]
     pub fn is_widened(&self) -> bool {
         self.exact.is_some()
     }
 
-    /// Bytes of memory that its bounds take.
+    /// Returns the memory allocated for the bounds, in bytes.
     #[inline]
     pub fn held_bytes(&self) -> usize {
         let KeyRange { low, high, .. } = self.exact();
         low.as_ref().map_or(0, Vec::capacity) + high.as_ref().map_or(0, Vec::capacity)
     }
 
-    /// The range for a predicate lock.
+    /// Returns the range in the form used by predicate locks.
     pub fn keys(&self) -> Keys<'_> {
         Keys::Range(self.exact().low.as_deref().unwrap_or_default(), self.exact().high.as_deref())
     }
 
-    /// No key of it is below these bytes.
+    /// Returns the inclusive lower bound, which is empty if the range has none.
     pub(super) fn start(&self) -> &[u8] {
         self.low.as_deref().unwrap_or_default()
     }
 
-    /// Whether no key can lie in it.
+    /// Whether the range cannot contain any key.
     pub fn is_empty(&self) -> bool {
         self.is_empty
     }
 }
 
-/// The first bytes behind everything that begins with `prefix`; nothing when that is the end of all.
+/// Returns the smallest byte string above all strings that start with `prefix`, or `None` if there is none.
 fn behind(prefix: &[u8]) -> Option<Vec<u8>> {
     let mut end = None;
     set_behind(&mut end, prefix);
@@ -135,59 +135,59 @@ fn set_bound(bound: &mut Option<Vec<u8>>, bytes: &[u8]) {
     bound.extend_from_slice(bytes);
 }
 
-/// An entry handed out by a scan.
+/// An entry returned by a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexEntry<'a> {
-    /// The row.
+    /// The TID of the row.
     pub tid: Tid,
-    /// Its key.
+    /// The index key.
     pub key: &'a [u8],
-    /// What was stored along.
+    /// Extra data stored with the entry.
     pub payload: &'a [u8],
 }
 
-/// A scan over a range. It takes no snapshot; whoever runs it holds one while it lasts, which keeps the blocks it
-/// will go to from being used for something else.
+/// A scan over a key range. The caller must hold a snapshot for the duration of the scan, which prevents the blocks
+/// that it will visit from being reused.
 pub struct BTreeScan {
     tree: Arc<BTree>,
     range: KeyRange,
-    /// Entries of one leaf, in the order in which they are handed out.
+    /// The entries copied from one leaf, in the order in which they are returned.
     batch: Batch,
-    /// The entry handed out last is before this one.
+    /// The index in `batch` of the next entry to return.
     at: usize,
     state: State,
-    /// In place of [`BATCH_ENTRIES`], for the next batch only.
+    /// Overrides [`BATCH_ENTRIES`] for the next batch only.
     next_batch_entries: usize,
-    /// How many entries without a row are passed before the next look for dead ones.
+    /// How many more entries without a visible row to skip before checking for dead rows again.
     unjudged: usize,
-    /// Looks in a row that found too few.
+    /// The number of consecutive checks that found too few dead rows.
     vain_looks: u32,
-    /// The head of the last long keys since the scan began to go forward.
+    /// The head of the most recent long keys read since the scan started moving forward.
     last_head: Vec<u8>,
-    /// The right links that it has followed since then.
+    /// Counts the right links followed since the scan started moving forward.
     steps: LinkSteps,
     ahead: ReadAhead,
 }
 
 enum State {
-    /// Before the range (forward) and behind it (backward) at once: nothing has been handed out yet.
+    /// Nothing has been returned yet. The scan can start at either end of the range.
     Fresh,
-    /// The batch is from going this way; this is where it goes on.
+    /// A batch is being returned. The value gives the direction and where to continue after the batch.
     Going(Next),
-    /// Between entries: behind (forward) or before (backward) this key and place.
+    /// Positioned at this key and TID. The scan continues after it (forward) or before it (backward).
     At(Vec<u8>),
-    /// Everything has been handed out this way.
+    /// All entries in this direction have been returned.
     End(Direction),
 }
 
 enum Next {
-    /// This block, if any.
+    /// Continue forward at this block, unless it is [`NO_SIBLING`].
     Forward(BlockNo),
-    /// Forward from this key and place, in the middle of a leaf.
+    /// Continue forward from this key and TID, in the middle of a leaf.
     From(Vec<u8>),
-    /// Before this bound, if any.
+    /// Continue backward below this bound, if there is one.
     Backward(Option<Vec<u8>>),
-    /// With the long keys that have this head.
+    /// Continue with the long keys that have this head.
     Long(Vec<u8>, Direction),
 }
 
@@ -202,7 +202,7 @@ impl Next {
 }
 
 impl BTreeScan {
-    /// A scan over `range`, before its first and behind its last entry.
+    /// Creates a scan over `range`, which can start at either end.
     pub fn new(tree: Arc<BTree>, range: KeyRange) -> Self {
         Self {
             tree,
@@ -219,17 +219,17 @@ impl BTreeScan {
         }
     }
 
-    /// A number that changes whenever entries of another leaf, or of the same one at another time, are handed out.
+    /// Returns a counter that changes whenever the scan moves to another leaf or reads the same leaf again.
     pub fn leaf_read(&self) -> u64 {
         self.batch.fills
     }
 
-    /// Starts over with another range, keeping the allocations: for the inner side of a join.
+    /// Restarts the scan with another range, reusing its allocations. Used for the inner side of a join.
     pub fn rescan(&mut self, mut range: KeyRange) {
         self.rescan_swapping(&mut range);
     }
 
-    /// The same, leaving the old range to the caller for its memory.
+    /// Like [`BTreeScan::rescan`], but leaves the old range in `range` so that the caller can reuse its memory.
     #[inline]
     pub fn rescan_swapping(&mut self, range: &mut KeyRange) {
         std::mem::swap(&mut self.range, range);
@@ -237,19 +237,21 @@ impl BTreeScan {
         (self.state, self.ahead) = (State::Fresh, ReadAhead::default());
     }
 
-    /// Before a range's first entry. A scan that omits keys gives only [`BTreeScan::tids`]: it cannot skip, mark or turn round.
+    /// Sets whether to skip copying keys; call this before the first entry of a range. A scan that omits keys provides
+    /// only [`BTreeScan::tids`], and cannot skip, mark or change direction.
     #[inline]
     pub fn omit_keys(&mut self, omits: bool) {
         self.batch.omits_keys = omits;
     }
 
-    /// Copies only about so many entries at first. Whoever wants more pays for another descent.
+    /// Limits the next batch to about `entries` entries. Reading more than that costs another descent.
     #[inline]
     pub fn expect_few(&mut self, entries: usize) {
         self.next_batch_entries = entries.clamp(1, BATCH_ENTRIES);
     }
 
-    /// Forgets what it has learnt of dead rows, and frees buffers of more than `kept_bytes`. A rescan has to follow.
+    /// Resets the backoff of dead-row checks, and frees the buffers if they exceed `kept_bytes`. The caller must rescan
+    /// afterwards.
     #[inline]
     pub fn reset(&mut self, kept_bytes: usize) {
         (self.unjudged, self.vain_looks) = (0, 0);
@@ -258,19 +260,19 @@ impl BTreeScan {
         }
     }
 
-    /// The next entry in this direction, or nothing at the end; then the other direction starts from that end.
+    /// Returns the next entry in `direction`, or `None` at the end. Reversing direction then starts from that end.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     #[inline]
     pub fn next(&mut self, direction: Direction) -> PgResult<Option<IndexEntry<'_>>> {
         Ok(if self.advance(direction)? { Some(self.entry()) } else { None })
     }
 
-    /// Goes to the next entry in this direction; false at the end.
+    /// Moves to the next entry in `direction`. Returns false at the end.
     ///
     /// # Errors
-    /// As [`BTreeScan::next`].
+    /// Same as [`BTreeScan::next`].
     #[inline]
     pub fn advance(&mut self, direction: Direction) -> PgResult<bool> {
         let goes_on = matches!(&self.state, State::Going(next) if next.direction() == direction);
@@ -282,8 +284,8 @@ impl BTreeScan {
         Ok(true)
     }
 
-    /// In a forward scan of one key: goes to the next entry at or behind a place. If that is not on this leaf, it is
-    /// looked for from the root, so that the leaves in between are not read.
+    /// In a forward scan of a single key, moves to the next entry whose TID is at least `from`. If it is not on the
+    /// current leaf, searches from the root so that the leaves in between are not read.
     pub(crate) fn skip_to(&mut self, key: &[u8], from: Tid) -> PgResult<Option<Tid>> {
         let last = self.batch.tids.last().copied();
         let goes_on = matches!(&self.state, State::Going(next) if !matches!(next, Next::Forward(NONE)));
@@ -299,28 +301,29 @@ impl BTreeScan {
         Ok(None)
     }
 
-    /// The entry that [`BTreeScan::advance`] went to.
+    /// Returns the entry that [`BTreeScan::advance`] moved to.
     ///
     /// # Panics
-    /// When it has not, or there was none.
+    /// If `advance` has not been called, or found no entry.
     #[inline]
     pub fn entry(&self) -> IndexEntry<'_> {
         self.batch.entry(self.at - 1)
     }
 
-    /// The places of the current entry and of those that follow it in its batch.
+    /// Returns the TIDs of the current entry and of the remaining entries in the batch.
     #[inline]
     pub fn tids(&self) -> &[Tid] {
         &self.batch.tids[self.at - 1..]
     }
 
-    /// Advances by so many of those.
+    /// Advances by `entries` entries within the current batch.
     #[inline]
     pub fn pass(&mut self, entries: usize) {
         self.at += entries;
     }
 
-    /// The table's blocks that the rest of the current leaf's entries point to, up to one that fails `filter`.
+    /// Returns the heap blocks that the remaining entries of the current leaf point to, stopping at the first entry
+    /// that fails `filter`.
     pub fn next_blocks(&self, filter: &[ColumnFilter]) -> impl Iterator<Item = BlockNo> {
         let passes = move |at: &usize| {
             filter.is_empty() || skip::mismatch(filter, self.batch.entry(*at).key, true).is_none()
@@ -328,19 +331,21 @@ impl BTreeScan {
         (self.at..self.batch.tids.len()).take_while(passes).map(|at| self.batch.tids[at].block)
     }
 
-    /// The reader sees no row for the current entry. Such entries are removed, some at a time, if their rows are dead, so that
-    /// the next scan need not step over them: the head of a queue would otherwise get slower until the next vacuum.
+    /// Reports that the caller found no visible row for the current entry. Such entries are removed in batches if their
+    /// rows are dead, so that later scans need not step over them. Otherwise, reading the head of a queue table would
+    /// get slower until the next vacuum.
     ///
     /// # Errors
-    /// As [`BTreeScan::next`].
+    /// Same as [`BTreeScan::next`].
     pub fn row_missing(&mut self, heap: &Heap) -> PgResult<()> {
         self.earlier_row_missing(heap, 0)
     }
 
-    /// The same for an entry that was [passed](BTreeScan::pass), so many before the current one.
+    /// Like [`BTreeScan::report_missing_row`], for an entry `before` positions before the current one, which was
+    /// skipped by [`BTreeScan::advance_in_batch`].
     ///
     /// # Errors
-    /// As [`BTreeScan::next`].
+    /// Same as [`BTreeScan::next`].
     pub fn earlier_row_missing(&mut self, heap: &Heap, before: usize) -> PgResult<()> {
         if self.unjudged > 0 {
             self.unjudged -= 1;
@@ -350,7 +355,8 @@ impl BTreeScan {
         batch.missing.push(batch.tids[at]);
         let is_last = matches!(self.state, State::Going(Next::Forward(NONE) | Next::Backward(None)));
         let is_whole_leaf = batch.judged + batch.missing.len() == batch.tids.len() && !is_last;
-        // The reader may stop at any entry, so this cannot wait for the leaf's end. Doubling keeps the records few.
+        // The caller may stop at any entry, so this cannot wait until the end of the leaf. Doubling the threshold keeps
+        // the number of redo records low.
         if batch.missing.len() >= batch.judged.max(WORTH_JUDGING) || is_whole_leaf {
             let rows = std::mem::take(&mut batch.missing);
             batch.judged += rows.len();
@@ -366,7 +372,7 @@ impl BTreeScan {
         Ok(())
     }
 
-    /// Remembers where the scan is, for [`BTreeScan::restore`].
+    /// Saves the current position, for [`BTreeScan::restore`].
     pub fn mark(&self) -> ScanMark {
         ScanMark(match &self.state {
             State::Going(_) if self.at > 0 => Some(self.batch.full_key(self.at - 1)),
@@ -375,13 +381,13 @@ impl BTreeScan {
         })
     }
 
-    /// Goes back to where the scan was when the mark was made: the next entry forward is the one behind the marked one.
+    /// Returns to a marked position. The next entry forward is the one after the marked entry.
     pub fn restore(&mut self, mark: &ScanMark) {
         self.state = mark.0.clone().map_or(State::Fresh, State::At);
         self.batch.clear();
     }
 
-    /// Fills the batch with the next entries in this direction; false when there are none.
+    /// Fills the batch with the next entries in `direction`. Returns false if there are none.
     fn load(&mut self, direction: Direction) -> PgResult<bool> {
         if self.range.is_empty {
             return Ok(false);
@@ -415,7 +421,7 @@ impl BTreeScan {
                 Next::From(from) => self.load_forward(self.tree.find(&from, 0)?, Some(&from))?,
                 Next::Backward(Some(bound)) => {
                     if let window @ 1.. = self.ahead.step(self.tree.pool()) {
-                        // The first is the leaf that was just read.
+                        // The window includes the leaf that was just read, so extend it by one.
                         self.read_ahead(&bound, direction, window + 1);
                     }
                     self.load_backward(Some(&bound))?
@@ -438,7 +444,7 @@ impl BTreeScan {
         self.tree.space.read_ahead(&self.tree.main, leaves.into_iter().take(window), Access::Normal);
     }
 
-    /// The first leaf to look at from where the scan is.
+    /// Starts or resumes the scan from its current position, and returns where to continue.
     fn start(&mut self, direction: Direction) -> PgResult<Next> {
         let state = std::mem::replace(&mut self.state, State::Fresh);
         let position = match state {
@@ -457,7 +463,7 @@ impl BTreeScan {
                 self.load_long(head_of(&long), direction, Some(&long))
             }
             (Direction::Forward, Some(mut after)) => {
-                // The least bytes above the entry.
+                // Appending a zero gives the smallest byte string above the entry.
                 after.push(0);
                 self.load_forward(self.tree.find(&after, 0)?, Some(&after))
             }
@@ -473,7 +479,7 @@ impl BTreeScan {
         }
     }
 
-    /// Copies what a leaf has in the range, at or above `from` if given.
+    /// Copies a leaf's entries that are in the range and, if `from` is given, at or above it.
     fn load_forward(&mut self, mut found: Found, from: Option<&[u8]>) -> PgResult<Next> {
         self.batch.clear();
         self.batch.cycle = self.tree.vacuum_cycle();
@@ -487,7 +493,7 @@ impl BTreeScan {
         }
         let node = Node::new(&page)?;
         let low = from.or(self.range.low.as_deref()).unwrap_or(&[]);
-        // Nothing further right is in the range if what is there starts above it.
+        // If the right sibling starts above the range, no leaf further right has entries in it.
         let high = Some(self.range.end()).filter(|end| node.high().is_none_or(|bound| !is_below(bound, end)));
         let first = node.seek(low);
         let end = high.map_or(node.end(), |high| node.lower_bound_from(first, high));
@@ -502,14 +508,14 @@ impl BTreeScan {
         })
     }
 
-    /// Copies what the leaf with the last entry below `before` has in the range, last first.
+    /// Finds the leaf with the last entry below `before`, and copies its entries in the range in descending order.
     fn load_backward(&mut self, before: Option<&[u8]>) -> PgResult<Next> {
         self.batch.clear();
         self.batch.cycle = self.tree.vacuum_cycle();
         let (mut found, mut bound) = self.tree.find_before(before)?;
         let mut page = found.pin.read();
-        // Between finding the leaf and latching it again it may have been split, and what is wanted moved
-        // right, or it may have been deleted: then it is looked for anew.
+        // Between finding the leaf and latching it again, it may have been deleted, or split so that the requested
+        // entries moved right. In that case, search again.
         while Node::new(&page)?.is_passed_by(before) {
             drop(page);
             (found, bound) = self.tree.find_before(before)?;
@@ -542,7 +548,7 @@ impl BTreeScan {
     }
 }
 
-/// A place in a scan; see [`BTreeScan::mark`].
+/// A saved scan position; see [`BTreeScan::mark`].
 #[derive(Clone, Debug)]
 pub struct ScanMark(Option<Vec<u8>>);
 

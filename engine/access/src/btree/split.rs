@@ -1,6 +1,7 @@
-//! Splits, in two mini-transactions: the node and its new right sibling first, then the parent. In between, the left
-//! one says so, everybody finds the right one by going right, and whoever wants to change the left one finishes the
-//! split before (as nbtree since PostgreSQL 9.4). A crash in between is no special case.
+//! Node splits. A split takes two mini-transactions: the first writes the node and its new right sibling, and the
+//! second updates the parent. In between, the left node is flagged, searches reach the new node through the right link,
+//! and any writer that needs to modify the left node finishes the split first (as in nbtree since PostgreSQL 9.4). A
+//! crash in between needs no special handling.
 
 use redoubt_buffer::{BlockNo, Mtr};
 use redoubt_error::PgResult;
@@ -12,22 +13,22 @@ use crate::btree::node::{
 use crate::btree::unique::may_go_on;
 use crate::btree::{AT_ROOT, BTree, encode_root, root_of};
 
-/// Room for a split in an MTR: the right half as it is, and little else.
+/// The MTR space needed for a split: the complete right half, plus a little.
 const SPLIT_BYTES: usize = 2 * PAGE_BYTES;
 
-/// How full a split leaves the left node, in percent, when entries come in ascending order.
+/// The fill factor of the left node after a split, in percent, when entries arrive in ascending order.
 const ASCENDING_FILL: usize = 90;
 
 impl BTree {
-    /// Splits a node so that an item of `item_len` bytes for `key` fits after. Does nothing when that is no longer the
-    /// right thing; the caller looks again in any case.
+    /// Splits a node so that an item of `item_len` bytes for `key` will fit. Does nothing if the split is no longer
+    /// appropriate. The caller must retry in either case.
     pub(super) fn split(&self, block: BlockNo, key: &[u8], item_len: usize) -> PgResult<()> {
         let pin = self.pin(block)?;
         let (new_block, new_pin) = self.allocate()?;
         let mut mtr = self.pool().begin_mtr(2, SPLIT_BYTES)?;
         let left = mtr.latch(&pin);
         let node = Node::new(mtr.page(left))?;
-        // An entry is at most a third of a page, so it fits beside one other.
+        // An entry is at most a third of a page, so it always fits on a node that has only one other.
         if node.len() < 2
             || node.is_left_of(key)
             || node.has_incomplete_split()
@@ -56,7 +57,7 @@ impl BTree {
         self.finish_split(block)
     }
 
-    /// Tells the parent about the right sibling of a node that was split, unless somebody else has done so.
+    /// Inserts the new right sibling of a split node into the parent, unless another thread has already done so.
     pub(super) fn finish_split(&self, block: BlockNo) -> PgResult<()> {
         loop {
             let pin = self.pin(block)?;
@@ -73,7 +74,7 @@ impl BTree {
                 if root == block {
                     self.grow_root(block)?;
                 } else {
-                    // A right sibling of the root: the root's own split comes first.
+                    // The node is a right sibling of the root, so the root's own split must be finished first.
                     self.finish_split(root)?;
                 }
                 continue;
@@ -84,13 +85,14 @@ impl BTree {
         }
     }
 
-    /// Puts the right sibling of `block` into the parent; false when something has to be done, or seen, first.
+    /// Inserts the right sibling of `block` into the parent. Returns false if the caller must retry, because the parent
+    /// has changed or had to be split first.
     fn add_to_parent(&self, block: BlockNo, bound: &[u8], right: BlockNo, level: u16) -> PgResult<bool> {
         let parent = self.find(bound, level + 1)?;
         let pin = self.pin(block)?;
         let item = inner_item(right, bound);
         let mut mtr = self.pool().begin_mtr(2, item.len() + 64)?;
-        // From below to above, as everywhere.
+        // Latch the child before the parent, as everywhere else.
         let left_page = mtr.latch(&pin);
         if !Node::new(mtr.page(left_page))?.has_incomplete_split() {
             return Ok(true);
@@ -117,7 +119,7 @@ impl BTree {
         Ok(true)
     }
 
-    /// Puts a new root above a root that was split.
+    /// Creates a new root above a root that was split.
     fn grow_root(&self, old: BlockNo) -> PgResult<()> {
         let (pin, meta_pin) = (self.pin(old)?, self.pin_meta()?);
         let (new_block, new_pin) = self.allocate()?;
@@ -149,18 +151,18 @@ fn clear_flag(mtr: &mut Mtr<'_>, page: redoubt_buffer::Latched) {
     patch_flags(0, |op| mtr.change(page, op));
 }
 
-/// The first slot of the right half. Both halves get at least one entry; as far as possible they are equally full
-/// with the new item, unless entries come in ascending order.
+/// Returns the first slot of the right half. Both halves get at least one entry. They are made as equally full as
+/// possible, counting the new item, unless entries arrive in ascending order.
 fn split_point(node: Node<'_>, key: &[u8], item_len: usize) -> u16 {
     let new_at = node.lower_bound(key);
     if node.level() > 0 && node.len() == 3 {
-        // Two children on either side, as far as possible, keep the tree's height logarithmic.
+        // Where possible, leave two children on each side, which keeps the tree's height logarithmic.
         return new_at.clamp(FIRST + 1, FIRST + 2);
     }
     let size = |slot| node.item(slot).len() + SLOT_BYTES;
     let total: usize = (FIRST..node.end()).map(size).sum();
     let new = item_len + SLOT_BYTES;
-    // New rows mostly have the highest places, so the entries of one key ascend too.
+    // New rows usually have the highest TIDs, so the entries for one key also arrive in ascending order.
     let has_key = |slot| node.level() == 0 && slot < node.end() && key.starts_with(node.leaf_item(slot).key);
     let run: usize = (FIRST..new_at).rev().take_while(|slot| has_key(*slot)).map(size).sum();
     let ends_long_run =

@@ -1,8 +1,8 @@
 //! Insertion into unique indexes.
 //!
-//! All leaves that can hold an equal key are latched together, and searched, before the entry goes in; usually that is
-//! one. Rows with an equal key are judged with nothing latched, for that may have to fetch or wait; what was
-//! judged dead stays dead until vacuum frees its place, so the search is repeated until it finds nothing new.
+//! Before the entry is inserted, all leaves that can hold an equal key (usually one) are latched together and searched.
+//! The liveness of rows with an equal key is checked with no latch held, because that may fetch pages or wait. A row
+//! found dead stays dead until vacuum frees its TID, so the search is repeated until it finds no unchecked row.
 
 use redoubt_buffer::{Latched, Mtr};
 use redoubt_error::PgResult;
@@ -21,34 +21,34 @@ use crate::heap::{Heap, Liveness};
 use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
-/// When a duplicate is an error.
+/// When uniqueness is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unique {
-    /// Now.
+    /// At the time of the insertion.
     Immediate,
-    /// At the end of the statement or transaction (deferrable constraints): the entry goes in, and the answer says
-    /// whether [`BTree::find_conflict`] must look again then.
+    /// At the end of the statement or transaction (deferrable constraints). The entry is always inserted, and the
+    /// result shows whether it must be rechecked with [`BTree::find_conflict`].
     Deferred,
 }
 
-/// Latched neighbouring leaves that hold all entries with one key.
+/// A sequence of adjacent latched leaves that hold all entries with one key.
 struct Run<'p> {
     mtr: Mtr<'p>,
     pages: Vec<Latched>,
 }
 
-/// The entries with one key in a [`Run`].
+/// The entries with one key in a [`LeafRun`].
 #[derive(Default)]
 struct EqualEntries {
-    /// Ascending.
+    /// The TIDs of the entries, in ascending order.
     places: Vec<Tid>,
-    /// The slot behind them on the last leaf.
+    /// The slot after the last of these entries on the last leaf.
     end: u16,
-    /// The version of the leaf, if there is only one.
+    /// The ID and LSN of the leaf, if the run has only one.
     leaf: Option<(PageId, Lsn)>,
 }
 
-/// The rows that one check has found dead.
+/// The rows that one uniqueness check has found to be dead.
 struct Judged {
     dead: FxHashSet<Tid>,
     cycle: VacuumCycle,
@@ -59,8 +59,8 @@ impl Judged {
         Self { dead: FxHashSet::default(), cycle: tree.vacuum_cycle() }
     }
 
-    /// Those of the places just read that have to be judged. Nothing if a vacuum has ended: a dead row's place may be
-    /// another's now, so the check starts over.
+    /// Returns those of the TIDs just read whose liveness must still be checked. Returns `None` if a vacuum pass has
+    /// completed: the TID of a dead row may have been reused, so the check must start over.
     fn unknown(&mut self, tree: &BTree, places: &[Tid], except: [Tid; 2]) -> Option<Vec<Tid>> {
         if self.cycle != tree.vacuum_cycle() {
             *self = Self::new(tree);
@@ -77,10 +77,11 @@ impl Judged {
 }
 
 impl BTree {
-    /// Inserts an entry whose key no other living row of `heap` may have. Waits for transactions whose end decides.
+    /// Inserts an entry unless another live row of `heap` has the same key. Waits for in-progress transactions whose
+    /// outcome determines this.
     ///
     /// # Errors
-    /// As [`BTree::insert`]; deadlock, `lock_timeout` or an interrupt while waiting.
+    /// Same as [`BTree::insert`]; also a deadlock, `lock_timeout` or an interrupt while waiting.
     pub fn insert_unique(
         &self,
         txn: &Txn,
@@ -93,10 +94,10 @@ impl BTree {
         self.insert_unique_near(txn, heap, NewEntry::new(key, tid, payload), unique, &mut LeafHint::default())
     }
 
-    /// The same for one of a series of insertions.
+    /// Like [`BTree::insert_unique`], but uses `hint` to speed up a series of insertions.
     ///
     /// # Errors
-    /// As [`BTree::insert_unique`].
+    /// Same as [`BTree::insert_unique`].
     pub fn insert_unique_near(
         &self,
         txn: &Txn,
@@ -148,10 +149,11 @@ impl BTree {
         }
     }
 
-    /// A living row other than `except` with this key. Waits for transactions whose end decides.
+    /// Returns a live row with this key, other than `except`. Waits for in-progress transactions whose outcome
+    /// determines this.
     ///
     /// # Errors
-    /// Deadlock, `lock_timeout` or an interrupt while waiting; what the volume says.
+    /// A deadlock, `lock_timeout` or an interrupt while waiting, or an error from the volume.
     pub fn find_conflict(&self, txn: &Txn, heap: &Heap, key: &[u8], except: Tid) -> PgResult<Option<Tid>> {
         let key = &*identity(key);
         let mut judged = Judged::new(self);
@@ -166,11 +168,11 @@ impl BTree {
         }
     }
 
-    /// The first row other than `except` with this key that lives or may live, in its latest version; without waiting.
-    /// With it the transaction that decides, if that is open.
+    /// Returns, without waiting, the latest version of the first row with this key, other than `except`, that is or may
+    /// be live. If that depends on an in-progress transaction, also returns its ID.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn find_rival(
         &self,
         txn: &Txn,
@@ -194,7 +196,7 @@ impl BTree {
         Ok(None)
     }
 
-    /// Judges rows, waiting if need be: one that lives is the answer; the others go to `judged`.
+    /// Checks the liveness of `rows`, waiting if necessary. Returns the first live row, and adds dead rows to `judged`.
     fn resolve(
         &self,
         txn: &Txn,
@@ -219,12 +221,12 @@ impl BTree {
         Ok(None)
     }
 
-    /// Whether the place in an entry that was read after `cycle` has not been given to another row; README, rules 7 and 8.
+    /// Whether the TID of an entry that was read after `cycle` still refers to the same row (README, rules 7 and 8).
     fn is_same_row(&self, key: &[u8], tid: Tid, cycle: VacuumCycle) -> PgResult<bool> {
         Ok(self.vacuum_cycle() == cycle || self.places(key)?.contains(&tid))
     }
 
-    /// Whether any of these rows is alive, or may be; without waiting.
+    /// Whether any of `rows` is or may be live. Does not wait, and adds dead rows to `dead`.
     fn judge(&self, txn: &Txn, heap: &Heap, rows: &[Tid], dead: &mut FxHashSet<Tid>) -> PgResult<bool> {
         for &tid in rows {
             if heap.liveness(txn, tid)? != Liveness::Dead {
@@ -235,14 +237,14 @@ impl BTree {
         Ok(false)
     }
 
-    /// The places of all rows with this key.
+    /// Returns the TIDs of all entries with this key.
     pub(super) fn places(&self, key: &[u8]) -> PgResult<Vec<Tid>> {
         let mut places = Vec::new();
         self.visit_prefix(key, |item| add_places(item, &mut places))?;
         Ok(places)
     }
 
-    /// Shows all items whose keys begin with `key`, under their leaves' latches.
+    /// Calls `visit` for each item whose key starts with `key`, while holding its leaf's latch.
     pub(super) fn visit_prefix(&self, key: &[u8], mut visit: impl FnMut(LeafItem<'_>)) -> PgResult<()> {
         let mut steps = LinkSteps::default();
         let mut found = self.find(key, 0)?;
@@ -261,7 +263,8 @@ impl BTree {
         }
     }
 
-    /// Latches all leaves that can hold entries with this key. `found` are those that did so last.
+    /// Latches all leaves that can hold entries with this key. `found` holds the leaves from the previous attempt, and
+    /// is updated if they have changed.
     fn latch_run(&self, key: &[u8], found: &mut Vec<Found>, mtr_bytes: usize) -> PgResult<Run<'_>> {
         self.pool().throttle()?;
         let mut steps = LinkSteps::default();
@@ -271,14 +274,14 @@ impl BTree {
             if is_whole_run(&mtr, found, &pages, key)? {
                 return Ok(Run { mtr, pages });
             }
-            // A link to a leaf that is not in the tree makes every attempt fail.
+            // Count the attempts, because a corrupt link to a leaf outside the tree would make every one fail.
             steps.count(&self.main, mtr.page(pages[0]))?;
             drop(mtr);
             *found = self.find_run(key)?;
         }
     }
 
-    /// Those leaves, not latched.
+    /// Finds all leaves that can hold entries with this key, without leaving them latched.
     fn find_run(&self, key: &[u8]) -> PgResult<Vec<Found>> {
         let mut run = Vec::new();
         let mut steps = LinkSteps::default();
@@ -303,7 +306,7 @@ impl BTree {
     }
 }
 
-/// Whether these leaves are all that can hold entries with this key, each followed by the next.
+/// Whether these leaves are consecutive siblings, and are exactly those that can hold entries with this key.
 fn is_whole_run(mtr: &Mtr<'_>, found: &[Found], pages: &[Latched], key: &[u8]) -> PgResult<bool> {
     for (at, &page) in pages.iter().enumerate() {
         let node = Node::new(mtr.page(page))?;
@@ -319,7 +322,8 @@ fn is_whole_run(mtr: &Mtr<'_>, found: &[Found], pages: &[Latched], key: &[u8]) -
 }
 
 impl Run<'_> {
-    /// Brings `equal` up to date. A leaf that has not changed since the last search for `key` is not searched again.
+    /// Updates `equal` with the entries for `key`. A leaf that has not changed since the last search is not searched
+    /// again.
     fn search(&self, key: &[u8], equal: &mut EqualEntries) -> PgResult<()> {
         let first = self.mtr.page(self.pages[0]);
         let leaf = (self.pages.len() == 1).then(|| (first.page_id(), first.lsn()));
@@ -339,7 +343,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Which of the leaves an entry belongs to, and its slot there.
+    /// Returns the index of the leaf that an entry belongs on, and its slot on that leaf.
     fn place_of(&self, full: &[u8]) -> PgResult<(usize, u16)> {
         for (at, &page) in self.pages.iter().enumerate() {
             let node = Node::new(self.mtr.page(page))?;
@@ -356,7 +360,7 @@ fn add_places(item: LeafItem<'_>, places: &mut Vec<Tid>) {
     if item.is_list() { places.extend(item.tids()) } else { places.push(item.first) }
 }
 
-/// No key begins with another, so a whole key finds only its own items.
+/// Returns the items whose keys start with `key`. Keys are prefix-free, so a complete key matches only its own items.
 fn with_prefix<'a>(node: Node<'a>, key: &[u8]) -> impl Iterator<Item = LeafItem<'a>> {
     node.leaf_items(node.lower_bound(key)).take_while(move |item| item.key.starts_with(key))
 }

@@ -1,8 +1,8 @@
-//! Removing entries of dead rows, and nodes that have become empty.
+//! Removes the entries of dead rows, and leaves that have become empty.
 //!
-//! An empty leaf goes in one mini-transaction: its left neighbour points past it, and its parent gives its
-//! range to the right sibling. It keeps its own right link, so whoever is on his way to it goes on from there; the
-//! block is used again only when nobody can be on his way any more. The last child of a parent stays.
+//! An empty leaf is unlinked in one mini-transaction: its left sibling's link skips it, and its parent assigns its key
+//! range to the right sibling. The leaf keeps its own right link, so a search that is about to visit it can continue
+//! from there. The block is reused only when no search can still reach it. The last child of a parent is never deleted.
 
 use parking_lot::MutexGuard;
 use redoubt_buffer::{Access, BlockNo, PinnedPage, ReadAhead};
@@ -20,32 +20,32 @@ use crate::btree::node::{DELETED, FIRST, NONE, Node, patch_links, special_of};
 use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
-/// What a pass over an index found and did.
+/// Statistics of one vacuum pass over an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IndexVacuum {
-    /// Entries that stay.
+    /// The number of remaining entries.
     pub entries_left: u64,
-    /// Entries that went.
+    /// The number of removed entries.
     pub entries_removed: u64,
-    /// Nodes taken out of the tree.
+    /// The number of nodes unlinked from the tree.
     pub pages_deleted: u32,
-    /// Blocks that can be used again.
+    /// The number of blocks available for reuse.
     pub pages_free: u32,
 }
 
 impl BTree {
-    /// Removes the entries whose rows `is_dead` names, takes empty leaves out, and finds blocks to use again. One at a
-    /// time per index.
+    /// Removes the entries for whose TIDs `is_dead` returns true, unlinks empty leaves, and collects reusable blocks.
+    /// Only one vacuum may run on an index at a time.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum> {
         let mut stats = IndexVacuum::default();
         let mut steps = LinkSteps::default();
         let mut at = self.find(&[], 0)?;
         let (mut visited, mut fetched) = (vec![false; self.nblocks() as usize], Vec::new());
-        // A split moves entries only to the right, and empty leaves give their range to the right as well: following
-        // right links from the first leaf meets every entry that was there at the start.
+        // Splits move entries only to the right, and deleted leaves also pass their range to the right. So following
+        // right links from the first leaf visits every entry that existed at the start.
         loop {
             interrupts::check()?;
             self.pool().throttle()?;
@@ -72,12 +72,12 @@ impl BTree {
         Ok(stats)
     }
 
-    /// A pass of vacuum after entries were removed one by one.
+    /// Runs a vacuum pass that only deletes empty leaves, for use after entries were removed individually.
     pub(crate) fn delete_empty_leaves(&self) -> PgResult<()> {
         self.vacuum(&self.txns.horizon(), &mut |_| false).map(drop)
     }
 
-    /// Fetches the next leaves together, as far as one parent names them, and returns them.
+    /// Prefetches and returns the leaves after `leaf`, limited to the children of one parent.
     fn fetch_leaves_behind(&self, leaf: &Found) -> PgResult<Vec<BlockNo>> {
         let Some(high) = self.high_of(&leaf.pin)?.filter(|_| self.height() > 0) else {
             return Ok(Vec::new());
@@ -88,7 +88,7 @@ impl BTree {
         Ok(blocks)
     }
 
-    /// Removes one entry, unless it has gone.
+    /// Removes one entry, if it still exists.
     pub(crate) fn remove(&self, key: &[u8], tid: Tid) -> PgResult<()> {
         self.pool().throttle()?;
         let (mut full, mut has_moved) = (Vec::new(), true);
@@ -107,7 +107,7 @@ impl BTree {
         Ok(())
     }
 
-    /// Cleans one leaf, and returns the one that was next when it was clean.
+    /// Vacuums one leaf, and returns its right sibling as of that time.
     fn vacuum_leaf(
         &self,
         leaf: &Found,
@@ -131,7 +131,7 @@ impl BTree {
         if clean_entries.is_none() {
             self.edit(leaf, |node| {
                 right = node.right();
-                // Entries are asked about in order, the auxiliary ones last.
+                // The callback sees the entries in order, so the auxiliary ones come last.
                 let mut keys =
                     node.leaf_items(FIRST).flat_map(LeafItem::tids).count() - auxiliary_places(node).count();
                 auxiliary = 0;
@@ -152,7 +152,7 @@ impl BTree {
         Ok(right)
     }
 
-    /// Takes an empty leaf out of the tree, if it still is empty and its parent has a child behind it.
+    /// Unlinks an empty leaf, if it is still empty and is not the last child of its parent.
     pub(super) fn delete_leaf(&self, leaf: &Found, _alone: &MutexGuard<'_, ()>) -> PgResult<bool> {
         let Some(high) = self.high_of(&leaf.pin)? else { return Ok(false) };
         let (found, low) = self.find_before(Some(&high))?;
@@ -191,7 +191,8 @@ impl BTree {
             return Ok(false);
         }
 
-        // The entry keeps its bound and leads to the right sibling; that one's own entry goes.
+        // Redirect the leaf's downlink, with its bound unchanged, to the right sibling, and delete the sibling's own
+        // downlink.
         let target = PatchTarget::Slot(slot);
         mtr.change(parent_page, &Op::PatchBytes { target, offset: 0, bytes: &right.to_le_bytes() });
         mtr.change(parent_page, &Op::DeleteItem { slot: slot + 1, shift: true });
@@ -211,13 +212,13 @@ impl BTree {
         Ok(Node::new(&page)?.high().map(<[u8]>::to_vec))
     }
 
-    /// Lists those of some blocks as free that are outside the tree and that nobody can be on the way to any more.
+    /// Adds to the free list those of `blocks` that are outside the tree and that no search can still reach.
     fn find_free_blocks(&self, blocks: &[BlockNo], horizon: &Horizon) -> PgResult<()> {
         self.space.read_ahead(&self.main, blocks.iter().copied(), Access::Normal);
         for &block in blocks {
             let pin = self.pin(block)?;
-            // Held while the page is read: a block that is taken now is not found by us, and one that was used
-            // does not look free.
+            // Lock the free list while reading the page, so that a block being allocated right now is not listed again,
+            // and a block that was just used does not look free.
             let mut free = self.free.hold();
             let page = pin.read();
             let node = Node::new(&page)?;
@@ -229,7 +230,7 @@ impl BTree {
     }
 }
 
-/// The places in a leaf's digests and chunks of long keys.
+/// Returns the TIDs of a leaf's auxiliary entries (the digests and chunks of long keys).
 fn auxiliary_places(node: Node<'_>) -> impl Iterator<Item = Tid> {
     node.leaf_items(node.lower_bound(AUXILIARY)).flat_map(LeafItem::tids)
 }

@@ -1,5 +1,5 @@
-//! A statement that stores a value which it has just read need not compress it again. Datums do not say where they came
-//! from, so the thread keeps the last compressed forms that it has read, and finds them by their contents.
+//! Avoids recompressing a value that a statement stores right after reading it. Datums do not record their source, so
+//! each thread caches the compressed forms that it read most recently, and looks them up by content.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -11,19 +11,21 @@ use redoubt_error::PgResult;
 use rustc_hash::FxBuildHasher;
 
 const MAX_FORMS: usize = 64;
-/// Besides the last form.
+/// The size limit of the cache, not counting the most recent entry.
 const MAX_BYTES: usize = 1 << 20;
-/// A form is expanded again before it is reused. For a longer value that could exceed the memory limit.
+/// The size of the largest value to cache. A cached form is decompressed again before it is reused, which for a larger
+/// value could exceed the memory limit.
 const MAX_VALUE_BYTES: usize = 1 << 20;
 
 thread_local! {
-    /// The bytes in [`FORMS`]; nothing without a [`Reuse`].
+    /// The total size of [`FORMS`], or `None` if no [`CompressionReuseGuard`] is active.
     static KEPT_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
-    /// With the hashes of their values, the latest first.
+    /// The cached compressed forms, each with the hash of its value, most recent first.
     static FORMS: RefCell<VecDeque<(u64, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
 }
 
-/// While it lives, values that this thread copies keep their compressed form, and so their method.
+/// While this guard exists, values that the thread copies keep their compressed form, and thus their compression
+/// method.
 #[must_use]
 pub struct Reuse {
     is_outermost: bool,
@@ -31,7 +33,7 @@ pub struct Reuse {
 }
 
 impl Reuse {
-    /// Starts to remember what is read.
+    /// Starts caching the compressed values that this thread reads.
     #[inline]
     pub fn begin() -> Self {
         let is_outermost = KEPT_BYTES.get().is_none();
@@ -51,7 +53,7 @@ impl Drop for Reuse {
     }
 }
 
-/// Reads values that are about to be replaced, not copied.
+/// Runs `read` with caching disabled, for values that are about to be replaced rather than copied.
 pub(crate) fn unremembered<T>(read: impl FnOnce() -> T) -> T {
     let kept = KEPT_BYTES.take();
     let result = read();
@@ -72,7 +74,8 @@ pub(super) fn remember(value: &[u8], compressed: Cow<'_, [u8]>) {
     });
 }
 
-/// A form in which the value was just read. Of several, `own` is preferred, then one by `method`, then the latest.
+/// Returns a cached compressed form of `value`. If there are several, prefers `own`, then one compressed with `method`,
+/// then the most recent.
 pub(crate) fn reusable(value: &[u8], own: Option<&[u8]>, method: char) -> PgResult<Option<Vec<u8>>> {
     if KEPT_BYTES.get().unwrap_or(0) == 0 || value.len() > MAX_VALUE_BYTES {
         return Ok(None);

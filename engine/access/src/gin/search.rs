@@ -1,5 +1,5 @@
-//! Searching an inverted index: the keys' lists of rows are merged in the order of places, and a long list is
-//! skipped through where a short one decides.
+//! Searches an inverted index by merging the TID lists of the keys in TID order. A short list lets the search skip over
+//! parts of a long one.
 
 use super::{KEY_END, write_prefix};
 use crate::btree::{BTree, BTreeScan, KeyRange};
@@ -12,23 +12,25 @@ use std::collections::BinaryHeap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Keys of one search that are read leaf by leaf, each holding a copy of one. The lists of the others are collected.
+/// The maximum number of keys in one search that are read incrementally, since each holds a copy of a leaf. The TID
+/// lists of further keys are read into memory.
 const MAX_SCANS: usize = 256;
 
-/// The rows that may satisfy some queries, in the order of their places. Whoever runs it holds a snapshot.
+/// A search that returns, in TID order, the rows that may satisfy a set of queries. The caller must hold a snapshot.
 pub struct GinSearch {
     rows: Rows,
     from: Tid,
-    /// No part of the queries was left out, and no key cut short.
+    /// Whether no part of the queries was omitted and no key was truncated.
     pub is_complete: bool,
 }
 
 impl GinSearch {
-    /// A search for all of the queries, each over a column. It collects at most `memory_bytes` of places, and leaves
-    /// out the parts that would need more. Nothing if no part is left that rules out any row.
+    /// Starts a search for the rows that match all `queries`, each on one column. It reads at most `memory_bytes` of
+    /// TIDs into memory, and omits the parts of a query that would need more. Returns `None` if the remaining parts
+    /// exclude no row.
     ///
     /// # Errors
-    /// As [`BTreeScan::next`]; interrupts.
+    /// Same as [`BTreeScan::next`], or an interrupt.
     pub fn new(
         tree: Arc<BTree>,
         queries: &[(usize, GinQuery)],
@@ -45,10 +47,10 @@ impl GinSearch {
         Ok(rows.map(|rows| GinSearch { rows, from: Tid::new(0, 0), is_complete: opener.is_complete }))
     }
 
-    /// The next row.
+    /// Returns the TID of the next candidate row.
     ///
     /// # Errors
-    /// As [`GinSearch::new`].
+    /// Same as [`GinSearch::new`].
     pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
         let found = self.rows.seek(self.from)?;
         if let Some(tid) = found {
@@ -59,7 +61,7 @@ impl GinSearch {
     }
 }
 
-/// Visits the ranges of B-tree keys that a query asks for.
+/// Calls `visit` for each range of B-tree keys that a query reads.
 pub fn gin_ranges(column: usize, query: &GinQuery, visit: &mut dyn FnMut(KeyRange)) {
     match query {
         GinQuery::All => (),
@@ -68,7 +70,7 @@ pub fn gin_ranges(column: usize, query: &GinQuery, visit: &mut dyn FnMut(KeyRang
     }
 }
 
-/// A range with all B-tree keys that a query asks for.
+/// Returns one range that contains all B-tree keys that a query reads.
 fn range_of(column: usize, query: &GinQuery) -> KeyRange {
     match query {
         GinQuery::Key(key) => KeyRange::prefix(&stored(column, key, &KEY_END)),
@@ -91,17 +93,17 @@ fn stored(column: usize, key: &[u8], end: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Places in ascending order.
+/// A source of TIDs in ascending order.
 enum Rows {
-    /// Those of one key, read as they are needed.
+    /// The TIDs of one key, read on demand.
     Scan(Box<BTreeScan>, Vec<u8>),
-    /// Those of a range of keys, sorted.
+    /// The TIDs of a range of keys, read into memory and sorted.
     Collected(Vec<Tid>),
     Merged(Merge),
 }
 
 impl Rows {
-    /// The first place at or behind `from`, which is behind the one found before.
+    /// Returns the first TID at or after `from`, which must be greater than the previous result.
     fn seek(&mut self, from: Tid) -> PgResult<Option<Tid>> {
         match self {
             Rows::Scan(scan, key) => scan.skip_to(key, from),
@@ -111,11 +113,11 @@ impl Rows {
     }
 }
 
-/// The places that at least `needed` of the parts have.
+/// Yields the TIDs that occur in at least `needed` of the parts.
 struct Merge {
     needed: usize,
     parts: Vec<Rows>,
-    /// Where each part stands that has not ended.
+    /// The current TID and the index of each part that is not exhausted.
     positions: BinaryHeap<Reverse<(Tid, usize)>>,
 }
 
@@ -139,7 +141,7 @@ impl Merge {
                     false => lowest.push((tid, at)),
                 }
             }
-            // Too few parts can have any place before the last of these.
+            // No TID below the highest of these can occur in enough parts.
             from = lowest[self.needed - 1].0;
             let agree = lowest[0].0 == from;
             self.positions.extend(lowest.drain(..).map(Reverse));
@@ -150,7 +152,7 @@ impl Merge {
     }
 }
 
-/// Opens the parts of a search within its limits. `None` stands for all rows.
+/// Opens the TID streams of a search, within its scan and memory limits. A result of `None` means all rows.
 struct Opener {
     tree: Arc<BTree>,
     scans_left: usize,

@@ -1,4 +1,4 @@
-//! Filling a new tree from its leaves up, with entries that come in the order of a space-filling curve.
+//! Builds a new tree bottom-up, from entries sorted along a space-filling curve.
 
 use redoubt_buffer::PinnedPage;
 use redoubt_error::PgResult;
@@ -11,33 +11,33 @@ use crate::gist::split::{CAPACITY, Items, check_room, key_over, write};
 use crate::gist::{Gist, ROOT};
 use crate::tuple::Tid;
 
-/// Fills an empty tree that nobody else uses meanwhile.
+/// Bulk-loads an empty tree. The tree must not be used concurrently.
 pub struct GistBuilder<'a> {
     tree: &'a Gist,
     columns: &'a GistColumns,
     spare_bytes: usize,
-    /// From the leaves up: the items of the node that is being filled, and their bytes.
+    /// For each level, starting with the leaves: the items of the node being filled, and their total size.
     levels: Vec<(Items, usize)>,
 }
 
 impl<'a> GistBuilder<'a> {
-    /// Each node keeps `spare_bytes` free.
+    /// Creates a builder that leaves `spare_bytes` free on each node.
     pub fn new(tree: &'a Gist, columns: &'a GistColumns, spare_bytes: usize) -> Self {
         GistBuilder { tree, columns, spare_bytes, levels: vec![Default::default()] }
     }
 
-    /// Adds an entry. Any order gives a correct tree.
+    /// Adds an entry. The tree is correct regardless of the order of entries.
     ///
     /// # Errors
-    /// As [`Gist::insert`].
+    /// Same as [`Gist::insert`].
     pub fn add(&mut self, key: &[u8], tid: Tid) -> PgResult<()> {
         self.push(0, checked_item(tid, key)?)
     }
 
-    /// Writes what is left, the root last.
+    /// Writes the remaining nodes, ending with the root.
     ///
     /// # Errors
-    /// As [`Gist::insert`].
+    /// Same as [`Gist::insert`].
     pub fn finish(mut self) -> PgResult<()> {
         let mut level = 0;
         while level + 1 < self.levels.len() {

@@ -1,4 +1,4 @@
-//! Checking a whole index beside writers, and counting its pages.
+//! Verifies a whole index concurrently with writers, and counts its pages.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,10 @@ use crate::gist::{Gist, ROOT, corrupted};
 use crate::tuple::Tid;
 
 impl Gist {
-    /// Counts pages and entries, also beside writers.
+    /// Counts the pages and entries of the index. May run concurrently with writers.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn census(&self) -> PgResult<Census> {
         let mut census = Census { blocks: self.nblocks(), ..Census::default() };
         visit_blocks(&self.space, &self.main, ROOT..census.blocks, Access::Once, |_, page| {
@@ -31,10 +31,10 @@ impl Gist {
         Ok(census)
     }
 
-    /// Checks the whole index, and gives its entries as they come.
+    /// Verifies the whole index, and returns its entries in the order visited.
     ///
     /// # Errors
-    /// As [`Gist::verify`].
+    /// Same as [`Gist::verify`].
     pub fn check(&self, columns: &GistColumns) -> PgResult<Vec<(Vec<u8>, Tid)>> {
         let mut entries = Vec::new();
         self.verify(columns, &mut |key, payload, tid| {
@@ -44,11 +44,12 @@ impl Gist {
         Ok(entries)
     }
 
-    /// Shows `visit` the key, payload and row of each entry that a search can reach. Every node is reached once, its level
-    /// is one below its parent's, and its parent's key stands for all it has. The caller holds a snapshot.
+    /// Calls `visit` with the key, payload and TID of each entry that a search can reach. Checks that every node is
+    /// reached once, is one level below its parent, and is covered by its parent's key. The caller must hold a
+    /// snapshot.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, what the volume says, and those of `visit`.
+    /// `XX002` if the index is corrupt, or an error from the volume or from `visit`.
     pub fn verify(
         &self,
         columns: &GistColumns,
@@ -69,7 +70,8 @@ impl Gist {
                 return Err(corrupted(&page, "two entries lead to it"));
             }
             if let Some(downlink) = downlink {
-                // What a parent says holds only until it changes. Replay may be between the two pages.
+                // The downlink is valid only while the parent is unchanged. Replay may have updated only one of the two
+                // pages.
                 if let Some(fault) = downlink.contradiction(columns, node)
                     && !self.pool().is_replaying()
                     && self.pin(downlink.parent)?.read().lsn().get() == downlink.parent_lsn
@@ -94,7 +96,7 @@ impl Gist {
     }
 }
 
-/// What an inner entry says of its child.
+/// An inner entry's description of its child.
 struct Downlink {
     parent: BlockNo,
     parent_lsn: u64,
@@ -110,7 +112,7 @@ impl Downlink {
         if child.links().level != self.level {
             return Some("it is not on the level below its parent's");
         }
-        // A union may be written in another form than a single value's key, and take either of two equal bounds.
+        // A union may be encoded differently from a single value's key, and may use either of two equal bounds.
         let own = united(columns, &self.key, &self.key);
         let covers = |key| united(columns, &own, key) == own || united(columns, key, &own) == own;
         (0..child.len())

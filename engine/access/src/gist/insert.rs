@@ -1,8 +1,8 @@
-//! Insertion: down to the leaf where a key does least harm.
+//! Insertion, which descends to the leaf with the lowest penalty for the new key.
 //!
-//! Where every key on the way stands for the new one already, and the leaf has room, the leaf alone is changed, and
-//! many may do so at once. Everything else is done by one at a time, in one mini-transaction from the leaf up to the
-//! last node that changes (`split.rs`).
+//! If every key on the path already covers the new key and the leaf has enough free space, only the leaf is modified,
+//! and such insertions run concurrently. All other insertions run one at a time, each in a single mini-transaction that
+//! spans the nodes from the leaf up to the highest one that changes (`split.rs`).
 
 use redoubt_buffer::{BlockNo, PinnedPage, blocking};
 use redoubt_error::{PgError, PgResult, code};
@@ -13,24 +13,24 @@ use crate::gist::node::{Node, leaf_item};
 use crate::gist::{Gist, MAX_GIST_ENTRY_BYTES, ROOT, corrupted};
 use crate::tuple::Tid;
 
-/// A node on the way down.
+/// A node on the path from the root to a leaf.
 pub(super) struct Step {
     pub(super) block: BlockNo,
     pub(super) pin: PinnedPage,
-    /// The LSN of the parent's page when the way led here from it.
+    /// The LSN of the parent's page at the time its downlink was followed.
     pub(super) parent_lsn: u64,
-    /// The slot that leads further down; meaningless on the leaf.
+    /// The slot of the downlink that the path follows. Unused on the leaf.
     pub(super) slot: u16,
-    /// Whether that slot's key stands for the new one already.
+    /// Whether that downlink's key already covers the new key.
     pub(super) covers: bool,
 }
 
 impl Gist {
-    /// Inserts an entry: a row's place under its key ([`crate::gist_key`]). Leaves are split when they would have less
-    /// than `spare_bytes` left, so that an index that is being built leaves room for what comes later.
+    /// Inserts an entry with the given key ([`crate::gist_key`]) and TID. A leaf is split if it would have less than
+    /// `spare_bytes` free, so that an index build can leave space for later insertions.
     ///
     /// # Errors
-    /// `54000` when the entry is too long, `XX002` when the index is damaged, or what the volume says.
+    /// `54000` if the entry is too long, `XX002` if the index is corrupt, or an error from the volume.
     pub fn insert(&self, columns: &GistColumns, key: &[u8], tid: Tid, spare_bytes: usize) -> PgResult<()> {
         let item = checked_item(tid, key)?;
         self.pool().throttle()?;
@@ -44,7 +44,7 @@ impl Gist {
         self.insert_with_structure(columns, key, &item, spare_bytes)
     }
 
-    /// Changes the leaf alone; false if that does not do.
+    /// Tries to insert by modifying only the leaf. Returns false if that is not enough.
     fn insert_into_leaf(
         &self,
         columns: &GistColumns,
@@ -60,7 +60,7 @@ impl Gist {
         let mut mtr = self.pool().begin_mtr(1, item.len() + 16)?;
         let page = mtr.latch(&leaf.pin);
         let node = Node::new(mtr.page(page))?;
-        // A leaf that was split since may have a narrower key by now. The root may have become an inner node.
+        // A leaf that was split in the meantime may have a narrower key now. The root may have become an inner node.
         let is_same = !node.is_deleted() && node.is_leaf() && node.split_since(leaf.parent_lsn).is_none();
         if !is_same || !mtr.page(page).fits(item.len() + spare_bytes) {
             return Ok(false);
@@ -71,7 +71,8 @@ impl Gist {
         Ok(true)
     }
 
-    /// The way down, from the root to a leaf; nothing if it was changed on the way.
+    /// Returns the path from the root to the best leaf for `key`, or `None` if a node on it was concurrently split or
+    /// deleted.
     pub(super) fn descend(&self, columns: &GistColumns, key: &[u8]) -> PgResult<Option<Vec<Step>>> {
         let (mut block, mut parent_lsn, mut level) = (ROOT, u64::MAX, None);
         let mut path = Vec::new();
@@ -103,7 +104,7 @@ impl Gist {
     }
 }
 
-/// A leaf's item, unless it is too long.
+/// Encodes a leaf item, or fails if it is too long.
 pub(super) fn checked_item(tid: Tid, key: &[u8]) -> PgResult<Vec<u8>> {
     let item = leaf_item(tid, key);
     if item.len() > MAX_GIST_ENTRY_BYTES {
@@ -115,7 +116,7 @@ pub(super) fn checked_item(tid: Tid, key: &[u8]) -> PgResult<Vec<u8>> {
     Ok(item)
 }
 
-/// The child where the key does least harm.
+/// Returns the slot of the child with the lowest penalty for `key`.
 fn best_child(columns: &GistColumns, node: Node<'_>, key: &[u8]) -> Option<u16> {
     (0..node.len()).reduce(|best, slot| match is_better(columns, node.key(slot), node.key(best), key) {
         true => slot,

@@ -1,7 +1,7 @@
-//! Keys of several columns: each column's length and its class's bytes, or that it is NULL.
+//! Multi-column keys. Each column is stored as a length and the bytes from its operator class, or as a NULL marker.
 //!
-//! NULL above the leaves means that all below are NULL. A column that is not NULL there may have NULLs below it all the
-//! same.
+//! A NULL in an inner key means that the column is NULL in the whole subtree. A subtree may contain NULLs even if its
+//! inner key is not NULL.
 
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, GistClass, Penalty};
@@ -9,38 +9,38 @@ use redoubt_functions::{Datum, GistClass, Penalty};
 /// The operator classes of an index's columns.
 pub type GistColumns = [&'static dyn GistClass];
 
-/// In place of a length.
+/// The length value that marks a NULL column.
 const NULL: u16 = u16::MAX;
 
-/// What is looked for in one column.
+/// A search condition on one index column.
 #[derive(Clone, Debug)]
 pub struct GistCondition {
-    /// The column, from 0.
+    /// The zero-based column number.
     pub column: usize,
-    /// What is asked of it.
+    /// The test that the column must pass.
     pub test: GistTest,
 }
 
-/// What is asked of a column.
+/// A test on an index column.
 #[derive(Clone, Debug)]
 pub enum GistTest {
-    /// `column operator query`.
+    /// Tests `column operator query`.
     Operator {
-        /// The operator's strategy in the operator family.
+        /// The operator's strategy number in the operator family.
         strategy: i16,
-        /// The key of the query, as the class makes it.
+        /// The query value, encoded by the operator class.
         query: Vec<u8>,
     },
-    /// IS NULL.
+    /// Tests that the column IS NULL.
     IsNull,
-    /// IS NOT NULL.
+    /// Tests that the column IS NOT NULL.
     NotNull,
 }
 
-/// Makes a row's key from its columns' values, replacing `out`.
+/// Builds a row's key from its column values, replacing the contents of `out`.
 ///
 /// # Errors
-/// `XX000` for a value of another type than the class's.
+/// `XX000` if a value's type does not match its operator class.
 pub fn gist_key<'v>(
     columns: &GistColumns,
     values: impl Iterator<Item = &'v Datum>,
@@ -61,19 +61,20 @@ pub fn gist_key<'v>(
     Ok(())
 }
 
-/// Where a key lies on the curve of the first column's class, if that has one. NULL comes last.
+/// Returns a key's position on the space-filling curve of the first column's operator class, if it has one. NULL sorts
+/// last.
 pub fn gist_position(columns: &GistColumns, key: &[u8]) -> Option<u64> {
     Some(parts(key).next().flatten().map_or(u64::MAX, columns.first()?.curve()?))
 }
 
 fn push(part: Option<&[u8]>, out: &mut Vec<u8>) {
-    // Keys are shorter than a page; a class that made a longer one is stopped by the limit on entries.
+    // Keys are shorter than a page. A longer one from an operator class is rejected by the entry size limit.
     let len = part.map_or(NULL, |part| u16::try_from(part.len()).unwrap_or(NULL - 1));
     out.extend_from_slice(&len.to_le_bytes());
     out.extend_from_slice(part.unwrap_or(&[]));
 }
 
-/// The columns of a key. What is missing of a damaged one is NULL.
+/// Iterates over the columns of a key. Columns that are missing from a corrupt key count as NULL.
 pub(super) fn parts(mut key: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     std::iter::from_fn(move || {
         let (len, rest) = key.split_first_chunk::<2>()?;
@@ -88,7 +89,7 @@ pub(super) fn parts(mut key: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     })
 }
 
-/// The key that stands for what both stand for.
+/// Returns the union of two keys, which covers everything that either covers.
 pub(super) fn united(columns: &GistColumns, a: &[u8], b: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(a.len().max(b.len()));
     let mut both = Vec::new();
@@ -106,8 +107,8 @@ pub(super) fn united(columns: &GistColumns, a: &[u8], b: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Whether a stored key is a shorter form of a row's key, as an older release has made it: a search that would find the
-/// one finds the other.
+/// Whether `stored` is a shorter form of a row's `key`, as written by an older release, such that any search that
+/// matches `key` also matches `stored`.
 pub fn is_coarser_gist_key(columns: &GistColumns, stored: &[u8], key: &[u8]) -> bool {
     let widens = |class: &dyn GistClass, stored: Option<&[u8]>, own: Option<&[u8]>| match (stored, own) {
         (Some(stored), Some(own)) if stored.len() < own.len() && own.starts_with(stored) => {
@@ -121,7 +122,7 @@ pub fn is_coarser_gist_key(columns: &GistColumns, stored: &[u8], key: &[u8]) -> 
     pairs.filter(|((class, stored), own)| widens(**class, *stored, *own)).count() == columns.len()
 }
 
-/// The key that stands for all of these.
+/// Returns the union of all `keys`.
 pub(super) fn union_of<'k>(columns: &GistColumns, keys: impl Iterator<Item = &'k [u8]>) -> Vec<u8> {
     let mut unions: Vec<Option<Vec<u8>>> = vec![None; columns.len()];
     for key in keys {
@@ -138,14 +139,14 @@ pub(super) fn union_of<'k>(columns: &GistColumns, keys: impl Iterator<Item = &'k
     out
 }
 
-/// Whether the first entry is the better place for a value: the columns are asked one after the other.
+/// Whether adding a value under key `a` has a lower penalty than under `b`. The columns are compared in order.
 pub(super) fn is_better(columns: &GistColumns, a: &[u8], b: &[u8], added: &[u8]) -> bool {
     for ((class, added), (a, b)) in columns.iter().zip(parts(added)).zip(parts(a).zip(parts(b))) {
         let penalty = |key: Option<&[u8]>| -> Penalty {
             match (key, added) {
                 (Some(key), Some(added)) => class.penalty(key, added),
                 (None, None) => (0.0, 0.0),
-                // NULLs are kept among themselves.
+                // Keep NULLs separate from other values.
                 _ => (f64::INFINITY, 0.0),
             }
         };
@@ -158,7 +159,7 @@ pub(super) fn is_better(columns: &GistColumns, a: &[u8], b: &[u8], added: &[u8])
     false
 }
 
-/// Divides keys into two groups, true for those of the second: by the first column that tells them apart.
+/// Splits keys into two groups by the first column in which they differ. Returns true for each key in the second group.
 pub(super) fn pick_split(columns: &GistColumns, keys: &[&[u8]]) -> Vec<bool> {
     for (at, class) in columns.iter().enumerate() {
         let of_column: Vec<Option<&[u8]>> = keys.iter().map(|key| parts(key).nth(at).flatten()).collect();
@@ -171,11 +172,11 @@ pub(super) fn pick_split(columns: &GistColumns, keys: &[&[u8]]) -> Vec<bool> {
         let of_column: Vec<&[u8]> = of_column.into_iter().flatten().collect();
         return class.pick_split(&of_column);
     }
-    // All are equal.
+    // All keys are equal.
     (0..keys.len()).map(|at| at >= keys.len() / 2).collect()
 }
 
-/// Whether all conditions may hold for what a key stands for.
+/// Whether an entry covered by `key` may satisfy all conditions.
 pub(super) fn consistent(
     columns: &GistColumns,
     key: &[u8],
@@ -195,7 +196,7 @@ pub(super) fn consistent(
     })
 }
 
-/// What follows the columns on a leaf.
+/// Returns the payload that follows the columns in a leaf's key.
 pub(super) fn payload<'k>(columns: &GistColumns, key: &'k [u8]) -> &'k [u8] {
     &key[parts(key).take(columns.len()).map(|part| 2 + part.map_or(0, <[u8]>::len)).sum()..]
 }

@@ -1,14 +1,14 @@
-//! What lies on a node's page.
+//! The page format of a GiST node.
 //!
 //! ```text
 //! special   0 u32 right sibling (0: none), 4 u16 level (0: leaf), 6 u16 flags, 8 u64 split mark,
 //!           16 u64 deleting transaction
 //! slots     leaf: u32 block and u16 slot of the row, then its key
-//!           inner: u32 child, u16 0, then the key of what is below it
+//!           inner: u32 child, u16 0, then the key that covers the child's subtree
 //! ```
 //!
-//! The split mark is above the LSN that the parent's page had before the node was split last: whoever read the parent
-//! then, and comes only now, goes right as well.
+//! The split mark (PostgreSQL's NSN) is greater than the LSN that the parent's page had before the node's last split. A
+//! search that read the parent before the split and reaches the node afterwards must also visit the right sibling.
 
 use redoubt_buffer::fields::{u16_at, u32_at, u64_at};
 use redoubt_buffer::{BlockNo, kinds};
@@ -20,29 +20,29 @@ use crate::gist::corrupted;
 use crate::tuple::Tid;
 
 pub(super) const SPECIAL_BYTES: usize = 24;
-/// No sibling: block 0 is the root.
+/// The right link of a node without a right sibling. Block 0 is the root, so it is never a sibling.
 pub(super) const NONE: BlockNo = 0;
-/// The node was taken out of the tree.
+/// The node was unlinked from the tree.
 pub(super) const DELETED: u16 = 1;
-/// The block has never been a node, or is one no more.
+/// The block is not in use as a node.
 pub(super) const FREE: u16 = 4;
-/// Bytes of an item before its key.
+/// The size of the TID or child pointer that precedes an item's key.
 pub(super) const POINTER_BYTES: usize = 6;
 
-/// A node's special area, apart from its items.
+/// The decoded special area of a node's page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Links {
     pub(super) right: BlockNo,
     pub(super) level: u16,
     pub(super) flags: u16,
-    /// See above.
+    /// Lets a search detect a concurrent split; see the module documentation.
     pub(super) split_mark: u64,
-    /// The number given out next when the node was deleted.
+    /// The next transaction ID at the time of the node's deletion.
     pub(super) deleted_by: Xid,
 }
 
 impl Links {
-    /// Of a node that was never split.
+    /// Returns the header of a node on `level` that has never been split.
     pub(super) fn at_level(level: u16) -> Links {
         Links { right: NONE, level, flags: 0, split_mark: 0, deleted_by: Xid::INVALID }
     }
@@ -58,7 +58,7 @@ impl Links {
     }
 }
 
-/// A page read as a node.
+/// A read-only view of a page as a GiST node.
 #[derive(Clone, Copy)]
 pub(super) struct Node<'a> {
     page: &'a Page,
@@ -91,7 +91,7 @@ impl<'a> Node<'a> {
         self.links().flags & (DELETED | FREE) != 0
     }
 
-    /// The right sibling, if it was split off since the parent was read, when its page had this LSN.
+    /// Returns the right sibling if it was split off after the parent was read, given the parent's LSN at that time.
     pub(super) fn split_since(self, parent_lsn: u64) -> Option<BlockNo> {
         let links = self.links();
         (links.split_mark > parent_lsn && links.right != NONE).then_some(links.right)
@@ -132,12 +132,12 @@ pub(super) fn key_of(item: &[u8]) -> &[u8] {
     item.get(POINTER_BYTES..).unwrap_or(&[])
 }
 
-/// Makes a leaf's item.
+/// Encodes a leaf item.
 pub(super) fn leaf_item(tid: Tid, key: &[u8]) -> Vec<u8> {
     pointer(tid.block, tid.slot, key)
 }
 
-/// Makes an inner node's item.
+/// Encodes an item of an inner node.
 pub(super) fn inner_item(child: BlockNo, key: &[u8]) -> Vec<u8> {
     pointer(child, 0, key)
 }

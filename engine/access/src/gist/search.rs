@@ -1,7 +1,8 @@
-//! Searches: down into every entry whose key may stand for what is looked for.
+//! Searches, which descend into every entry whose key may cover a match.
 //!
-//! One latch at a time, and none between nodes. A node that was split after its parent was read says so by its split
-//! mark, and its right sibling is looked at as well: so an entry that was there at the start is met exactly once.
+//! A search holds one latch at a time, and none between nodes. The split mark shows that a node was split after its
+//! parent was read, in which case its right sibling is visited too. So every entry that existed at the start is visited
+//! exactly once.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -18,15 +19,15 @@ use crate::gist::{Gist, ROOT};
 use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
-/// The way through a tree: nodes that are still to be looked at, the next one last, each with the LSN that its parent's
-/// page had.
+/// A depth-first traversal of the tree: a stack of the nodes still to be visited, each with the LSN of its parent's
+/// page when that was read.
 pub(super) struct Walk {
     nodes: Vec<(BlockNo, u64)>,
     steps: LinkSteps,
     ahead: ReadAhead,
 }
 
-/// A node that the walk has come to.
+/// A pinned node that the traversal has reached.
 pub(super) struct Visit {
     pub(super) block: BlockNo,
     pub(super) pin: PinnedPage,
@@ -38,7 +39,7 @@ impl Walk {
         Walk { nodes: vec![(ROOT, u64::MAX)], steps: LinkSteps::default(), ahead: ReadAhead::default() }
     }
 
-    /// The next node. It has to be entered under a latch.
+    /// Pins and returns the next node. The caller must latch it and call [`Traversal::enter`].
     pub(super) fn next(&mut self, tree: &Gist) -> PgResult<Option<Visit>> {
         let Some((block, parent_lsn)) = self.nodes.pop() else { return Ok(None) };
         let following = self.nodes.iter().rev().map(|(block, _)| *block);
@@ -47,8 +48,8 @@ impl Walk {
         Ok(Some(Visit { block, pin, parent_lsn }))
     }
 
-    /// Decides where to go from a latched node: to what was split off it, and to those of its children whose keys pass
-    /// `wanted`. Gives a leaf back, to be looked at under the same latch.
+    /// Queues the nodes to visit after a latched node: any sibling that was split off it, and the children whose keys
+    /// pass `wanted`. Returns the node if it is a leaf, for the caller to read under the same latch.
     pub(super) fn enter<'n>(
         &mut self,
         visit: &Visit,
@@ -70,34 +71,34 @@ impl Walk {
     }
 }
 
-/// A search under conditions that must all hold. It takes no snapshot; whoever runs it holds one while it lasts, which
-/// keeps the blocks it will go to from being used for something else.
+/// A search for the entries that satisfy all of a set of conditions. The caller must hold a snapshot for the duration
+/// of the search, which prevents the blocks that it will visit from being reused.
 pub struct GistSearch {
     tree: Arc<Gist>,
     columns: Arc<GistColumns>,
     conditions: Vec<GistCondition>,
     walk: Walk,
-    /// Rows found on the leaf looked at last, the next one last.
+    /// The matching entries that have not been returned yet, lowest rank first.
     found: BinaryHeap<Reverse<GistEntry>>,
-    /// A column, and the query that its values are ordered by their distance from.
+    /// For a nearest-neighbour search: the column, and the query value from which its distance is measured.
     origin: Option<(usize, Vec<u8>)>,
-    /// With an origin, the nodes to come: by rank, and with their parents' LSNs.
+    /// For a nearest-neighbour search: the nodes still to be visited, ordered by rank, with their parents' LSNs.
     waiting: BinaryHeap<Reverse<(u64, BlockNo, u64)>>,
     wants_payloads: bool,
 }
 
-/// What a search has found on a leaf.
+/// A leaf entry found by a search.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub struct GistEntry {
-    /// At most the [`gist_distance_rank`] of the row.
+    /// A lower bound on the row's [`gist_distance_rank`].
     pub rank: u64,
-    /// The row.
+    /// The TID of the row.
     pub tid: Tid,
-    /// What was inserted behind the key, if it was asked for.
+    /// The data stored after the key, if it was requested.
     pub payload: Vec<u8>,
 }
 
-/// Distances in SQL's order: numbers, NaN, NULL.
+/// Maps a distance to an integer that sorts in SQL order: numbers, then NaN, then NULL.
 pub fn gist_distance_rank(distance: Option<f64>) -> u64 {
     const ZERO: u64 = 1 << 63;
     match distance {
@@ -123,12 +124,13 @@ impl GistSearch {
         }
     }
 
-    /// The same search, nearest first if there is an origin: a column and a query of its class.
+    /// Configures the search for an index scan. If `origin` (a column and a query value of its operator class) is
+    /// given, results are ordered by distance from it.
     pub fn for_scan(self, origin: Option<(usize, Vec<u8>)>, wants_payloads: bool) -> Self {
         GistSearch { origin, wants_payloads, ..self }
     }
 
-    /// The keys that such a search finds, for a predicate lock.
+    /// Returns the set of keys that a search with these conditions matches, for a predicate lock.
     pub fn keys(columns: Arc<GistColumns>, conditions: Vec<GistCondition>) -> Keys<'static> {
         let query_bytes = conditions.iter().map(|condition| match &condition.test {
             GistTest::Operator { query, .. } => query.len(),
@@ -138,18 +140,18 @@ impl GistSearch {
         Keys::Passing(Box::new(move |key| consistent(&columns, key, &conditions, true)), bytes)
     }
 
-    /// The place of the next row that may satisfy the conditions; whether it does has to be tested on the row.
+    /// Returns the TID of the next row that may satisfy the conditions. The caller must recheck them on the row.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
         Ok(self.next_entry()?.map(|entry| entry.tid))
     }
 
-    /// The next entry. No row that comes later has a lower rank than it.
+    /// Returns the next entry. No later row has a lower rank.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn next_entry(&mut self) -> PgResult<Option<GistEntry>> {
         let GistSearch { tree, columns, conditions, walk, found, origin, waiting, wants_payloads } = self;
         let rank_of = |key: &[u8]| {
@@ -160,7 +162,8 @@ impl GistSearch {
             })
         };
         loop {
-            // With an origin the walk holds only right siblings, which are as near as the node that they were split from.
+            // In a nearest-neighbour search the traversal stack holds only right siblings, which have the rank of the
+            // node that they were split from.
             if origin.is_none() || walk.nodes.is_empty() {
                 if found
                     .peek()

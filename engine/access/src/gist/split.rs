@@ -1,8 +1,9 @@
-//! Changing a leaf together with the nodes above it: keys that widen, nodes that are split, a root that grows.
+//! Insertions that modify a leaf together with its ancestors, by widening keys, splitting nodes or adding a level below
+//! the root.
 //!
-//! What is to be done is worked out first, under latches on all nodes of the way; then it is done in one
-//! mini-transaction. If it takes more new blocks than there are at hand, they are got with nothing latched, and it is
-//! worked out again: meanwhile only leaves can have changed.
+//! The changes are planned first, with all nodes on the path latched, and then applied in one mini-transaction. If they
+//! need more new blocks than have been allocated, the latches are released, the blocks are allocated, and the plan is
+//! redone. Only leaves can have changed in the meantime.
 
 use redoubt_buffer::{BlockNo, Latched, Mtr, PinnedPage, kinds};
 use redoubt_error::{PgError, PgResult, code};
@@ -13,24 +14,24 @@ use crate::gist::insert::Step;
 use crate::gist::keys::{GistColumns, pick_split, union_of, united};
 use crate::gist::node::{Links, Node, SPECIAL_BYTES, inner_item, key_of};
 
-/// Bytes for items and their slots.
+/// The space on a node that is available for items and their slots.
 pub(super) const CAPACITY: usize = PAGE_BYTES - PAGE_HEADER_BYTES - SPECIAL_BYTES;
 
-/// More levels than any index has.
+/// An upper bound on the height of any valid index.
 const MAX_LEVELS: usize = 24;
 
 pub(super) type Items = Vec<Vec<u8>>;
 
-/// What comes in: its key, the leaf's item, and how many bytes are to be left free on the leaf.
+/// The entry being inserted: its key, its leaf item, and the number of bytes to leave free on the leaf.
 type Entry<'e> = (&'e [u8], &'e [u8], usize);
 
-/// What happens to one node of the way.
+/// The planned change to one node on the path.
 enum Change {
-    /// An entry gets another key, or an item comes to the end, or both.
+    /// Replace an entry's key, append an item, or both.
     Edit { replace: Option<(u16, Vec<u8>)>, append: Option<Vec<u8>> },
-    /// Two nodes in the place of one; the second is a new block's.
+    /// Split the node in two. The right half goes to a new block.
     Split { left: Items, right: Items },
-    /// The root's entries go to two new nodes.
+    /// Split the root, moving its entries to two new nodes.
     Grow { left: Items, right: Items },
 }
 
@@ -45,7 +46,7 @@ impl Change {
 }
 
 impl Gist {
-    /// Inserts an item, whatever that takes. The caller holds the structure.
+    /// Inserts an item, widening keys and splitting nodes as needed. The caller must hold the structure lock.
     pub(super) fn insert_with_structure(
         &self,
         columns: &GistColumns,
@@ -62,7 +63,7 @@ impl Gist {
         done.map(|_| ())
     }
 
-    /// As said above; how many of the blocks were used.
+    /// Retries the insertion, adding to `blocks` until there are enough new blocks. Returns how many of them were used.
     fn insert_with(
         &self,
         columns: &GistColumns,
@@ -80,7 +81,7 @@ impl Gist {
         }
     }
 
-    /// Inserts the item, if that takes no more than these blocks. Says how many it takes.
+    /// Inserts the item if that needs no more new blocks than `blocks`. Returns the number of blocks needed.
     fn try_insert(
         &self,
         columns: &GistColumns,
@@ -88,7 +89,7 @@ impl Gist {
         blocks: &[(BlockNo, PinnedPage)],
     ) -> PgResult<usize> {
         let damaged = |what: &str| PgError::damaged_index(format!("an index {what}"));
-        // Nobody else changes inner nodes now.
+        // The structure lock prevents concurrent changes to inner nodes.
         let path = self.descend(columns, entry.0)?;
         let path = path.ok_or_else(|| damaged("leads to a node that is not in it"))?;
         if path.len() > MAX_LEVELS {
@@ -96,7 +97,7 @@ impl Gist {
         }
         let pages = 2 * path.len() + 1;
         let mut mtr = self.pool().begin_mtr(pages, pages * 2 * PAGE_BYTES)?;
-        // From below to above, as everywhere.
+        // Latch children before parents, as everywhere else.
         let latched: Vec<Latched> = path.iter().rev().map(|step| mtr.latch(&step.pin)).collect();
         let numbers: Vec<BlockNo> = blocks.iter().map(|(block, _)| *block).collect();
         let changes = plan(columns, &mtr, &latched, &path, entry, &numbers)?;
@@ -114,7 +115,7 @@ impl Gist {
                 }
                 Change::Split { left, right } => {
                     let new = (next(), numbers[blocks_before(&changes, height)]);
-                    // Above the LSN that the parent's page has had until now, at most what it will have.
+                    // The mark is above the parent's current LSN, and at most the LSN that it gets from this change.
                     let mark = mtr.page(latched[height + 1]).lsn().get() + 1;
                     split(&mut mtr, page, new, mark, (left, right))?;
                 }
@@ -130,13 +131,14 @@ impl Gist {
     }
 }
 
-/// How many new blocks the nodes below take.
+/// Returns the number of new blocks that the changes below `height` use.
 fn blocks_before(changes: &[Change], height: usize) -> usize {
     changes[..height].iter().map(Change::new_blocks).sum()
 }
 
-/// What has to be done for an item to come into the leaf: to each node of the way, from the leaf up to the last that
-/// changes. Block numbers that are not known yet are left open; the plan is only good for counting then.
+/// Plans the changes needed to insert an item: one per node on the path, from the leaf up to the highest node that
+/// changes. If `numbers` has too few block numbers, placeholders are used, and the plan is good only for counting
+/// blocks.
 fn plan(
     columns: &GistColumns,
     mtr: &Mtr<'_>,
@@ -154,7 +156,7 @@ fn plan(
         let is_root = height + 1 == path.len();
         let growth = append.as_ref().map_or(0, |item| item.len() + SLOT_BYTES)
             + replace.as_ref().map_or(0, |(slot, item)| item.len().saturating_sub(node.item(*slot).len()));
-        // A node without entries cannot be split.
+        // An empty node cannot be split.
         let spare = if height == 0 && node.len() > 0 { spare_bytes } else { 0 };
         let fits = growth + spare <= page.reclaimable_free_bytes();
         let parent = path.len().checked_sub(height + 2).map(|at| &path[at]);
@@ -192,7 +194,8 @@ fn size(items: &[Vec<u8>]) -> usize {
     items.iter().map(|item| item.len() + SLOT_BYTES).sum()
 }
 
-/// The limit on entries does not bound inner keys: each of their columns is as long as the longest below.
+/// Fails if `items` do not fit on a node. The entry size limit does not bound inner keys, because each of their columns
+/// is as long as the longest in the subtree.
 pub(super) fn check_room(items: &[Vec<u8>]) -> PgResult<()> {
     if size(items) > CAPACITY {
         return Err(PgError::new(
@@ -207,7 +210,8 @@ pub(super) fn key_over(columns: &GistColumns, items: &Items) -> Vec<u8> {
     union_of(columns, items.iter().map(|item| key_of(item)))
 }
 
-/// Divides a node's items as the operator classes want it, if both halves have room then; otherwise in the middle.
+/// Splits a node's items as the operator classes propose, provided that both halves fit on a node. Otherwise splits
+/// them in the middle.
 fn halves(columns: &GistColumns, items: Items) -> (Items, Items) {
     let keys: Vec<&[u8]> = items.iter().map(|item| key_of(item)).collect();
     let sides = pick_split(columns, &keys);
@@ -244,7 +248,7 @@ fn edit(
     Ok(())
 }
 
-/// Gives a node's right half to a new node.
+/// Moves the right half of a node to a new node.
 fn split(
     mtr: &mut Mtr<'_>,
     page: Latched,
@@ -254,7 +258,8 @@ fn split(
 ) -> PgResult<()> {
     let links = Node::new(mtr.page(page))?.links();
     let new = mtr.latch(new_pin);
-    // Whoever was to go right from the old node has to do so from the new one.
+    // The new node inherits the right link and split mark, so a search that had to move right from the old node
+    // continues past the new one.
     write(mtr, new, links, right);
     fill(mtr, page, left);
     let special = Links { right: new_block, split_mark, ..links }.encode();
@@ -262,7 +267,7 @@ fn split(
     Ok(())
 }
 
-/// Puts a level between the root and what was below it.
+/// Splits the root by moving its items to two new nodes below it.
 fn grow(
     columns: &GistColumns,
     mtr: &mut Mtr<'_>,
@@ -273,7 +278,7 @@ fn grow(
     let mut entries = Vec::with_capacity(halves.len());
     for (pin, block, items) in halves {
         let page = mtr.latch(pin);
-        // Nobody has been led to them yet, so nobody goes right.
+        // No search can have seen a link to the new nodes, so they need no right link.
         write(mtr, page, Links::at_level(level), items);
         entries.push(inner_item(block, &key_over(columns, items)));
     }

@@ -1,8 +1,9 @@
-//! Removing entries of dead rows, and leaves that have become empty.
+//! Removes the entries of dead rows, and leaves that have become empty.
 //!
-//! Vacuum walks as a search for everything does. An empty leaf goes in one mini-transaction with its parent's entry; it
-//! keeps its split mark and right link, so whoever is on his way to it goes on from there, and the block is used again
-//! only when nobody can be on his way any more. Keys above are not narrowed, and a node's last child stays.
+//! Vacuum traverses the tree like a search that matches everything. An empty leaf and its downlink are removed in one
+//! mini-transaction. The leaf keeps its split mark and right link, so a search that is about to visit it can continue
+//! from there, and the block is reused only when no search can still reach it. Inner keys are not narrowed, and a
+//! node's last child is never deleted.
 
 use std::collections::HashSet;
 
@@ -18,11 +19,11 @@ use crate::gist::{Gist, ROOT};
 use crate::tuple::Tid;
 
 impl Gist {
-    /// Removes the entries whose rows `is_dead` names, takes empty leaves out, and finds blocks to use again. One at a
-    /// time per index.
+    /// Removes the entries for whose TIDs `is_dead` returns true, unlinks empty leaves, and collects reusable blocks.
+    /// Only one vacuum may run on an index at a time.
     ///
     /// # Errors
-    /// `XX002` when the index is damaged, or what the volume says.
+    /// `XX002` if the index is corrupt, or an error from the volume.
     pub fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum> {
         let mut stats = IndexVacuum::default();
         let mut walk = Walk::new();
@@ -45,7 +46,8 @@ impl Gist {
         Ok(stats)
     }
 
-    /// Enters a node, unless it is a leaf with dead rows' entries: that has to be latched exclusively.
+    /// Visits a node under a shared latch. A leaf with entries of dead rows is only reported, since it needs an
+    /// exclusive latch.
     fn look(&self, walk: &mut Walk, visit: &Visit, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<Look> {
         let page = visit.pin.read();
         let node = Node::new(&page)?;
@@ -56,8 +58,8 @@ impl Gist {
         Ok(leaf.map_or(Look::Nothing, |leaf| Look::Clean(u64::from(leaf.len()))))
     }
 
-    /// Enters a node and, if it is a leaf, removes dead rows' entries under the same latch; how many others there are.
-    /// So nothing is split off in between and missed.
+    /// Visits a node and, if it is a leaf, removes the entries of dead rows under the same latch, so that a concurrent
+    /// split cannot hide any. Returns the number of remaining entries.
     fn clean(
         &self,
         walk: &mut Walk,
@@ -68,7 +70,7 @@ impl Gist {
         self.pool().throttle()?;
         let mut mtr = self.pool().begin_mtr(1, PAGE_BYTES)?;
         let page = mtr.latch(&visit.pin);
-        // The root may have become an inner node; it is walked through then.
+        // The root may have become an inner node, in which case its children are queued instead.
         let Some(leaf) = walk.enter(visit, mtr.page(page), &mut |_| true)? else { return Ok(1) };
         let dead: Vec<u16> = (0..leaf.len()).filter(|&slot| is_dead(leaf.tid(slot))).collect();
         let left = usize::from(leaf.len()) - dead.len();
@@ -80,8 +82,8 @@ impl Gist {
         Ok(left as u64)
     }
 
-    /// Takes leaves out of the tree that are empty still; how many. Insertions may split nodes between two parents. The
-    /// leaves that they move to a new parent stay until the next vacuum.
+    /// Unlinks those of the given leaves that are still empty, and returns how many. Insertions may split nodes between
+    /// the visits to two parents; leaves that move to a new parent remain until the next vacuum.
     fn delete_leaves(&self, empty: &HashSet<BlockNo>) -> PgResult<u32> {
         let mut deleted = 0;
         let mut inner = vec![ROOT];
@@ -111,7 +113,8 @@ impl Gist {
         Ok(deleted)
     }
 
-    /// Takes one leaf out; false if it has entries by now, or its parent no other child. The caller holds the structure.
+    /// Unlinks one leaf. Returns false if it is no longer empty or is its parent's only child. The caller must hold the
+    /// structure lock.
     fn delete_leaf(&self, parent: BlockNo, leaf: BlockNo) -> PgResult<bool> {
         let (leaf_pin, parent_pin) = (self.pin(leaf)?, self.pin(parent)?);
         let deleted_by = self.txns.next_xid();
@@ -131,12 +134,13 @@ impl Gist {
         Ok(true)
     }
 
-    /// Looks at every block for nodes that nobody can be on his way to any more. Returns how many there are.
+    /// Scans all blocks and adds deleted nodes that no search can still reach to the free list. Returns the length of
+    /// the list.
     fn find_free_blocks(&self, horizon: &Horizon) -> PgResult<u32> {
         for block in ROOT + 1..self.nblocks() {
             let pin = self.pin(block)?;
-            // Held while the page is read: a block that is taken now is not found by us, and one that was used does
-            // not look free.
+            // Lock the free list while reading the page, so that a block being allocated right now is not listed again,
+            // and a block that was just used does not look free.
             let mut free = self.free.hold();
             let page = pin.read();
             let node = Node::new(&page)?;
@@ -148,12 +152,12 @@ impl Gist {
     }
 }
 
-/// What vacuum sees on a node.
+/// The result of vacuum's inspection of a node.
 enum Look {
-    /// It is no leaf.
+    /// The node is not a leaf of the tree.
     Nothing,
-    /// A leaf with this many entries, all of living rows.
+    /// A leaf with this many entries, all for live rows.
     Clean(u64),
-    /// A leaf with dead rows' entries.
+    /// A leaf with entries for dead rows.
     Dead,
 }

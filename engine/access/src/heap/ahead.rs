@@ -1,4 +1,4 @@
-//! Reading ahead in a table and in its long values.
+//! Read-ahead for a table and for its overflow fork.
 
 use std::ops::Range;
 
@@ -8,17 +8,17 @@ use redoubt_error::PgResult;
 use crate::heap::Heap;
 
 impl Heap {
-    /// How many blocks to fetch together, for who knows beforehand which he will read.
+    /// Returns the number of blocks to prefetch at once, for callers that know in advance which blocks they will read.
     pub fn most_ahead(&self) -> usize {
         ReadAhead::max_window(self.pool())
     }
 
-    /// Starts to fetch those of the blocks that are not cached.
+    /// Starts fetching those of `blocks` that are not cached.
     pub fn read_ahead(&self, blocks: impl IntoIterator<Item = BlockNo>, access: Access) {
         self.space.read_ahead(&self.main, blocks, access);
     }
 
-    /// Brings the first of these rows, by block and slot, from cached pages into the processor's cache.
+    /// Prefetches the first of `rows` (block and slot) into the CPU cache, if their pages are in the buffer pool.
     pub fn prefetch_rows(&self, rows: impl Iterator<Item = (BlockNo, u16)>) {
         self.space.prefetch_items(&self.main, rows);
     }
@@ -27,7 +27,7 @@ impl Heap {
         self.space.pages_of(&self.main, blocks)
     }
 
-    /// Pins the block of a long value's piece, which so many more pieces follow.
+    /// Pins the block of a TOAST chunk, and reads ahead for the `more_pieces` chunks that follow it.
     pub(super) fn pin_piece(&self, block: BlockNo, more_pieces: usize) -> PgResult<PinnedPage> {
         let before = ColdReads::now();
         let pin = self.pin(block)?;
@@ -39,8 +39,9 @@ impl Heap {
     }
 }
 
-/// A guess at where pieces are, since each names only the next. Unless space was reused, a value's pieces descend, and the
-/// values of successive rows ascend. The window grows while the guess holds.
+/// Read-ahead state for TOAST chunks. Each chunk points only to the next, so their locations are guessed: unless space
+/// was reused, a value's chunks are in descending blocks, and the values of successive rows are in ascending blocks.
+/// The window grows while the guess is right.
 #[derive(Default)]
 pub(super) struct PiecesAhead {
     fetched: Range<BlockNo>,
@@ -49,7 +50,7 @@ pub(super) struct PiecesAhead {
 
 impl PiecesAhead {
     fn around(&mut self, heap: &Heap, block: BlockNo, more_pieces: usize) -> Range<BlockNo> {
-        /// Others may have written so many blocks in between.
+        /// The number of blocks that other sessions may have written in between.
         const GAP: BlockNo = 4;
         let (Range { start, end }, more) = (self.fetched.clone(), more_pieces as BlockNo);
         if self.fetched.contains(&block) {
@@ -65,7 +66,7 @@ impl PiecesAhead {
     }
 }
 
-/// How far a pass over a table is with fetching.
+/// The read-ahead state of a sequential pass over a table.
 #[derive(Debug, Default)]
 pub(super) struct ScanAhead {
     window: ReadAhead,
@@ -73,16 +74,17 @@ pub(super) struct ScanAhead {
 }
 
 impl ScanAhead {
-    /// Nothing is fetched until the pass starts over.
+    /// Disables read-ahead until the pass restarts.
     pub(super) fn stop(&mut self) {
         self.is_stopped = true;
     }
 
-    /// To be called before a block of a pass that ends at `end` is read.
+    /// Reads ahead as needed. Call this before reading each block of a pass that ends at `end`.
     pub(super) fn approach(&mut self, heap: &Heap, block: BlockNo, end: BlockNo, access: Access) {
         let window = if self.is_stopped { 0 } else { self.window.step(heap.pool()) };
         if window > 0 {
-            // Whoever has come this far will want the next window too: storage works while he does.
+            // A scan that has come this far will probably need the next window too, so let storage fetch it in the
+            // background.
             let windows = if window < heap.most_ahead() { 1 } else { 2 };
             heap.read_ahead((block..end).take(windows * window), access);
         }

@@ -1,4 +1,4 @@
-//! The rows that index entries point to in one block, fetched under one pin and latch.
+//! Fetches the rows that several index entries point to in one block, under a single pin and latch.
 
 use redoubt_error::PgResult;
 use redoubt_page::Page;
@@ -9,24 +9,25 @@ use crate::heap::fetch::{Chain, FetchBuf, visible_in_chain};
 use crate::heap::partial::{Partial, PartialTuple};
 use crate::tuple::{Tid, TupleRef};
 
-/// The most that is kept of each buffer between runs.
+/// The maximum capacity that each buffer retains between scans.
 const KEPT_BYTES: usize = 1024;
 
-/// Copies of the visible versions; reused from block to block.
+/// Copies of the visible row versions of one block. Reused for each block.
 #[derive(Default)]
 pub struct BlockRows {
     bytes: Vec<u8>,
-    /// For each entry: its row's place in the table, and where it begins and ends in `bytes`. Empty if none is visible.
+    /// For each index entry: the TID of its row, and the row's start and end in `bytes`. The range is empty if no
+    /// version is visible.
     rows: Vec<(Tid, u32, u32)>,
     taken: usize,
 }
 
 impl BlockRows {
-    /// As [`Heap::fetch_from_index`] for the first of the places and those that follow it in the same block. Says how many
-    /// these are.
+    /// Like [`Heap::fetch_from_index`], for the leading TIDs of `roots` that are in the same block. Returns how many
+    /// TIDs that covers.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn fetch(
         &mut self,
         heap: &Heap,
@@ -55,7 +56,7 @@ impl BlockRows {
         Ok(roots.len())
     }
 
-    /// After a missing status, it goes on where it has stopped.
+    /// Copies the visible version for each root. When retried after a missing status page, resumes where it stopped.
     #[inline(never)]
     fn copy(
         &mut self,
@@ -88,13 +89,13 @@ impl BlockRows {
         self.bytes.reserve_exact(wanted.saturating_sub(self.bytes.len()));
     }
 
-    /// How many entries have not been taken.
+    /// Returns the number of entries not yet consumed.
     #[inline]
     pub fn left(&self) -> usize {
         self.rows.len().saturating_sub(self.taken)
     }
 
-    /// Takes the next entry, and gives its row if it has one.
+    /// Consumes the next entry, and returns its row if it has a visible one.
     #[inline]
     pub fn pop(&mut self) -> Option<(Tid, PartialTuple<'_>)> {
         let &(tid, start, end) = self.rows.get(self.taken)?;
@@ -102,14 +103,14 @@ impl BlockRows {
         Some((tid, TupleRef::new(&self.bytes[start as usize..end as usize])?.into()))
     }
 
-    /// The row that was taken last.
+    /// Returns the row of the most recently consumed entry.
     #[inline]
     pub fn current(&self) -> Option<PartialTuple<'_>> {
         let &(_, start, end) = self.rows[..self.taken].last()?;
         TupleRef::new(&self.bytes[start as usize..end as usize]).map(Into::into)
     }
 
-    /// Forgets all, and frees large buffers.
+    /// Discards all rows, and frees large buffers.
     #[inline]
     pub fn reset(&mut self) {
         self.clear();
@@ -121,7 +122,7 @@ impl BlockRows {
         }
     }
 
-    /// Forgets the rows that are left.
+    /// Discards the remaining rows.
     #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();

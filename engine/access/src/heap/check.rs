@@ -1,4 +1,4 @@
-//! Checking a table's pages and counting what is on them, beside writers.
+//! Verifies a table's pages and counts their contents, concurrently with writers.
 
 use std::ops::Range;
 
@@ -15,37 +15,38 @@ use crate::heap::visibility_map::is_all_visible;
 use crate::tuple::{Tid, TupleRef, mask};
 use crate::value::{COMPRESSED, EXTERNAL, Values};
 
-/// What to check.
+/// Options for verifying a table.
 pub struct HeapCheck<'a> {
-    /// Values are checked in the rows that it sees. Those of other rows may be gone, or of columns that never came to be.
+    /// Column values are checked only in rows visible to this snapshot. In other rows they may have been removed, or
+    /// belong to columns whose creation was rolled back.
     pub snapshot: &'a Snapshot,
-    /// How many columns the table has.
+    /// The number of columns in the table.
     pub columns: usize,
-    /// Whether to read long values.
+    /// Whether to read out-of-line TOAST values.
     pub long_values: bool,
 }
 
-/// Something wrong in a table.
+/// A corruption found in a table.
 #[derive(Debug)]
 pub struct Damage {
-    /// The block.
+    /// The affected block.
     pub block: BlockNo,
-    /// The slot, from 1, unless it is the whole page.
+    /// The one-based slot, or `None` if the whole page is affected.
     pub slot: Option<u16>,
-    /// The column, from 0, unless it is the whole row.
+    /// The zero-based column, or `None` if the whole row is affected.
     pub column: Option<usize>,
-    /// What is wrong.
+    /// A description of the problem.
     pub message: String,
 }
 
-/// A column and a message, if something is wrong with a slot.
+/// The column and message of a problem found in a slot, if there is one.
 type Finding = Option<(Option<usize>, String)>;
 
 impl Heap {
-    /// Finds the damage in some blocks: the first of each slot.
+    /// Checks a range of blocks, and returns the first problem found in each slot.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn verify(&self, blocks: Range<BlockNo>, check: &HeapCheck<'_>) -> PgResult<Vec<Damage>> {
         let mut found = Vec::new();
         visit_blocks(&self.space, &self.main, blocks, Access::Once, |block, page| {
@@ -67,10 +68,11 @@ impl Heap {
         Ok(found)
     }
 
-    /// Shows each row that a snapshot sees with its root, in the order of roots: what index entries must lead to.
+    /// Calls `visit` with each row visible to `snapshot` and the root TID of its HOT chain, in root order. These are
+    /// the rows that index entries must point to.
     ///
     /// # Errors
-    /// What the volume says, and those of `visit`.
+    /// An error from the volume or from `visit`.
     pub fn visit_roots(
         &self,
         snapshot: &Snapshot,
@@ -91,10 +93,10 @@ impl Heap {
         })
     }
 
-    /// Counts row versions. Those that an open transaction makes or ends are live.
+    /// Counts row versions. Versions inserted or deleted by an in-progress transaction count as live.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn census(&self) -> PgResult<Census> {
         let mut census = Census { blocks: self.nblocks(), ..Census::default() };
         visit_blocks(&self.space, &self.main, 0..census.blocks, Access::Once, |_, page| {
@@ -140,7 +142,7 @@ impl Heap {
             }
             _ => return Ok(None),
         };
-        // A reader's pages can be ahead of what it knows of transactions.
+        // On a read replica, pages can be newer than its view of transactions.
         let next = if self.pool().is_replaying() {
             self.space.ceiling(Ceiling::Xid)
         } else {

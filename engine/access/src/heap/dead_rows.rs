@@ -1,16 +1,16 @@
-//! Finding a place among vacuum's dead rows, which is done for every entry of every index.
+//! Fast lookup of a TID in vacuum's list of dead rows, which is done for every entry of every index.
 
 use crate::tuple::Tid;
 
-/// The directory has an entry for so many rows or more, which bounds its memory.
+/// The directory has at most one entry per this many rows, which bounds its memory.
 const ROWS_PER_RANGE: usize = 16;
 
-/// Ascending places, with a directory of equally long ranges of blocks.
+/// Sorted TIDs, with a directory over equal-sized block ranges.
 pub(super) struct DeadRows<'a> {
     rows: &'a [Tid],
     first_block: u32,
     range_blocks: u32,
-    /// Where in `rows` each range starts, and where the last one ends.
+    /// The index in `rows` at which each range starts, followed by the end of the last range.
     starts: Vec<usize>,
 }
 

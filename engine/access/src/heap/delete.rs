@@ -1,4 +1,4 @@
-//! Deletion, and taking back an insertion.
+//! Deletes rows, and aborts speculative insertions.
 
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PatchTarget};
@@ -11,26 +11,28 @@ use crate::heap::page::{note_prunable, tuple};
 use crate::tuple::{AT_XMAX, Tid, encode_end, mask};
 
 impl Heap {
-    /// Deletes the row version at `tid`, waiting (or not) for those who are changing or have locked it.
+    /// Deletes the row version at `tid`. `wait` controls whether to wait for transactions that are modifying it or have
+    /// locked it.
     ///
     /// # Errors
-    /// Deadlock, `lock_timeout` or an interrupt while waiting; what the volume says.
+    /// A deadlock, `lock_timeout` or an interrupt while waiting, or an error from the volume.
     pub fn delete(&self, txn: &Txn, tid: Tid, wait: LockWait) -> PgResult<TmResult> {
         self.delete_in_queue(&mut RowQueue::for_version(self, txn, tid, RowLockMode::Update), wait)
     }
 
-    /// The same for the row of a queue, whose mode is [`RowLockMode::Update`].
+    /// Like [`Heap::delete`], for the row of `queue`, whose mode must be [`RowLockMode::Update`].
     ///
     /// # Errors
-    /// As [`Heap::delete`].
+    /// Same as [`Heap::delete`].
     pub fn delete_in_queue(&self, queue: &mut RowQueue<'_>, wait: LockWait) -> PgResult<TmResult> {
         self.end_row(queue, Tid::INVALID, wait)
     }
 
-    /// The same of a row that goes on in another partition: whoever waits for it learns that.
+    /// Like [`Heap::delete_in_queue`], but marks the row as moved to another partition, so that waiters can detect the
+    /// move.
     ///
     /// # Errors
-    /// As [`Heap::delete`].
+    /// Same as [`Heap::delete`].
     pub fn move_away(&self, queue: &mut RowQueue<'_>, wait: LockWait) -> PgResult<TmResult> {
         self.end_row(queue, Tid::MOVED, wait)
     }
@@ -48,7 +50,7 @@ impl Heap {
         }
     }
 
-    /// Deletes the row version if nothing stands in the way; returns what it referred to.
+    /// Deletes the row version if nothing conflicts, and returns its TOAST pointers.
     fn try_delete(&self, txn: &Txn, tid: Tid, successor: Tid, xid: Xid) -> Result<Vec<Reference>, Stop> {
         self.pool().throttle()?;
         let target = self.pin_for_change(tid.block)?;
@@ -72,11 +74,11 @@ impl Heap {
         Ok(references)
     }
 
-    /// Takes back an insertion that this transaction has made and nobody else can have built on
-    /// (`INSERT ... ON CONFLICT` that lost the race): the row version is dead to everybody at once.
+    /// Aborts an insertion by this transaction that no other transaction can depend on yet (an `INSERT ... ON CONFLICT`
+    /// that lost the race). The row version immediately becomes dead to everyone.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn retract(&self, txn: &Txn, tid: Tid) -> PgResult<()> {
         let pin = self.pin(tid.block)?;
         let mut mtr = self.pool().begin_mtr(1, 64)?;

@@ -1,4 +1,4 @@
-//! Fetching single rows: by place, and through a chain of versions as an index entry points to it.
+//! Fetches single rows, either by TID or by following the HOT chain that an index entry points to.
 
 use std::marker::PhantomData;
 
@@ -12,16 +12,16 @@ use crate::heap::page::{Item, item};
 use crate::heap::partial::{Partial, PartialTuple, Whole};
 use crate::tuple::{Tid, TupleRef, mask};
 
-/// Where a fetched row version is copied to; reused from fetch to fetch.
+/// A reusable buffer that a fetched row version is copied into.
 #[derive(Clone, Debug)]
 pub struct FetchBuf<Row = Whole> {
     bytes: Vec<u8>,
     pub(super) cache: ViewCache,
-    /// The last row's page was not in memory.
+    /// Whether the last row's page was not in the buffer pool.
     missed: bool,
     ahead: ReadAhead,
     row: PhantomData<Row>,
-    /// The page of the last row that an index led to. The next row is often there too.
+    /// The page of the last row fetched through an index. It stays pinned because the next row is often on it too.
     pub(super) pin: Option<PinnedPage>,
 }
 
@@ -32,30 +32,30 @@ impl Default for FetchBuf {
 }
 
 impl FetchBuf {
-    /// The row version fetched last.
+    /// Returns the most recently fetched row version.
     ///
     /// # Panics
-    /// When none has been.
+    /// If nothing has been fetched.
     pub fn tuple(&self) -> TupleRef<'_> {
         TupleRef::new(&self.bytes).expect("a row version was fetched")
     }
 
-    /// Its bytes, header included.
+    /// Returns the bytes of the fetched row version, including its header.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 }
 
 impl FetchBuf<Partial> {
-    /// One for rows whose long values are not all read.
+    /// Creates a buffer for rows whose TOASTed values are not all read.
     pub fn partial() -> Self {
         Self::empty()
     }
 
-    /// The row version fetched last.
+    /// Returns the most recently fetched row version.
     ///
     /// # Panics
-    /// When none has been.
+    /// If nothing has been fetched.
     pub fn tuple(&self) -> PartialTuple<'_> {
         TupleRef::new(&self.bytes).expect("a row version was fetched").into()
     }
@@ -67,12 +67,12 @@ impl<Row> FetchBuf<Row> {
         Self { bytes, cache, missed: false, ahead, row: PhantomData, pin: None }
     }
 
-    /// A new scan begins, which may want only one row.
+    /// Resets read-ahead for a new scan, which may need only one row.
     pub fn restart_read_ahead(&mut self) {
         self.ahead = ReadAhead::default();
     }
 
-    /// Gives up its page, and what it knows of the snapshot: the next fetch may have another.
+    /// Unpins the page and clears the cached visibility results, since the next fetch may use another snapshot.
     #[inline]
     pub fn reset(&mut self) {
         (self.pin, self.missed, self.cache, self.ahead) = Default::default();
@@ -81,13 +81,13 @@ impl<Row> FetchBuf<Row> {
         }
     }
 
-    /// Gives up its page.
+    /// Unpins the cached page.
     #[inline]
     pub fn unpin(&mut self) {
         self.pin = None;
     }
 
-    /// Its bytes, to be completed.
+    /// Returns the row's bytes, for detoasting in place.
     pub(super) fn bytes_mut(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }
@@ -99,10 +99,10 @@ impl<Row> FetchBuf<Row> {
 }
 
 impl Heap {
-    /// Copies the row version at exactly this place into `buf`, if there is one that the snapshot sees.
+    /// Copies the row version at exactly this TID into `buf`, if it exists and is visible to `snapshot`.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn fetch(&self, tid: Tid, snapshot: &Snapshot, buf: &mut FetchBuf) -> PgResult<bool> {
         if tid.block >= self.nblocks() {
             return Ok(false);
@@ -123,11 +123,11 @@ impl Heap {
         Ok(found)
     }
 
-    /// Copies the version that the snapshot sees of the row that an index entry points to into `buf`, and returns its
-    /// place.
+    /// Finds the version visible to `snapshot` in the HOT chain that an index entry points to, copies it into `buf`,
+    /// and returns its TID.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn fetch_from_index(
         &self,
         root: Tid,
@@ -141,10 +141,10 @@ impl Heap {
         Ok(found)
     }
 
-    /// The same without the row's long values.
+    /// Like [`Heap::fetch_from_index`], but does not detoast the row.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn fetch_partial_from_index(
         &self,
         root: Tid,
@@ -176,7 +176,8 @@ impl Heap {
         Ok(found)
     }
 
-    /// Pins the block of an index entry, if the table still has it, and notes a miss for [`Heap::fetch_after_miss`].
+    /// Pins the block that an index entry points to, if the table still has it, and records a cache miss for
+    /// [`Heap::prefetch_after_miss`].
     #[inline]
     pub(super) fn pin_indexed<Row>(
         &self,
@@ -194,7 +195,8 @@ impl Heap {
         cached.map_or_else(|| self.pin(block), Ok).map(Some)
     }
 
-    /// Under SERIALIZABLE and the page's latch: reports a row's versions up to the visible one, and locks that.
+    /// Under SERIALIZABLE, checks a row's versions up to the visible one for read-write conflicts, and takes a
+    /// predicate lock on the visible one. The caller must hold the page's latch.
     #[inline]
     pub(super) fn note_read<'a>(
         &self,
@@ -213,11 +215,11 @@ impl Heap {
         Ok(())
     }
 
-    /// The version that a snapshot sees of a row that an earlier one, still alive, has found at `tid` or by an index entry
-    /// with that place.
+    /// Returns the version of a row that is visible to `snapshot`. The row must have been found at `tid`, directly or
+    /// through an index entry, by an earlier snapshot that is still held.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn version_seen(&self, mut tid: Tid, snapshot: &Snapshot) -> PgResult<Option<Tid>> {
         if let Item::Redirect(first) = item(&self.pin(tid.block)?.read(), tid.slot) {
             tid.slot = first;
@@ -230,10 +232,10 @@ impl Heap {
         Ok(Some(tid))
     }
 
-    /// The version that has replaced one, unless that update was rolled back.
+    /// Returns the TID of the version that replaced the one at `tid`, unless that update was rolled back.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn successor(&self, tid: Tid) -> PgResult<Option<Tid>> {
         let Some(RowVersion { xmax, next: Some(next), .. }) = self.version_at(tid)? else { return Ok(None) };
         let next = Tid::new(next.block, next.slot);
@@ -242,7 +244,7 @@ impl Heap {
         Ok(is_successor.then_some(next))
     }
 
-    /// The header of the row version at this place, if there is one.
+    /// Returns the header of the row version at `tid`, if there is one.
     pub(crate) fn version_at(&self, tid: Tid) -> PgResult<Option<RowVersion>> {
         if tid.block >= self.nblocks() {
             return Ok(None);
@@ -254,7 +256,7 @@ impl Heap {
         Ok(Some(RowVersion { xmin: row.xmin(), xmax: row.xmax(), next }))
     }
 
-    /// If the last [`Heap::fetch_from_index`] missed its page, fetches a window of the blocks that come next.
+    /// If the last [`Heap::fetch_from_index`] had a cache miss, prefetches a window of the `next` blocks.
     #[inline]
     pub fn fetch_after_miss<Row>(&self, buf: &mut FetchBuf<Row>, next: impl Iterator<Item = BlockNo>) {
         if std::mem::take(&mut buf.missed) {
@@ -265,8 +267,8 @@ impl Heap {
         }
     }
 
-    /// Keeps, in ascending order, those places from index entries whose rows no snapshot sees now or later. It fetches
-    /// nothing: a row that cannot be judged from memory counts as alive.
+    /// Sorts `roots`, which are TIDs from index entries, and retains those whose rows no current or future snapshot can
+    /// see. Reads no pages from storage: a row whose status is not in memory counts as live.
     pub(crate) fn keep_dead(&self, roots: &mut Vec<Tid>, horizon: &Horizon) {
         let mut all = std::mem::take(roots);
         all.sort_unstable();
@@ -281,11 +283,11 @@ impl Heap {
         }
     }
 
-    /// Copies the row version at this place, whoever sees it. Somebody has to see it, though, lest its long values
-    /// be gone.
+    /// Copies the row version at `tid` without checking visibility. It must be visible to some snapshot, or its TOAST
+    /// values may already have been removed.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn fetch_any(&self, tid: Tid, buf: &mut FetchBuf) -> PgResult<bool> {
         let found = self.fetch_short(tid, buf)?;
         if found {
@@ -294,7 +296,7 @@ impl Heap {
         Ok(found)
     }
 
-    /// As [`Heap::fetch_any`], with references instead of long values.
+    /// Like [`Heap::fetch_any`], but does not detoast the row.
     pub(super) fn fetch_short<Row>(&self, tid: Tid, buf: &mut FetchBuf<Row>) -> PgResult<bool> {
         if tid.block >= self.nblocks() {
             return Ok(false);
@@ -307,7 +309,8 @@ impl Heap {
     }
 }
 
-/// Walks the chain that starts in `root` (a slot from 1) and returns the first version that `wanted` accepts.
+/// Walks the HOT chain that starts at the one-based slot `root`, and returns the first version for which `wanted`
+/// returns true.
 #[inline]
 pub(super) fn visible_in_chain<'a>(
     page: &'a Page,
@@ -328,14 +331,14 @@ pub(super) fn visible_in_chain<'a>(
     Ok(None)
 }
 
-/// The versions of one row on one page, oldest first.
+/// Iterates over the versions of one row on one page, oldest first.
 pub(super) struct Chain<'a> {
     page: &'a Page,
     next: Option<u16>,
-    /// Whoever made the next version must be who replaced the last: otherwise the replacing was taken back and
-    /// the slot has been used for something else.
+    /// The `xmax` of the previous version, which must equal the `xmin` of the next. Otherwise the update was rolled
+    /// back and the slot has been reused.
     replaced_by: Option<Xid>,
-    /// A page has no longer chain, unless it is damaged.
+    /// The number of steps remaining. A chain cannot be longer than the page's slot count unless the page is corrupt.
     left: u16,
 }
 
@@ -360,7 +363,8 @@ impl<'a> Iterator for Chain<'a> {
         match found {
             Item::Tuple(tuple) => {
                 match self.replaced_by {
-                    // An index entry never points to a heap-only version: this one took the place of the row.
+                    // An index entry never points to a heap-only version, so this one has reused the slot of the
+                    // original row.
                     None if tuple.has(mask::HEAP_ONLY) => return None,
                     Some(Xid::INVALID) if !tuple.has(mask::HEAP_ONLY) => return None,
                     Some(xmax) if xmax != Xid::INVALID && tuple.xmin() != xmax => return None,

@@ -1,8 +1,8 @@
-//! Where there is room: one byte per block, in units of 32 bytes, as PostgreSQL's free-space map.
+//! The free-space map: one byte per block, in units of 32 bytes, as in PostgreSQL.
 //!
-//! It lives in memory and is a hint: whoever follows it looks at the page. What insertion learns counts only
-//! among its neighbours; what vacuum finds is published for everybody, and written to a fork so that the next
-//! writer knows it too.
+//! The map is kept in memory and is only a hint, so callers must check the page itself. Free space recorded by an
+//! insertion is found only by searches in the same group of blocks. Free space found by vacuum is published for all
+//! searches, and saved to a fork for the next writer instance.
 
 use parking_lot::Mutex;
 use redoubt_buffer::{BlockNo, Fork, RelKey, kinds};
@@ -11,14 +11,14 @@ use redoubt_page::{Op, PAGE_BYTES, PatchTarget};
 
 use crate::heap::Heap;
 
-/// Bytes per step of a category.
+/// The number of bytes per free-space category.
 pub(super) const STEP_BYTES: usize = PAGE_BYTES / 256;
-/// Blocks whose maximum is kept together.
+/// The number of blocks in a group. The map stores the maximum of each group.
 const GROUP_BLOCKS: usize = 4000;
-/// Blocks that a search looks at together.
+/// The number of blocks that a search tests at once.
 const SEARCH_BLOCKS: usize = 64;
 
-/// The map of one table.
+/// The free-space map of one table.
 #[derive(Default)]
 pub(super) struct FreeSpace {
     state: Mutex<State>,
@@ -26,18 +26,19 @@ pub(super) struct FreeSpace {
 
 #[derive(Default)]
 struct State {
-    /// Whether what an earlier writer wrote down has been read.
+    /// Whether the map saved by an earlier writer has been loaded.
     loaded: bool,
-    /// Free bytes of each block in steps, rounded down; 0 for those that nobody has looked at.
+    /// The free-space category of each block, rounded down. Zero if unknown.
     blocks: Vec<u8>,
     /// The highest value of each group when it was last published.
     published: Vec<u8>,
-    /// Where the last published search ended.
+    /// The group in which the last search of the published values ended.
     next: usize,
 }
 
 impl FreeSpace {
-    /// Notes what is free on a block, and returns a neighbour with `wanted` bytes, if one is known.
+    /// Records the free space of a block, and returns a block of the same group with `wanted` bytes free, if one is
+    /// known.
     pub(super) fn record_and_find(&self, block: BlockNo, free: usize, wanted: usize) -> Option<BlockNo> {
         let mut state = self.state.lock();
         state.record(block, free);
@@ -45,7 +46,7 @@ impl FreeSpace {
         state.find_in(group, step_up(wanted)?)
     }
 
-    /// Up to `count` neighbours from `first` on that are known to have `wanted` bytes free.
+    /// Returns up to `count` blocks, from `first` to the end of its group, that are known to have `wanted` bytes free.
     pub(super) fn neighbours_with(&self, first: BlockNo, wanted: usize, count: usize) -> Vec<BlockNo> {
         let (state, Some(wanted)) = (self.state.lock(), step_up(wanted)) else { return Vec::new() };
         let rest_of_group =
@@ -58,7 +59,7 @@ impl FreeSpace {
             .collect()
     }
 
-    /// A block that is known to everybody to have `wanted` bytes free.
+    /// Returns a block with `wanted` bytes free, searching the groups by their published maximums.
     pub(super) fn find(&self, wanted: usize) -> Option<BlockNo> {
         let wanted = step_up(wanted)?;
         let mut state = self.state.lock();
@@ -72,18 +73,18 @@ impl FreeSpace {
                 state.next = group;
                 return Some(found);
             }
-            // Used up since it was published.
+            // The group's free space has been used up since it was published.
             state.published[group] = state.highest_in(group);
         }
         None
     }
 
-    /// Notes what is free on a block.
+    /// Records the free space of a block.
     pub(super) fn record(&self, block: BlockNo, free: usize) {
         self.state.lock().record(block, free);
     }
 
-    /// Lets everybody know what has been noted.
+    /// Recomputes the maximum of each group, which makes the recorded free space visible to all searches.
     pub(super) fn publish(&self) {
         let mut state = self.state.lock();
         let groups = state.blocks.len().div_ceil(GROUP_BLOCKS);
@@ -91,7 +92,7 @@ impl FreeSpace {
         state.next = 0;
     }
 
-    /// Forgets blocks that are gone.
+    /// Removes the entries of truncated blocks.
     pub(super) fn truncate(&self, nblocks: BlockNo) {
         self.state.lock().blocks.truncate(nblocks as usize);
         self.publish();
@@ -101,7 +102,7 @@ impl FreeSpace {
         self.state.lock().loaded
     }
 
-    /// Takes over what an earlier writer wrote down, as far as nothing newer is known.
+    /// Merges in the map saved by an earlier writer, for the blocks that have no newer value.
     fn load(&self, mut steps: Vec<u8>) {
         let mut state = self.state.lock();
         if !state.loaded {
@@ -118,11 +119,11 @@ impl FreeSpace {
     }
 }
 
-/// Bytes of the map on one page of the fork.
+/// The number of map bytes on one page of the fork.
 const MAP_BYTES: usize = 8000;
 
 impl Heap {
-    /// Reads what an earlier writer wrote down, once.
+    /// Loads the map saved by an earlier writer, unless it is already loaded.
     pub(super) fn load_free_space(&self) -> PgResult<()> {
         if self.free.is_loaded() || self.is_overflow {
             return Ok(());
@@ -138,11 +139,11 @@ impl Heap {
         Ok(())
     }
 
-    /// Writes down what is known, for the next writer. Insertion does not: what it learns is a hint, and cheap to
-    /// learn again.
+    /// Saves the map to its fork, for the next writer. Insertions do not save it, since their updates are only hints
+    /// and are cheap to rediscover.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn save_free_space(&self) -> PgResult<()> {
         self.load_free_space()?;
         let steps = self.free.state.lock().blocks.clone();
@@ -190,7 +191,7 @@ impl State {
         let first = group * GROUP_BLOCKS;
         let end = (first + GROUP_BLOCKS).min(self.blocks.len());
         let blocks = self.blocks.get(first..end)?;
-        // Nearly all blocks are full, and the maximum of many takes no branch.
+        // Nearly all blocks are full, and the maximum of a chunk can be computed without branches.
         let are_full =
             |part: &&[u8; SEARCH_BLOCKS]| part.iter().fold(0, |most, &free| free.max(most)) < wanted;
         let full = SEARCH_BLOCKS * blocks.as_chunks().0.iter().take_while(are_full).count();
@@ -205,7 +206,7 @@ impl State {
     }
 }
 
-/// The lowest category whose blocks surely have so many bytes; nothing when no page has.
+/// Returns the lowest category that guarantees `wanted` free bytes, or `None` if no page can have that many.
 fn step_up(wanted: usize) -> Option<u8> {
     u8::try_from(wanted.div_ceil(STEP_BYTES).max(1)).ok()
 }

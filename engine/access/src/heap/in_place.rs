@@ -1,5 +1,5 @@
-//! Changing a row where it lies, outside of all transactions: everybody sees the new values at once, and nothing takes
-//! them back. For statistics in catalogs (PostgreSQL's `heap_inplace_update`) and for sequences.
+//! Non-transactional, in-place updates of a row. The new values are visible to everyone immediately and are never
+//! rolled back. Used for statistics in catalogs (PostgreSQL's `heap_inplace_update`) and for sequences.
 
 use redoubt_buffer::Lsn;
 use redoubt_error::{PgError, PgResult, code};
@@ -10,15 +10,15 @@ use crate::heap::Heap;
 use crate::heap::page::tuple;
 use crate::tuple::{HEADER_BYTES, Tid, TupleRef};
 
-/// The header up to here stays; the number of columns is the new row's.
+/// The length of the header prefix that an in-place update preserves. The column count after it comes from the new row.
 const KEPT_BYTES: usize = HEADER_BYTES - 2;
 
 impl Heap {
-    /// Replaces a row's values by those of `row`, made by [`crate::form_tuple`]. Returns false, having done nothing, when
-    /// there is no row, when `xmin` is given and did not make it, or when the new one does not fit the page.
+    /// Replaces a row's values with those of `row`, built by [`crate::form_tuple`]. Returns false without any change if
+    /// there is no row at `tid`, if `xmin` is given and does not match, or if the new row does not fit on the page.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn update_in_place(&self, tid: Tid, xmin: Option<Xid>, row: &[u8]) -> PgResult<bool> {
         redoubt_txn::mark_time_coarsely(&self.space)?;
         let pin = self.pin(tid.block)?;
@@ -35,14 +35,15 @@ impl Heap {
         Ok(true)
     }
 
-    /// Reads a row and writes what `change` makes of it, with nobody else in between: `change` returns the new row,
-    /// made by [`crate::form_tuple`] and at most `max_bytes` long, or nothing to leave it. The answer is the position
-    /// of the change in the log (for [`redoubt_txn::Backend::note_permanent`]), or nothing if there was none. `change`
-    /// runs under the page's latch: it must be short, and wait for nothing. The caller marks the time
+    /// Atomically reads a row and replaces it with the result of `change`. `change` returns the new row, built by
+    /// [`crate::form_tuple`] and at most `max_bytes` long, or `None` to leave the row unchanged. Returns the LSN of the
+    /// change (for [`redoubt_txn::Backend::record_permanent_change`]), or `None` if there was none. `change` runs under
+    /// the page's latch, so it must be fast and must not block. The caller must write a time mark
     /// ([`redoubt_txn::mark_time`]).
     ///
     /// # Errors
-    /// `XX001` when there is no row; `54000` when the new one does not fit the page; what `change` or the volume says.
+    /// `XX001` if there is no row, `54000` if the new row does not fit on the page, or an error from `change` or from
+    /// the volume.
     pub fn modify_in_place(
         &self,
         tid: Tid,

@@ -1,4 +1,4 @@
-//! Insertion: finding a page with room, and putting rows there.
+//! Insertion: finds a page with enough free space, and stores rows on it.
 
 use redoubt_buffer::{Access, BlockNo, Latched, Mtr};
 use redoubt_error::{PgError, PgResult, code};
@@ -10,14 +10,15 @@ use crate::heap::visibility_map::ChangeTarget;
 use crate::heap::{Heap, MAX_TUPLE_BYTES};
 use crate::tuple::{Tid, stamp_new};
 
-/// How to insert.
+/// Options for inserting rows into a table.
 #[derive(Clone, Copy, Debug)]
 pub struct InsertOptions<'a> {
-    /// Without it long values are not compressed.
+    /// The table's TOAST options. Without them, large values are not compressed.
     pub long_values: Option<&'a super::LongValues>,
-    /// How full insertions make a page, in percent; the rest is kept for updates.
+    /// How full insertions may make a page, in percent. The rest is reserved for updates.
     pub fillfactor: u8,
-    /// A row that does not fit its page begins a new one, and fills no gap in an earlier page.
+    /// Whether a row that does not fit on the current page starts a new page, rather than using free space on an
+    /// earlier one.
     pub appends: bool,
 }
 
@@ -28,35 +29,35 @@ impl Default for InsertOptions<'_> {
 }
 
 impl InsertOptions<'_> {
-    /// For new storage whose rows have to keep their order.
+    /// Returns these options in append-only mode, for new storage whose rows must stay in order.
     #[must_use]
     pub fn appending(self) -> Self {
         Self { appends: true, ..self }
     }
 
     fn reserve_bytes(self, row_bytes: usize) -> usize {
-        // A row that is longer than the fill factor allows is content with a page that is nearly empty.
+        // A row that is larger than the fill factor allows may use a nearly empty page.
         const NEARLY_EMPTY_BYTES: usize = MAX_TUPLE_BYTES - PAGE_BYTES / 64;
         let reserve = PAGE_BYTES * (100 - usize::from(self.fillfactor.clamp(10, 100))) / 100;
         reserve.min(NEARLY_EMPTY_BYTES.saturating_sub(row_bytes))
     }
 }
 
-/// Room for an operation's own bytes beside the tuple's.
+/// The size of a redo operation, excluding the tuple that it carries.
 pub(super) const OP_BYTES: usize = 16;
 
-/// What the rows of a multi-row insertion are.
+/// The kind of rows that a multi-row insertion stores.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rows {
     /// The transaction's own new rows.
     New,
     /// New, frozen rows, whose pages are marked all-visible.
     AllVisible,
-    /// Rows for storage that replaces a table's. They conflict with no serializable transaction.
+    /// Rows copied into storage that replaces a table's. They cause no conflicts with serializable transactions.
     Copied,
 }
 
-/// A latched page with room for a row.
+/// A latched page with enough free space for a row.
 struct Roomy<'p> {
     mtr: Mtr<'p>,
     page: Latched,
@@ -78,10 +79,10 @@ impl Roomy<'_> {
 }
 
 impl Heap {
-    /// Inserts a row made by [`crate::form_tuple`] and returns its place. Fills in the row's header.
+    /// Inserts a row built by [`crate::form_tuple`], and returns its TID. Fills in the row's header.
     ///
     /// # Errors
-    /// `54000` when it is longer than a page holds, or what the volume says.
+    /// `54000` if the row does not fit on a page, or an error from the volume.
     pub fn insert(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
         stamp_new(tuple, self.xid_of(txn)?, txn.command_for_write(), 0);
         let tid = self.insert_stamped(txn, tuple, options)?;
@@ -89,10 +90,11 @@ impl Heap {
         Ok(tid)
     }
 
-    /// Inserts a row that every snapshot sees. The storage must be new in this subtransaction, so that it goes if that fails.
+    /// Inserts a row that is visible to every snapshot. The storage must have been created in this subtransaction, so
+    /// that a rollback removes the row.
     ///
     /// # Errors
-    /// As [`Heap::insert`].
+    /// Same as [`Heap::insert`].
     pub fn insert_frozen(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
         stamp_new(tuple, Xid::FROZEN, CommandId::FIRST, 0);
         self.insert_stamped(txn, tuple, options)
@@ -113,10 +115,10 @@ impl Heap {
         Ok(tid)
     }
 
-    /// Inserts many rows, as many per mini-transaction as a page takes, and appends their places to `tids`.
+    /// Inserts many rows, with one mini-transaction per page, and appends their TIDs to `tids`.
     ///
     /// # Errors
-    /// As [`Heap::insert`]; the rows inserted before stay, as rows of a transaction that will fail.
+    /// Same as [`Heap::insert`]. Rows inserted before the error remain, as rows of a transaction that will abort.
     pub fn multi_insert(
         &self,
         txn: &Txn,
@@ -127,11 +129,12 @@ impl Heap {
         self.insert_all(txn, self.xid_of(txn)?, tuples, options, tids)
     }
 
-    /// The same for COPY FREEZE: every snapshot sees the rows, and vacuum need not visit the pages that they fill. They are
-    /// ordinary rows unless the storage is new in this subtransaction, so that it goes if that fails.
+    /// Like [`Heap::multi_insert`], for COPY FREEZE: the rows are visible to every snapshot, and vacuum need not visit
+    /// the pages that they fill. Rows are frozen only if the storage was created in this subtransaction, so that a
+    /// rollback removes them.
     ///
     /// # Errors
-    /// As [`Heap::multi_insert`].
+    /// Same as [`Heap::multi_insert`].
     pub fn multi_insert_frozen(
         &self,
         txn: &Txn,
@@ -158,7 +161,7 @@ impl Heap {
         self.multi_insert_stamped(txn, rows, tuples, options, tids)
     }
 
-    /// Inserts rows whose headers are filled in.
+    /// Inserts rows whose headers are already filled in.
     pub(super) fn multi_insert_stamped(
         &self,
         txn: &Txn,
@@ -203,12 +206,12 @@ impl Heap {
                 self.note_write(txn, Write::NewRow)?;
             }
         }
-        // The caller may read the rows again, which it could not with references in them.
+        // Restore the untoasted rows, because the caller may read them again and cannot decode TOAST pointers.
         whole.into_iter().for_each(|(at, tuple)| tuples[at] = tuple);
         Ok(())
     }
 
-    /// Finds and latches a page where a row of `len` bytes fits, in an MTR with a budget for `rows` of them.
+    /// Finds and latches a page on which a row of `len` bytes fits, in an MTR with space for `rows` such rows.
     fn page_with_room(
         &self,
         txn: &Txn,
@@ -238,7 +241,7 @@ impl Heap {
         }
     }
 
-    /// A block other than `except` with room for a row of `len` bytes, as far as anybody knows.
+    /// Returns a pinned block other than `except` that had space for a row of `len` bytes when it was checked.
     pub(super) fn block_with_room(
         &self,
         txn: &Txn,
@@ -256,15 +259,15 @@ impl Heap {
             if block != except && fits {
                 return Ok(target);
             }
-            // The old version's own block is known to be full.
+            // The old version's block is known to be full.
             let free = if block == except { 0 } else { free };
             tried = Some((block, free));
         }
     }
 
-    /// The next block to try, after one that had too little room (with what it had): what this connection used
-    /// last; what the free-space map knows; the last block; a new one. The order is PostgreSQL's, and so is the
-    /// order of rows that follows from it.
+    /// Returns the next block to try. `tried` is the previous block, which was too full, with its free space. The order
+    /// is: this connection's last block, a block from the free-space map, the last block, a new block. This matches
+    /// PostgreSQL, and so gives the same physical row order.
     fn candidate(
         &self,
         txn: &Txn,
@@ -289,7 +292,8 @@ impl Heap {
             Some((block, free)) => {
                 let neighbour = self.free.record_and_find(block, free, wanted);
                 neighbour.filter(|&other| other != block && other < self.nblocks()).inspect(|&other| {
-                    // The next insertions will go to the next scraps of free space, whoever makes them.
+                    // The next insertions, from any connection, will use the following blocks with free space, so
+                    // prefetch them.
                     if self.space.must_fetch(&self.main, other) {
                         self.read_ahead(
                             self.free.neighbours_with(other, wanted, self.most_ahead() / 2),
@@ -308,16 +312,16 @@ impl Heap {
     }
 }
 
-/// Clearing the block's flag and its bit in the map.
+/// The MTR space needed to clear a block's all-visible flag and its visibility map bit.
 const FLAG_BYTES: usize = 32;
-/// A page's worth of small rows, whose operations take more than the rows alone.
+/// The MTR space for a page full of small rows, whose redo operations are larger than the rows alone.
 const MULTI_INSERT_BYTES: usize = 2 * PAGE_BYTES;
 
 fn budget_bytes(len: usize, rows: usize) -> usize {
     if rows == 1 { len + OP_BYTES + FLAG_BYTES } else { MULTI_INSERT_BYTES + FLAG_BYTES }
 }
 
-/// `54000` for a row that no page holds.
+/// Fails with `54000` if the row does not fit on a page.
 pub(super) fn check_size(tuple: &[u8]) -> PgResult<()> {
     const { assert!(MAX_TUPLE_BYTES + SPECIAL_BYTES == MAX_ITEM_BYTES) };
     if tuple.len() <= MAX_TUPLE_BYTES {

@@ -1,4 +1,4 @@
-//! Gathers new rows, so that a page's rows share one latch and one record.
+//! Buffers new rows, so that the rows of one page share one latch and one redo record.
 
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, TupleDesc};
@@ -10,7 +10,8 @@ use crate::heap::shorten::INLINE_BYTES;
 use crate::heap::{Heap, InsertOptions};
 use crate::tuple::{Tid, form_tuple, stamp_new};
 
-/// Also bounds the memory that stays: no kept vector has held more than [`INLINE_BYTES`].
+/// The maximum number of buffered rows. This also bounds the retained memory, since no retained vector has held more
+/// than [`TOAST_THRESHOLD_BYTES`].
 const MAX_ROWS: usize = 256;
 const MAX_BYTES: usize = 8 * PAGE_BYTES;
 
@@ -22,13 +23,13 @@ enum Stamps {
     Kept,
 }
 
-/// Rows for a table without indexes. Nobody sees them before [`InsertBuffer::flush`].
+/// Buffers rows for a table without indexes. They are not visible until [`InsertBuffer::flush`].
 pub struct InsertBuffer<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
     options: InsertOptions<'a>,
     stamps: Stamps,
-    /// The first `rows` of them are waiting.
+    /// Row buffers, of which the first `rows` hold pending rows.
     tuples: Vec<Vec<u8>>,
     rows: usize,
     bytes: usize,
@@ -36,7 +37,7 @@ pub struct InsertBuffer<'a> {
 }
 
 impl<'a> InsertBuffer<'a> {
-    /// An empty one.
+    /// Creates an empty buffer.
     pub fn new(heap: &'a Heap, txn: &'a Txn, options: InsertOptions<'a>) -> Self {
         let tuples = vec![Vec::new(); MAX_ROWS];
         Self { heap, txn, options, stamps: Stamps::Own, tuples, rows: 0, bytes: 0, tids: Vec::new() }
@@ -53,19 +54,19 @@ impl<'a> InsertBuffer<'a> {
         Self { stamps: Stamps::Kept, ..self }
     }
 
-    /// Adds a row. A long one is stored at once, so that its error comes before those of later rows.
+    /// Adds a row. A large row is stored immediately, so that its errors are reported before those of later rows.
     ///
     /// # Errors
-    /// As [`form_tuple`] and [`Heap::multi_insert`].
+    /// Same as [`form_tuple`] and [`Heap::multi_insert`].
     pub fn push(&mut self, desc: &TupleDesc, values: &[Datum]) -> PgResult<()> {
         form_tuple(desc, values, &mut self.tuples[self.rows])?;
         self.count_row()
     }
 
-    /// Adds a row that [`form_tuple`] has made, and leaves a used vector in its place.
+    /// Adds a row built by [`form_tuple`], swapping `tuple` with a previously used vector.
     ///
     /// # Errors
-    /// As [`Heap::multi_insert`].
+    /// Same as [`Heap::multi_insert`].
     pub fn push_tuple(&mut self, tuple: &mut Vec<u8>) -> PgResult<()> {
         std::mem::swap(tuple, &mut self.tuples[self.rows]);
         self.count_row()
@@ -84,10 +85,10 @@ impl<'a> InsertBuffer<'a> {
         Ok(())
     }
 
-    /// Stores the rows that are waiting.
+    /// Inserts the pending rows.
     ///
     /// # Errors
-    /// As [`Heap::multi_insert`].
+    /// Same as [`Heap::multi_insert`].
     pub fn flush(&mut self) -> PgResult<()> {
         let rows = std::mem::take(&mut self.rows);
         self.bytes = 0;

@@ -1,4 +1,5 @@
-//! Whether a row that an index entry leads to is alive, for unique checks: PostgreSQL's dirty snapshot.
+//! Determines whether the row that an index entry points to is live, for unique checks. Corresponds to PostgreSQL's
+//! dirty snapshot.
 
 use redoubt_error::PgResult;
 use redoubt_txn::{StatusMissing, Txn, Xid, XidState};
@@ -8,22 +9,22 @@ use crate::heap::fetch::Chain;
 use crate::heap::modify::depend_on_commit;
 use crate::tuple::{Tid, TupleRef};
 
-/// The answer.
+/// Whether a row has a live version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
-    /// No version is alive, and none will be.
+    /// No version is live, and none can become live.
     Dead,
-    /// This version is.
+    /// The version with this TID is live.
     Live(Tid),
-    /// It depends on how this transaction ends whether this version is.
+    /// Whether the version with this TID is live depends on the outcome of this in-progress transaction.
     Undecided(Xid, Tid),
 }
 
 impl Heap {
-    /// Judges the row whose chain of versions starts at `root`, as of now and for `txn`.
+    /// Determines the current liveness, as seen by `txn`, of the row whose HOT chain starts at `root`.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn liveness(&self, txn: &Txn, root: Tid) -> PgResult<Liveness> {
         if root.block >= self.nblocks() {
             return Ok(Liveness::Dead);

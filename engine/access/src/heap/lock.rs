@@ -1,4 +1,5 @@
-//! Row locks: `SELECT FOR UPDATE` and its kin, foreign keys, and the re-check after waiting.
+//! Row locking, for `SELECT FOR UPDATE` and its variants, foreign keys, and the recheck after waiting for a concurrent
+//! update.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, Xid, XidState};
@@ -9,27 +10,28 @@ use crate::heap::modify::{RowQueue, Stop, TmResult, check, check_end, no_such_ro
 use crate::heap::page::tuple;
 use crate::tuple::{Tid, TupleRef, mask};
 
-/// What came of locking a row.
+/// The result of locking a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LockedRow {
-    /// [`TmResult::Ok`], or why it was not locked.
+    /// [`TmResult::Ok`], or the reason why the row was not locked.
     pub result: TmResult,
-    /// The version that was locked, or that stood in the way.
+    /// The version that was locked, or that could not be locked.
     pub tid: Tid,
-    /// Whether that is a later version than the one asked for.
+    /// Whether `tid` is a later version than the one requested.
     pub moved: bool,
 }
 
 impl Heap {
-    /// A transaction that has the row version locked.
+    /// Returns a transaction that holds a lock on the row version, if any.
     pub fn locker_of(&self, tid: Tid) -> Option<Xid> {
         self.txns.row_locks().last_holder(self.row_key(tid))
     }
 
-    /// Locks the row version at `tid` and copies it into `buf`, waiting (or not) for those in the way.
+    /// Locks the row version at `tid` and copies it into `buf`. `wait` controls whether to wait for conflicting
+    /// transactions.
     ///
     /// # Errors
-    /// Deadlock, `lock_timeout` or an interrupt while waiting; what the volume says.
+    /// A deadlock, `lock_timeout` or an interrupt while waiting, or an error from the volume.
     pub fn lock_tuple(
         &self,
         txn: &Txn,
@@ -41,10 +43,10 @@ impl Heap {
         self.lock_in_queue(&mut RowQueue::for_version(self, txn, tid, mode), wait, buf)
     }
 
-    /// The same for the row of a queue.
+    /// Like [`Heap::lock_tuple`], for the row of `queue`.
     ///
     /// # Errors
-    /// As [`Heap::lock_tuple`].
+    /// Same as [`Heap::lock_tuple`].
     pub fn lock_in_queue(
         &self,
         queue: &mut RowQueue<'_>,
@@ -73,11 +75,11 @@ impl Heap {
         Ok(outcome.err().unwrap_or(TmResult::Ok))
     }
 
-    /// As [`Heap::lock_tuple`], but goes on to the version that replaced it, and so on, until one is locked or the row
-    /// turns out to be deleted. `buf` then has that version. For READ COMMITTED's re-check.
+    /// Like [`Heap::lock_tuple`], but follows the update chain until a version is locked or the row turns out to be
+    /// deleted. That version is left in `buf`. Used for the READ COMMITTED recheck.
     ///
     /// # Errors
-    /// As [`Heap::lock_tuple`]; `40001` if the row is in another partition by now.
+    /// Same as [`Heap::lock_tuple`], or `40001` if the row has moved to another partition.
     pub fn lock_latest(
         &self,
         txn: &Txn,
@@ -89,10 +91,10 @@ impl Heap {
         self.lock_latest_in_queue(RowQueue::for_row(self, txn, tid, mode), wait, buf)
     }
 
-    /// The same for the row of a queue.
+    /// Like [`Heap::lock_latest`], for the row of `queue`.
     ///
     /// # Errors
-    /// As [`Heap::lock_latest`].
+    /// Same as [`Heap::lock_latest`].
     pub fn lock_latest_in_queue(
         &self,
         mut queue: RowQueue<'_>,
@@ -101,14 +103,14 @@ impl Heap {
     ) -> PgResult<LockedRow> {
         let RowQueue { txn, tid, mode, .. } = queue;
         loop {
-            // The versions in between were replaced by transactions that have committed.
+            // Any versions skipped here were replaced by committed transactions.
             queue.tid = queue.moved_to.take().unwrap_or(queue.tid);
             let at = queue.tid;
             let mut result = self.lock_in_queue(&mut queue, wait, buf)?;
             if at != tid && matches!(result, TmResult::SelfModified { .. }) {
                 result = self.newest_own(txn, at, buf)?;
             }
-            // FOR KEY SHARE can lock a version that was replaced, but one between two others may never have been visible.
+            // FOR KEY SHARE can lock a replaced version, but an intermediate version may never have been visible.
             if at != tid && result == TmResult::Ok && mode == RowLockMode::KeyShare {
                 let (ctid, xmax) = (buf.tuple().ctid(), buf.tuple().xmax());
                 let has_committed =
@@ -126,7 +128,7 @@ impl Heap {
                     "tuple to be locked was already moved to another partition due to concurrent update";
                 return Err(PgError::new(code::T_R_SERIALIZATION_FAILURE, message));
             }
-            // The successor may be gone, with its slot used again: then it was deleted long since.
+            // The successor may have been pruned and its slot reused, in which case the row was deleted long ago.
             if !self.fetch_short(ctid, buf)? || buf.tuple().xmin() != xmax {
                 let result = TmResult::Deleted { xmax };
                 return Ok(LockedRow { result, tid: at, moved: at != tid });
@@ -135,8 +137,9 @@ impl Heap {
         }
     }
 
-    /// What became of a version that this transaction has ended, found on the way to the newest one: whoever looks for
-    /// that is told of the command that made it, which may be a later one than that which ended the first.
+    /// Handles a version in the update chain that this transaction has itself updated or deleted. Follows the chain to
+    /// the newest version and reports the command that created it, which may be later than the command that replaced
+    /// the first version.
     fn newest_own(&self, txn: &Txn, mut at: Tid, buf: &mut FetchBuf) -> PgResult<TmResult> {
         while self.fetch_short(at, buf)? {
             let stamps = buf.tuple().stamps();
@@ -149,8 +152,8 @@ impl Heap {
         Err(PgError::internal(format!("a row of this transaction has no version at {at:?}")))
     }
 
-    /// Locks the version if nothing stands in the way. If a transaction other than `followed` has replaced it compatibly, it
-    /// locks nothing yet and returns the successor and that transaction.
+    /// Locks the version if nothing conflicts. If a transaction other than `followed` has replaced it with a compatible
+    /// update, locks nothing yet and returns the successor's TID and that transaction.
     fn try_lock(
         &self,
         (txn, xid): (&Txn, Xid),
@@ -165,7 +168,8 @@ impl Heap {
         let row = tuple(&page, tid.slot).ok_or_else(|| no_such_row(tid))?;
         let keys_only = mode == RowLockMode::KeyShare;
         let compatible = |keys_updated: bool| keys_only && !keys_updated;
-        // Who will not wait for a lock is not to wait for a flush. In PostgreSQL the row would still be locked.
+        // A caller that does not wait for locks must not wait for a log flush either. In PostgreSQL the row would still
+        // be locked at this point.
         if wait == LockWait::NoWait
             && !compatible(row.has(mask::KEYS_UPDATED))
             && txn.is_committing(row.xmax())
@@ -187,18 +191,18 @@ impl Heap {
         Ok(None)
     }
 
-    /// Locks the version that `maker` has put at `tid` and the later ones FOR KEY SHARE. Fails if the row was deleted further
-    /// on, or has got another key there.
+    /// Locks the version that transaction `maker` created at `tid`, and all later versions, FOR KEY SHARE. Fails if a
+    /// later version was deleted or had its key changed.
     fn lock_successors(&self, txn: &Txn, mut tid: Tid, mut maker: Xid, xid: Xid) -> Result<(), Stop> {
         loop {
             let pin = self.pin(tid.block)?;
             let page = pin.read();
-            // The update may have been rolled back since the last look, and its version pruned.
+            // The update may have been rolled back since the last check, and its version pruned.
             if txn.state_of(maker)? == XidState::Aborted {
                 return Ok(());
             }
             let Some(row) = tuple(&page, tid.slot).filter(|row| row.xmin() == maker) else {
-                // Only what has ended for everybody is removed.
+                // A version is removed only once it is dead to every snapshot.
                 return Err(Stop::Never(TmResult::Deleted { xmax: maker }));
             };
             check_end(txn, row, |keys_updated| !keys_updated)?;
@@ -212,8 +216,9 @@ impl Heap {
     }
 }
 
-/// Where the next version is and who made it, if the row version has an update that was not rolled back. A rolled-back
-/// update leaves its `ctid` behind, although VACUUM may have freed that slot or truncated its block.
+/// Returns the TID of the next version and the transaction that created it, if the row version has an update that was
+/// not rolled back. A rolled-back update leaves its `ctid` behind, although VACUUM may have freed that slot or
+/// truncated its block.
 #[inline]
 fn standing_update(txn: &Txn, row: TupleRef<'_>) -> Result<Option<(Tid, Xid)>, Stop> {
     let (next, maker) = (row.ctid(), row.xmax());

@@ -1,4 +1,4 @@
-//! Who has which rows of a table locked, for `pgrowlocks`.
+//! Lists a table's locked rows and their lockers, for `pgrowlocks`.
 
 use redoubt_buffer::Access;
 use redoubt_error::PgResult;
@@ -9,21 +9,21 @@ use crate::heap::Heap;
 use crate::heap::page::tuple;
 use crate::tuple::{Tid, mask};
 
-/// A running transaction that has a row locked.
+/// A running transaction that holds a lock on a row.
 #[derive(Clone, Copy)]
 pub struct Locker {
     /// The transaction or subtransaction.
     pub xid: Xid,
-    /// Whose it is.
+    /// The backend that runs the transaction.
     pub backend: BackendId,
-    /// How strong the lock is.
+    /// The lock mode.
     pub mode: RowLockMode,
-    /// It has updated or deleted the row.
+    /// Whether the transaction has updated or deleted the row.
     pub has_changed: bool,
 }
 
 impl Heap {
-    /// Visits the visible rows that are locked. Each transaction is named once, with its strongest lock.
+    /// Calls `visit` for each visible row that is locked. Each transaction is listed once, with its strongest lock.
     pub fn visit_lockers(
         &self,
         snapshot: &Snapshot,

@@ -1,4 +1,4 @@
-//! What stands in the way of changing or locking a row version, and waiting for it.
+//! Detects conflicts when updating, deleting or locking a row version, and waits for the conflicting transactions.
 
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::Lsn;
@@ -10,49 +10,49 @@ use redoubt_txn::{
 use crate::heap::Heap;
 use crate::tuple::{Tid, TupleRef, mask};
 
-/// What came of changing or locking a row version; PostgreSQL's `TM_Result`.
+/// The result of updating, deleting or locking a row version; PostgreSQL's `TM_Result`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TmResult {
-    /// Done.
+    /// The operation succeeded.
     Ok,
-    /// This command cannot see it.
+    /// The version is not visible to this command.
     Invisible,
-    /// An earlier or the same command of this transaction has deleted or replaced it.
+    /// The current or a later command of this transaction has already deleted or updated the version.
     SelfModified {
-        /// By which command.
+        /// The command that did so.
         cmax: CommandId,
     },
-    /// A committed transaction has replaced it.
+    /// A committed transaction has updated the version.
     Updated {
-        /// The version that followed; [`Tid::MOVED`] if it is in another partition.
+        /// The TID of the next version, or [`Tid::MOVED`] if it is in another partition.
         ctid: Tid,
-        /// Who.
+        /// The updating transaction.
         xmax: Xid,
     },
-    /// A committed transaction has deleted it.
+    /// A committed transaction has deleted the version.
     Deleted {
-        /// Who.
+        /// The deleting transaction.
         xmax: Xid,
     },
-    /// Somebody else is at it, and waiting was not asked for.
+    /// Another transaction is modifying or has locked the version, and the caller chose not to wait.
     WouldBlock,
 }
 
-/// Why an attempt under latches ended without success. By then the latches are released.
+/// The reason why an attempt made under page latches failed. The latches have been released by the time it is handled.
 #[derive(Debug)]
 pub(super) enum Stop {
-    /// These transactions have to end first.
+    /// The caller must wait for these transactions to end.
     Busy(Vec<Xid>),
-    /// These transactions hold a later version of the row. They are waited for outside the queue, whose members may be
-    /// waiting for a lock on this version that lasts longer.
+    /// These transactions hold locks on a later version of the row. The caller waits for them outside the row's queue,
+    /// whose members may be waiting for a longer-lived lock on this version.
     BusyLater(Vec<Xid>),
-    /// Nothing will help.
+    /// The operation cannot succeed, for the given reason.
     Never(TmResult),
-    /// The page changed between two looks; try again.
+    /// The page changed after it was first inspected, so the attempt must be retried.
     Again,
-    /// A status page has to be loaded first.
+    /// A transaction status page must be loaded first.
     Status(StatusMissing),
-    /// An error for the caller.
+    /// An error to return to the caller.
     Failed(PgError),
 }
 
@@ -68,9 +68,9 @@ impl From<PgError> for Stop {
     }
 }
 
-/// Looks at a row version as `HeapTupleSatisfiesUpdate` does; succeeds when nothing stands in the way.
-/// `compatible` says whether somebody who has deleted it or changed its key (`true`), or replaced it without touching
-/// the key (`false`), leaves it free for the purpose.
+/// Checks whether a row version can be modified or locked, like `HeapTupleSatisfiesUpdate`. `compatible` returns
+/// whether another transaction's change allows the operation. Its argument is true for a deletion or key change, and
+/// false for an update that leaves the key unchanged.
 pub(super) fn check(
     txn: &Txn,
     tuple: TupleRef<'_>,
@@ -82,7 +82,7 @@ pub(super) fn check(
     match txn.state_of(stamps.xmin)? {
         XidState::Committed(lsn) => depend_on_commit(txn, stamps.xmin, lsn),
         XidState::Running(backend) if backend == own && txn.made_by(stamps.command) < command => {
-            // Its values may be computed from those of a dependency.
+            // The row's values may have been computed from a commit that this transaction depends on.
             txn.backend().meet(txn.backend().observed());
         }
         XidState::Running(_) | XidState::Aborted => return Err(Stop::Never(TmResult::Invisible)),
@@ -99,7 +99,7 @@ pub(super) fn check(
     check_end(txn, tuple, compatible)
 }
 
-/// As [`Txn::depend_on`], where the commit has been looked up. A durable one is no dependency.
+/// Like [`Txn::depend_on`], for a commit whose LSN is already known. A durable commit creates no dependency.
 #[inline]
 pub(super) fn depend_on_commit(txn: &Txn, xid: Xid, lsn: Lsn) {
     if lsn > txn.manager().space().pool().vdl() {
@@ -107,7 +107,7 @@ pub(super) fn depend_on_commit(txn: &Txn, xid: Xid, lsn: Lsn) {
     }
 }
 
-/// The part of [`check`] that asks what others have made of the row version.
+/// The part of [`satisfies_update`] that checks for updates and deletions by other transactions.
 pub(super) fn check_end(
     txn: &Txn,
     tuple: TupleRef<'_>,
@@ -133,24 +133,24 @@ pub(super) fn check_end(
     }
 }
 
-/// Queueing for one row: whoever has waited gets it before whoever comes later, because all of them hold or
-/// queue for the row's heavyweight lock while they wait for transactions (PostgreSQL's `README.tuplock`).
+/// A transaction's position in the wait queue for one row. Waiters get the row in arrival order, because each holds or
+/// queues for the row's heavyweight tuple lock while it waits for other transactions (PostgreSQL's `README.tuplock`).
 pub struct RowQueue<'a> {
     pub(super) heap: &'a Heap,
     pub(super) txn: &'a Txn,
     pub(super) tid: Tid,
     pub(super) mode: RowLockMode,
-    /// The later version that it was moved to while it slept.
+    /// The later version whose queue this waiter was moved to while it slept.
     pub(super) moved_to: Option<Tid>,
     lock: TupleLock<'a>,
 }
 
 impl<'a> RowQueue<'a> {
-    /// For a caller that under READ COMMITTED answers [`TmResult::Updated`] with [`Heap::lock_latest_in_queue`], and keeps its
-    /// place in between.
+    /// Creates a queue entry that follows updates. It is for a caller that, under READ COMMITTED, handles
+    /// [`TmResult::Updated`] by calling [`Heap::lock_latest_in_queue`] without losing its position.
     #[inline]
     pub fn for_row(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
-        // FOR KEY SHARE may be content with a version that was replaced.
+        // FOR KEY SHARE may be able to lock a version that was replaced.
         let follows_updates = txn.isolation() == Isolation::ReadCommitted && mode != RowLockMode::KeyShare;
         Self {
             heap,
@@ -162,13 +162,13 @@ impl<'a> RowQueue<'a> {
         }
     }
 
-    /// For a caller that wants this version or none.
+    /// Creates a queue entry for exactly this version, which does not follow updates.
     #[inline]
     pub(super) fn for_version(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
         Self { heap, txn, tid, mode, moved_to: None, lock: TupleLock::new(txn, tuple_lock_mode(mode), false) }
     }
 
-    /// The version whose queue it heads.
+    /// Returns the version whose tuple lock this waiter holds, which makes it first in that queue.
     fn headed_version(&self) -> Option<Tid> {
         let LockTag::Tuple { block, slot, .. } = self.lock.held()? else { return None };
         Some(Tid::new(block, slot))
@@ -179,12 +179,14 @@ impl<'a> RowQueue<'a> {
         LockTag::Tuple { database, relation, block: self.tid.block, slot: self.tid.slot }
     }
 
-    /// Waits until `busy` have ended, or the version has; false when the caller does not want to wait.
+    /// Waits until the `busy` transactions have ended or the version has been replaced. Returns false if the caller
+    /// chose not to wait.
     fn wait(&mut self, busy: &[Xid], wait: LockWait, action: RowAction) -> PgResult<bool> {
         if wait == LockWait::NoWait {
             return Ok(false);
         }
-        // Who has the row locked already, and wants more of it, must not stand behind somebody who waits for him.
+        // A transaction that already holds a lock on the row and is upgrading it must not queue behind a transaction
+        // that is waiting for it.
         if self.heap.txns.row_locks().held_by(self.txn, self.heap.row_key(self.tid)).is_none() {
             self.lock.acquire(self.tag())?;
             if self.lock.held() != Some(self.tag()) {
@@ -213,8 +215,8 @@ fn tuple_lock_mode(mode: RowLockMode) -> LockMode {
 }
 
 impl Heap {
-    /// Repeats `attempt` until it succeeds or cannot, waiting in between for whom it has to wait. The inner result
-    /// says why it cannot.
+    /// Retries `attempt` until it succeeds or fails permanently, waiting for conflicting transactions in between. The
+    /// inner error is the reason for a permanent failure.
     #[inline]
     pub(super) fn drive<T>(
         &self,
@@ -244,12 +246,13 @@ impl Heap {
         }
     }
 
-    /// Describes a wait for one of its rows; see [`Txn::at_row`].
+    /// Describes a wait for a row of this table; see [`Txn::with_row_wait`].
     pub fn row_wait(&self, tid: Tid, action: RowAction) -> RowWait {
         RowWait { action, table: self.table.relation, block: tid.block, slot: tid.slot }
     }
 
-    /// Long values are reached only through their rows, which stand for them in conflicts.
+    /// Records a write for serializable conflict detection. Writes to the overflow fork are ignored, because TOAST
+    /// values are reached only through their rows.
     #[inline]
     pub(super) fn note_write(&self, txn: &Txn, write: Write<'_>) -> PgResult<()> {
         if self.is_overflow { Ok(()) } else { txn.note_write(self.table, write) }
@@ -261,7 +264,7 @@ impl Heap {
     }
 }
 
-/// `XX001`: something points to a row that is not there.
+/// Returns the `XX001` error for a TID that points to no row.
 pub(super) fn no_such_row(tid: Tid) -> Stop {
     Stop::Failed(PgError::damaged_data(format!("there is no row at {tid}")))
 }

@@ -1,15 +1,15 @@
-//! Values too long for their rows (PostgreSQL's TOAST): kept in pieces in a fork of the table, a short reference in
-//! their place.
+//! Out-of-line storage for values that are too large for their rows (PostgreSQL's TOAST). A value is stored in chunks
+//! in the table's overflow fork, and the row holds a short pointer to it.
 //!
-//! A piece is a row version like any other, so that it comes and goes with its transaction: made by whoever stores the
-//! value, ended by whoever ends the last row version that refers to it. An update that leaves a value alone passes the
-//! reference on. Whoever sees a row version finds the pieces it refers to, for vacuum removes a piece only when nobody
-//! can see the row version that ended with it. References are resolved before a row leaves this module's crate,
-//! unless it leaves as a [`crate::PartialTuple`].
+//! Each chunk is an ordinary row version, so it follows its transaction's outcome. It is inserted by the transaction
+//! that stores the value, and deleted by the one that deletes or replaces the last row version that points to it. An
+//! update that does not change a value copies the pointer. The chunks of a visible row version always exist, because
+//! vacuum removes a chunk only when the row version that was deleted with it is invisible to everyone. Pointers are
+//! resolved before a row leaves this crate, unless it leaves as a [`crate::PartialTuple`].
 //!
 //! ```text
-//! reference   50, u32 length of the stored value, u32 block and u16 slot of the first piece
-//! piece       a row version without columns: u32 block and u16 slot of the next (slot 0: none), then bytes
+//! pointer   0x50, u32 length of the stored value, u32 block and u16 slot of the first chunk
+//! chunk     a row version without columns: u32 block and u16 slot of the next chunk (slot 0: none), then data
 //! ```
 
 use crate::census::visit_blocks;
@@ -32,11 +32,11 @@ use crate::value::{COMPRESSED, EXTERNAL, compressed};
 
 pub(super) const REFERENCE_BYTES: usize = 11;
 const NEXT_BYTES: usize = 6;
-/// A piece fills a page but for one step of the free-space map, which rounds down: else it would never find an empty
-/// page again.
+/// The data bytes per chunk. A chunk is one free-space category smaller than a page, because the map rounds down and
+/// would otherwise never offer an empty page for it.
 const PIECE_BYTES: usize = MAX_TUPLE_BYTES - HEADER_BYTES - NEXT_BYTES - STEP_BYTES;
 
-/// Where a value's pieces are.
+/// A pointer to an out-of-line value: its stored length and its first chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reference {
     pub(super) len: usize,
@@ -62,10 +62,10 @@ impl Reference {
 }
 
 impl Heap {
-    /// The method that a value of a row version is compressed by. Columns are counted from 0.
+    /// Returns the compression method of the value in the zero-based `column` of a row version.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn compression_of(&self, tid: Tid, column: usize) -> PgResult<Option<&'static str>> {
         let mut row = FetchBuf::default();
         if !self.fetch_short(tid, &mut row)? {
@@ -75,19 +75,19 @@ impl Heap {
         Ok(self.stored_form(value)?.and_then(|stored| compression::method_of(&stored)))
     }
 
-    /// How many blocks the long values take.
+    /// Returns the number of blocks in the overflow fork.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn overflow_blocks(&self) -> PgResult<u32> {
         Ok(self.overflow()?.map_or(0, |overflow| overflow.nblocks()))
     }
 
-    /// Checks that each piece of a long value leads to its next. If it `waits` for the transactions that have
-    /// changed pieces, their values are checked too.
+    /// Checks that each TOAST chunk links to the next. With `waits`, waits for the transactions that have modified
+    /// chunks, so that their values are checked too.
     ///
     /// # Errors
-    /// `XX001` for a broken link; those of waiting and of reading pages.
+    /// `XX001` for a broken link. Also fails if waiting fails or a page cannot be read.
     pub fn verify_pieces(&self, txn: &Txn, waits: bool) -> PgResult<()> {
         let Some(overflow) = self.overflow()? else { return Ok(()) };
         visit_blocks(&self.space, &overflow.main, 0..overflow.nblocks(), Access::Once, |block, page| {
@@ -102,7 +102,8 @@ impl Heap {
         })
     }
 
-    /// The block is read after the snapshot was taken, which keeps the successors of the pieces that it sees.
+    /// Checks the links of the visible chunks in one block. The block is read after the snapshot was taken, so the
+    /// successors of those chunks cannot have been removed.
     fn verify_links(&self, block: u32, snapshot: &Snapshot) -> PgResult<()> {
         let (mut page, mut cache) = (Page::absent(PageId::new(0)), ViewCache::default());
         page.copy_from(&self.pin_for(block, Access::Once)?.read());
@@ -119,7 +120,7 @@ impl Heap {
         Ok(())
     }
 
-    /// Replaces the references and compressed values in a row by plain ones. Not to be called under a latch.
+    /// Replaces the TOAST pointers and compressed values in a row with plain values. Must not be called under a latch.
     pub(super) fn complete(&self, row: &mut Vec<u8>) -> PgResult<()> {
         let is_short = TupleRef::new(row).is_none_or(|row| !row.has(mask::EXTERNAL));
         if is_short {
@@ -143,7 +144,8 @@ impl Heap {
         Ok(whole)
     }
 
-    /// Ends stored values, as `txn` ends the row version that referred to them.
+    /// Marks out-of-line values as deleted by `txn`, which is deleting or replacing the row version that points to
+    /// them.
     pub(super) fn end_external(&self, txn: &Txn, references: &[Reference]) -> PgResult<()> {
         if references.is_empty() {
             return Ok(());
@@ -160,7 +162,7 @@ impl Heap {
         Ok(())
     }
 
-    /// Marks one piece as ended, and returns the next.
+    /// Marks one chunk as deleted, and returns the TID of the next.
     fn end_piece(&self, txn: &Txn, xid: Xid, at: Tid, more_pieces: usize) -> PgResult<Tid> {
         self.pool().throttle()?;
         let pin = self.pin_piece(at.block, more_pieces)?;
@@ -176,7 +178,7 @@ impl Heap {
         Ok(next)
     }
 
-    /// Stores a value's bytes, last piece first, so that each knows the next.
+    /// Stores a value out of line. The last chunk is written first, so that each chunk can point to the next.
     pub(super) fn store(&self, txn: &Txn, value: &[u8]) -> PgResult<Reference> {
         let overflow = self.overflow_or_create()?;
         if u32::try_from(value.len()).is_err() {
@@ -195,12 +197,12 @@ impl Heap {
         Ok(Reference { len: value.len(), first: next })
     }
 
-    /// The value that a reference or a compressed value stands for.
+    /// Returns the plain value for a TOAST pointer or an inline compressed value.
     pub(super) fn long_value(&self, value: &[u8]) -> PgResult<Vec<u8>> {
         compression::expand(self.stored_form(value)?.ok_or_else(missing_piece)?)
     }
 
-    /// The same before it is expanded. Nothing for a plain value.
+    /// Like [`Heap::detoast_value`], but does not decompress. Returns `None` for a plain value.
     pub(super) fn stored_form<'a>(&self, value: &'a [u8]) -> PgResult<Option<Cow<'a, [u8]>>> {
         match Reference::decode(value) {
             Some(reference) => Ok(Some(self.load(reference)?.into())),
@@ -208,7 +210,7 @@ impl Heap {
         }
     }
 
-    /// Puts a value's pieces together.
+    /// Reassembles an out-of-line value from its chunks.
     pub(super) fn load(&self, reference: Reference) -> PgResult<Vec<u8>> {
         let overflow = self.overflow()?.ok_or_else(missing_piece)?;
         compression::claim_value(reference.len)?;
@@ -228,10 +230,10 @@ impl Heap {
         if value.len() == reference.len { Ok(value) } else { Err(missing_piece()) }
     }
 
-    /// The fork that has the pieces, if there is one.
+    /// Returns the overflow fork, if the table has one.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn overflow(&self) -> PgResult<Option<Arc<Heap>>> {
         if self.is_overflow {
             return Ok(None);
@@ -249,7 +251,7 @@ impl Heap {
         }
         let mut overflow = self.overflow.lock();
         if overflow.is_none() {
-            // It has no creator of its own: it goes when the table goes.
+            // The fork has no creating transaction of its own. It is removed together with the table.
             self.space.create_relation(self.overflow_key(), 0)?;
             *overflow = Some(Arc::new(self.open_overflow()?));
         }
@@ -265,7 +267,7 @@ impl Heap {
     }
 }
 
-/// The references in a row, with their columns.
+/// Returns the TOAST pointers in a row, with their column numbers.
 pub(super) fn references(row: &[u8]) -> PgResult<Vec<(usize, Reference)>> {
     let Some(row) = TupleRef::new(row).filter(|row| row.has(mask::EXTERNAL)) else { return Ok(Vec::new()) };
     let (mut values, mut found) = (row.values(), Vec::new());
@@ -275,7 +277,7 @@ pub(super) fn references(row: &[u8]) -> PgResult<Vec<(usize, Reference)>> {
     Ok(found)
 }
 
-/// The references in a row version.
+/// Returns the TOAST pointers in a row version.
 pub(super) fn references_of(row: TupleRef<'_>) -> PgResult<Vec<Reference>> {
     Ok(references(row.bytes())?.into_iter().map(|(_, reference)| reference).collect())
 }
@@ -286,7 +288,7 @@ pub(super) fn raw_values(row: &[u8]) -> PgResult<Vec<&[u8]>> {
     (0..tuple.natts()).map(|_| values.raw()).collect()
 }
 
-/// Whether a row's value is a reference, or compressed.
+/// Whether a stored value is a TOAST pointer or is compressed.
 pub(super) fn is_indirect(value: &[u8]) -> bool {
     matches!(value, [EXTERNAL | COMPRESSED, ..])
 }

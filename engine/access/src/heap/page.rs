@@ -1,8 +1,8 @@
-//! What lies in a heap page's slots.
+//! The contents of a heap page's slots.
 //!
-//! Tuples have at least a header's length; two shorter kinds of item stand where a tuple was: a redirect to
-//! the first living version of a chain (3 bytes), and the stub of a dead row whose index entries are not removed
-//! yet (1 byte).
+//! A tuple is at least as long as its header. Two shorter kinds of item can replace a tuple: a redirect to the first
+//! live version of a HOT chain (3 bytes), and the stub of a dead row whose index entries have not been removed yet (1
+//! byte).
 
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{Latched, Mtr};
@@ -11,17 +11,17 @@ use redoubt_txn::Xid;
 
 use crate::tuple::TupleRef;
 
-/// Flags (1 byte), then the prune hint (7 bytes).
+/// The size of the special area: flags (1 byte), then the prune hint (7 bytes).
 pub(super) const SPECIAL_BYTES: usize = 8;
 const AT_HINT: u16 = 1;
 
 const REDIRECT: u8 = 1;
 const DEAD: u8 = 2;
 
-/// The stub of a dead row.
+/// The item that replaces a dead row until its index entries are removed (PostgreSQL's `LP_DEAD`).
 pub(super) const DEAD_ITEM: &[u8] = &[DEAD];
 
-/// A redirect to a slot, from 1.
+/// Encodes a redirect to a one-based slot.
 pub(super) fn redirect_item(slot: u16) -> [u8; 3] {
     let [low, high] = slot.to_le_bytes();
     [REDIRECT, low, high]
@@ -30,23 +30,23 @@ pub(super) fn redirect_item(slot: u16) -> [u8; 3] {
 /// The content of a slot.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Item<'a> {
-    /// Nothing, or something that no version of this code has written.
+    /// The slot is empty, or holds bytes that no version of this code writes.
     Unused,
-    /// The row goes on in this slot (from 1).
+    /// The row's HOT chain continues in this one-based slot.
     Redirect(u16),
-    /// The row is dead; index entries may point here still.
+    /// The row is dead, but index entries may still point here.
     Dead,
     /// A row version.
     Tuple(TupleRef<'a>),
 }
 
-/// What is in a slot, counted from 1.
+/// Returns the content of a one-based slot.
 #[inline]
 pub(super) fn item(page: &Page, slot: u16) -> Item<'_> {
     page.item(slot.wrapping_sub(1)).map_or(Item::Unused, classify)
 }
 
-/// The slots in use, counted from 1, and what is in them.
+/// Iterates over the used slots, with their one-based numbers and contents.
 #[inline]
 pub(super) fn items(page: &Page) -> impl Iterator<Item = (u16, Item<'_>)> {
     page.items().map(|(index, bytes)| (index.wrapping_add(1), classify(bytes)))
@@ -62,7 +62,7 @@ fn classify(bytes: &[u8]) -> Item<'_> {
     }
 }
 
-/// The row version in a slot, counted from 1.
+/// Returns the row version in a one-based slot, if it holds one.
 #[inline]
 pub(super) fn tuple(page: &Page, slot: u16) -> Option<TupleRef<'_>> {
     match item(page, slot) {
@@ -71,37 +71,37 @@ pub(super) fn tuple(page: &Page, slot: u16) -> Option<TupleRef<'_>> {
     }
 }
 
-/// The oldest transaction whose deletion or update of a row on this page may have made something to prune;
-/// nothing when there is surely nothing (PostgreSQL's `pd_prune_xid`).
+/// Returns the oldest transaction whose deletion or update may have left a prunable version on this page, or `None` if
+/// there is certainly none (PostgreSQL's `pd_prune_xid`).
 #[inline]
 pub(super) fn prune_hint(page: &Page) -> Option<Xid> {
     let hint = Xid::new(u64_at(page.special(), 0) >> 8);
     hint.is_valid().then_some(hint)
 }
 
-/// Makes sure that the hint is not above `xid`, which has ended a row version here.
+/// Lowers the prune hint to at most `xid`, which has deleted or updated a row version on this page.
 pub(super) fn note_prunable(mtr: &mut Mtr<'_>, page: Latched, xid: Xid) {
     if prune_hint(mtr.page(page)).is_none_or(|hint| hint > xid) {
         set_prune_hint(mtr, page, Some(xid));
     }
 }
 
-/// Sets the hint.
+/// Sets the page's prune hint.
 pub(super) fn set_prune_hint(mtr: &mut Mtr<'_>, page: Latched, hint: Option<Xid>) {
     if prune_hint(mtr.page(page)) == hint {
         return;
     }
-    // Transaction numbers stay below 2^46 (redoubt_txn's status pages), so seven bytes hold them.
+    // Transaction IDs stay below 2^46 (a limit of redoubt_txn's status pages), so they fit in seven bytes.
     let bytes = hint.unwrap_or(Xid::INVALID).get().to_le_bytes();
     mtr.change(page, &Op::PatchBytes { target: PatchTarget::Special, offset: AT_HINT, bytes: &bytes[..7] });
 }
 
-/// The lowest slot (from 1) that a new item can have.
+/// Returns the lowest one-based slot that is available for a new item.
 pub(super) fn free_slot(page: &Page) -> u16 {
     page.first_unused_slot().unwrap_or(page.slot_count()) + 1
 }
 
-/// Whether an item of `len` bytes fits while `reserve` bytes stay free. An empty page takes anything that fits.
+/// Whether an item of `len` bytes fits with `reserve` bytes left free. An empty page ignores `reserve`.
 #[inline]
 pub(super) fn has_room(page: &Page, len: usize, reserve: usize) -> bool {
     let slot_bytes = if page.unused_slot_count() > 0 { 0 } else { SLOT_BYTES };

@@ -1,7 +1,7 @@
-//! Row versions whose long values may not have been read.
+//! Row versions that may not have been detoasted.
 //!
-//! Outside this crate a [`TupleRef`] has all its values. A row that may still have references is a [`PartialTuple`], which
-//! nothing that decodes a whole row accepts.
+//! Outside this crate, a [`TupleRef`] always has plain values. A row that may still contain TOAST pointers is a
+//! [`PartialTuple`], which the functions that decode a whole row do not accept.
 
 use std::borrow::Cow;
 
@@ -15,18 +15,18 @@ use crate::heap::{FetchBuf, Heap};
 use crate::tuple::{Tid, TupleRef, append_value, begin_tuple, mask, set_external};
 use crate::value::{self, Values, compressed};
 
-/// A row version with references or compressed bytes in the places of some long values.
+/// A row version in which some values may still be TOAST pointers or compressed.
 #[derive(Clone, Copy, Debug)]
 pub struct PartialTuple<'a>(TupleRef<'a>);
 
-/// One column of such a row.
+/// The stored form of one column of a [`PartialTuple`].
 #[derive(Clone, Copy, Debug)]
 pub enum StoredValue<'a> {
-    /// Its bytes, for [`Values`].
+    /// A plain value, which [`ValueReader`] can decode.
     Inline(&'a [u8]),
-    /// Its bytes, compressed.
+    /// An inline compressed value.
     Compressed(&'a [u8]),
-    /// Where they are.
+    /// A pointer to an out-of-line value that has not been read.
     Unread(UnreadValue),
 }
 
@@ -38,28 +38,28 @@ impl<'a> From<TupleRef<'a>> for PartialTuple<'a> {
 }
 
 impl<'a> PartialTuple<'a> {
-    /// The row, if it has all its values.
+    /// Returns the row as a plain tuple if it has no TOASTed values.
     #[inline]
     pub fn whole(self) -> Option<TupleRef<'a>> {
         (!self.0.has(mask::EXTERNAL)).then_some(self.0)
     }
 
-    /// See [`TupleRef::stamps`].
+    /// See [`TupleRef::mvcc_header`].
     #[inline]
     pub fn stamps(self) -> Stamps {
         self.0.stamps()
     }
 
-    /// See [`TupleRef::shown_xmax`].
+    /// See [`TupleRef::reported_xmax`].
     pub fn shown_xmax(self) -> Xid {
         self.0.shown_xmax()
     }
 
-    /// Whether a new version has this one's value, byte for byte, in every column that `columns` marks. This one may be
-    /// older than a column, or than its type. An unread value is the same as its own reference only.
+    /// Whether `new` has the same value as this version, byte for byte, in every column marked in `columns`. This
+    /// version may predate a column, or a change of its type. An out-of-line value equals only the same TOAST pointer.
     ///
     /// # Errors
-    /// `XX001` when the bytes are damaged.
+    /// `XX001` if the data is corrupt.
     pub fn same_columns(self, new: PartialTuple<'_>, desc: &TupleDesc, columns: &[bool]) -> PgResult<bool> {
         let (mut old_values, mut new_values) = (self.0.values(), new.0.values());
         for (at, (attr, &is_marked)) in desc.attrs.iter().zip(columns).enumerate() {
@@ -76,7 +76,7 @@ impl<'a> PartialTuple<'a> {
             }
             let old = match stored {
                 None => attr.missing.clone().unwrap_or(Datum::Null),
-                // A value of an earlier type has another tag.
+                // A value stored before the column's type was changed has a different tag.
                 Some(stored)
                     if attr.read_as.is_some()
                         && stored.first() != bytes.first()
@@ -99,10 +99,10 @@ impl<'a> PartialTuple<'a> {
 }
 
 impl Heap {
-    /// The stored columns of one of its rows.
+    /// Returns the stored form of each column of one of this table's rows.
     ///
     /// # Errors
-    /// `XX001` for a damaged row.
+    /// `XX001` if the row is corrupt.
     pub fn stored_values<'a>(&self, row: PartialTuple<'a>) -> PgResult<Vec<StoredValue<'a>>> {
         let (mut values, storage) = (row.0.values(), self.node().0);
         let classify = |bytes| match Reference::decode(bytes) {
@@ -114,10 +114,10 @@ impl Heap {
         (0..row.0.natts()).map(|_| values.raw().map(classify)).collect()
     }
 
-    /// The bytes of a value, for [`Values`]. The snapshot that found its row must still be held.
+    /// Detoasts a value into bytes that [`ValueReader`] can decode. The snapshot that found its row must still be held.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn bytes_of<'a>(&self, value: StoredValue<'a>) -> PgResult<Cow<'a, [u8]>> {
         match value {
             StoredValue::Inline(bytes) => Ok(bytes.into()),
@@ -135,10 +135,10 @@ impl Heap {
         Ok(Reference { len: value.stored_bytes as usize, first: Tid::new(value.block, value.slot) })
     }
 
-    /// As [`Heap::fetch_any`], but only with the long values of the wanted columns, counted from 0.
+    /// Like [`Heap::fetch_any`], but detoasts only the zero-based columns for which `is_wanted` returns true.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn fetch_partial(
         &self,
         tid: Tid,
@@ -153,10 +153,11 @@ impl Heap {
         Ok(found)
     }
 
-    /// As [`crate::form_tuple`], for the next version of one of its rows. That takes over the unread values.
+    /// Like [`crate::form_tuple`], for a new version of one of this table's rows. The new version reuses the TOAST
+    /// pointers of unread values.
     ///
     /// # Errors
-    /// The same.
+    /// Same as [`crate::form_tuple`].
     pub fn form_successor<'a>(
         &self,
         desc: &TupleDesc,
@@ -176,10 +177,10 @@ impl Heap {
     }
 }
 
-/// Marks a [`FetchBuf`] whose row has all its values.
+/// Marks a [`FetchBuf`] whose row is fully detoasted.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Whole;
 
-/// Marks a [`FetchBuf`] whose row may have references.
+/// Marks a [`FetchBuf`] whose row may contain TOASTed values.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Partial;

@@ -1,8 +1,8 @@
-//! Pruning: removing the versions of rows that nobody can see any more from one page.
+//! Pruning, which removes the row versions that no snapshot can see from one page.
 //!
-//! A chain of versions loses its dead front. What index entries point to stays: the root's slot becomes a redirect
-//! to the first living version, or the stub of a dead row, until vacuum has removed the index entries. Heap-only
-//! versions leave nothing behind. See PostgreSQL's `README.HOT`.
+//! The leading dead versions of each HOT chain are removed. The root slot remains, because index entries point to it:
+//! it becomes a redirect to the first live version, or a dead stub until vacuum has removed the index entries. The
+//! slots of heap-only versions become unused. See PostgreSQL's `README.HOT`.
 
 use redoubt_buffer::{BlockNo, Latched, Mtr};
 use redoubt_page::{Op, PAGE_BYTES, Page};
@@ -13,22 +13,22 @@ use crate::heap::fetch::Chain;
 use crate::heap::page::{DEAD_ITEM, Item, item, items, prune_hint, redirect_item, set_prune_hint};
 use crate::tuple::{Tid, TupleRef, mask};
 
-/// What pruning a page changes; slots count from 1.
+/// The changes that pruning makes to a page. Slots are one-based.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Pruning {
-    /// Slots that become redirects, and to where.
+    /// The slots that become redirects, each with its target.
     redirects: Vec<(u16, u16)>,
     /// Slots that become stubs of dead rows.
     dead: Vec<u16>,
     /// Slots that become unused.
     unused: Vec<u16>,
-    /// All of these.
+    /// The union of `redirects`, `dead` and `unused`.
     changed: SlotSet,
-    /// The page's hint from then on: the oldest transaction that has ended one of the versions that stay.
+    /// The page's new prune hint: the oldest `xmax` among the remaining versions.
     hint: Option<Xid>,
 }
 
-/// Slots of one page.
+/// A bitmap of the slots of one page.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct SlotSet([u64; 32]);
 
@@ -42,21 +42,23 @@ impl SlotSet {
     }
 }
 
-/// The most bytes of operations that pruning one page takes: every slot once, a few bytes each.
+/// The maximum MTR space needed to prune one page: one operation of a few bytes per slot.
 pub(super) const PRUNING_BYTES: usize = 4096;
 
-/// A pruning should make room for one more version for so many slots, which all cost time to prune and to compact,
+/// Pruning should free space for one extra version per this many slots, since every slot adds to the cost of pruning
+/// and compaction.
 const SLOTS_PER_SPARE_VERSION: u16 = 40;
-/// up to this part of the page.
+/// The limit on that extra space, as a percentage of the page.
 pub(super) const MAX_SPARE_PERCENT: u8 = 3;
 const MAX_SPARE_BYTES: usize = PAGE_BYTES * MAX_SPARE_PERCENT as usize / 100;
 
 impl Pruning {
-    /// Decides what goes. Never blocks.
+    /// Determines which versions to remove. Never blocks.
     pub(super) fn plan(page: &Page, horizon: &Horizon) -> Result<Self, StatusMissing> {
         let mut plan = Self::default();
         let (mut reached, mut members) = (SlotSet::default(), Vec::new());
-        // Most versions are current: nobody has ended them, and their maker has not failed. They are looked at once.
+        // Most versions are current: they have no `xmax`, and their `xmin` has not aborted. These are examined only
+        // once.
         let (mut current_heap_only, mut others, mut not_failed) =
             (SlotSet::default(), Vec::new(), Xid::FROZEN);
         let mut redirects = Vec::with_capacity(page.slot_count().into());
@@ -86,7 +88,7 @@ impl Pruning {
         }
         for (slot, tuple) in others {
             let xmax = tuple.xmax();
-            // A heap-only version that no chain leads to was left by an update that failed.
+            // A heap-only version that is not part of any chain was left by an aborted update.
             if !reached.has(slot) && is_dead(tuple, horizon)? {
                 plan.unused.push(slot);
                 plan.changed.add(slot);
@@ -113,7 +115,8 @@ impl Pruning {
             if is_dead(tuple, horizon)? {
                 dead_front = members.len();
             } else if !(tuple.xmax().is_valid() && horizon.has_committed(tuple.xmax())?) {
-                // The row's latest version for somebody; what follows it comes from an update that runs or failed.
+                // This is the row's latest version for some snapshot. Any later version comes from a running or aborted
+                // update.
                 break;
             }
         }
@@ -131,25 +134,26 @@ impl Pruning {
         Ok(())
     }
 
-    /// How many versions go.
+    /// Returns the number of versions that the plan removes.
     pub(super) fn removed(&self, page: &Page) -> usize {
         let roots = self.redirects.iter().map(|(root, _)| root).chain(&self.dead);
         roots.filter(|root| matches!(item(page, **root), Item::Tuple(_))).count() + self.unused.len()
     }
 
-    /// The same, less the stubs that are made.
+    /// Returns the number of removed versions minus the number of dead stubs created.
     pub(super) fn reclaimed(&self, page: &Page) -> u32 {
         self.removed(page).saturating_sub(self.dead.len()) as u32
     }
 
-    /// Whether the version in this slot goes.
+    /// Whether the version in this slot is removed.
     pub(super) fn removes(&self, slot: u16) -> bool {
         self.changed.has(slot)
     }
 
-    /// Carries it out on a block of `heap`, within [`PRUNING_BYTES`]. The row locks on the removed versions go with them.
+    /// Applies the plan to a block of `heap`, using at most [`PRUNING_BYTES`] of MTR space. Also clears the row locks
+    /// on the removed versions.
     pub(super) fn apply(&self, heap: &Heap, block: BlockNo, mtr: &mut Mtr<'_>, page: Latched) {
-        // Pieces of long values have no locks, and their blocks and slots are numbered like those of the table's rows.
+        // TOAST chunks have no locks, and their TIDs overlap with those of the table's rows.
         if !heap.is_overflow {
             let slots = self.redirects.iter().map(|(root, _)| root).chain(&self.dead).chain(&self.unused);
             heap.txns.row_locks().forget(slots.map(|&slot| heap.row_key(Tid::new(block, slot))));
@@ -167,14 +171,15 @@ impl Pruning {
     }
 }
 
-/// What should stay free on a page that was pruned for a version of `len` bytes, so that the next updates need not prune.
+/// Returns the space that should stay free on a page that was pruned for a version of `len` bytes, so that the next
+/// updates need not prune again.
 pub(super) fn spare_bytes(page: &Page, len: usize) -> usize {
     let most_versions = MAX_SPARE_BYTES / len;
     len * usize::from(page.slot_count() / SLOTS_PER_SPARE_VERSION).min(most_versions)
 }
 
-/// The room that vacuum offers to other pages' rows. It is none where heap-only updates have little more than their spare
-/// room: rows would have to leave again to win that back.
+/// Returns the free space that vacuum records in the free-space map. It is zero for a page that has little more than
+/// the spare space for its HOT updates, since rows would have to move away again to regain that space.
 pub(super) fn offered_bytes(page: &Page) -> usize {
     let free = page.reclaimable_free_bytes();
     let is_spare = free < 2 * MAX_SPARE_BYTES
@@ -183,7 +188,7 @@ pub(super) fn offered_bytes(page: &Page) -> usize {
     if is_spare { 0 } else { free }
 }
 
-/// Whether the page's hint says that pruning may find something.
+/// Whether the page's prune hint indicates that pruning may remove something.
 pub(super) fn is_worthwhile(page: &Page, horizon: &Horizon) -> Result<bool, StatusMissing> {
     match prune_hint(page) {
         None => Ok(false),
@@ -191,7 +196,7 @@ pub(super) fn is_worthwhile(page: &Page, horizon: &Horizon) -> Result<bool, Stat
     }
 }
 
-/// Whether no snapshot, now or later, sees a version.
+/// Whether a version is invisible to all current and future snapshots.
 #[inline]
 pub(super) fn is_dead(tuple: TupleRef<'_>, horizon: &Horizon) -> Result<bool, StatusMissing> {
     Ok(horizon.all_see(tuple.xmax())? || horizon.none_sees(tuple.xmin())?)

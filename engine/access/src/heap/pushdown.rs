@@ -1,6 +1,6 @@
-//! Scans that have storage filter the pages which are not cached (decision 19).
+//! Filter pushdown: a scan lets the storage nodes filter the pages that are not cached (decision 19).
 //!
-//! Rows come back with their headers, so the snapshot judges them as it does any others.
+//! Rows are returned with their headers, so their visibility is checked as usual.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
@@ -18,9 +18,10 @@ use crate::heap::visibility_map::ALL_VISIBLE;
 use crate::tuple::HEADER_BYTES;
 use crate::value;
 
-/// Smaller tables are better read into the cache.
+/// The minimum table size for pushdown. Smaller tables are better read into the buffer pool.
 const WORTHWHILE_BLOCKS: BlockNo = 1024;
-/// A scan asks for few blocks at first, since it may end early, and then for enough to keep all nodes busy.
+/// The size of a scan's first request, in blocks. It is small because the scan may end early; later requests grow
+/// enough to keep all nodes busy.
 const FIRST_WINDOW: usize = 16;
 const LAST_WINDOW: usize = 768;
 
@@ -30,27 +31,28 @@ static LAYOUT: LazyLock<RowLayout> = LazyLock::new(|| RowLayout {
     lengths: value::filter::lengths(),
 });
 
-/// What a row has to satisfy.
+/// A condition that a row must satisfy.
 #[derive(Clone, Debug)]
 pub enum Condition {
-    /// A column compared with a value, texts by code point.
+    /// Compares a column with a value. Text is compared by code point.
     Compare {
-        /// Counted from zero.
+        /// The zero-based column number.
         column: u16,
-        /// The outcomes that satisfy it, as bits of [`redoubt_page::filter`].
+        /// The comparison results that satisfy the condition, as bits from [`redoubt_page::filter`].
         passing: u8,
-        /// Of the column's type, or any integer for an integer. With NULL every value is greater.
+        /// The value to compare with. It has the column's type, or any integer type for an integer column. Every value
+        /// compares greater than NULL.
         value: Datum,
-        /// Trailing spaces do not count.
+        /// Whether trailing spaces are ignored.
         is_padded: bool,
     },
-    /// Each of these.
+    /// All of these conditions must hold.
     All(Vec<Condition>),
-    /// One of these.
+    /// At least one of these conditions must hold.
     Any(Vec<Condition>),
 }
 
-/// What storage may leave out of a scan. The parts of a divided scan share it by cloning.
+/// Describes the rows and columns that storage may omit from a scan. The parts of a parallel scan share it by cloning.
 #[derive(Clone, Debug)]
 pub struct Pushdown {
     filtering: Arc<Filtering>,
@@ -59,7 +61,8 @@ pub struct Pushdown {
 }
 
 impl Condition {
-    /// Adds the column of each comparison. Returns false if a part says nothing.
+    /// Appends the column of each comparison to `columns`. Returns false if the condition contains an empty `All` or
+    /// `Any`.
     fn list_columns(&self, columns: &mut Vec<usize>) -> bool {
         match self {
             Condition::Compare { column, .. } => columns.push(usize::from(*column)),
@@ -72,10 +75,11 @@ impl Condition {
 }
 
 impl Pushdown {
-    /// Rows that fail one of the conditions may be left out, and columns other than these (from zero) may read as NULL.
+    /// Creates a pushdown. Storage may omit rows that fail one of the `conditions`, and may return NULL for columns
+    /// other than the zero-based `columns`.
     ///
-    /// `roles`, by column, are given if the conditions are all that there is and the rows are only aggregated. On blocks that everybody
-    /// sees, the scan may then give other rows with the same totals.
+    /// Pass `roles`, one per column, if there are no other conditions and the rows are only aggregated. For all-visible
+    /// blocks, the scan may then return synthetic rows with the same totals.
     pub fn new(
         conditions: &[Condition],
         columns: impl Iterator<Item = usize>,
@@ -99,7 +103,7 @@ impl Pushdown {
         let is_whole = conditions.iter().all(|term| term.list_columns(&mut tested))
             && tested.len() == usize::from(count);
         let folding = roles.filter(|_| is_whole).and_then(|mut roles| {
-            // The conditions are evaluated again, so what they look at must be a real row's.
+            // The conditions are evaluated again, so the columns that they read must keep the values of a real row.
             for column in tested {
                 roles
                     .get_mut(column)
@@ -117,7 +121,7 @@ impl Pushdown {
         })
     }
 
-    /// Whether storage can aggregate.
+    /// Whether storage can pre-aggregate the rows.
     pub fn folds(&self) -> bool {
         self.folds
     }
@@ -127,21 +131,22 @@ impl Pushdown {
         self.drops_rows
     }
 
-    /// What storage has done so far.
+    /// Returns the filter, with statistics on the work that storage has done so far.
     pub fn filtering(&self) -> &Filtering {
         &self.filtering
     }
 }
 
 impl Heap {
-    /// Filtered pages are not cached. So a table that fits into memory is filtered once, and read if it is scanned again.
+    /// Whether a scan should use pushdown. Filtered pages are not cached, so a table that fits in memory is filtered on
+    /// its first scan and read into the cache on the next.
     pub fn is_worth_pushdown(&self) -> bool {
         let blocks = self.nblocks();
         let fits = blocks as usize <= self.pool().capacity_pages();
         blocks >= WORTHWHILE_BLOCKS && (!fits || self.filtered_blocks.load(Ordering::Relaxed) < blocks / 2)
     }
 
-    /// Whether everybody sees most of a few blocks, as far as that can be found out.
+    /// Whether most of a few sampled blocks are known to be all-visible.
     pub fn seems_all_visible(&self) -> bool {
         const SAMPLES: u32 = 7;
         let blocks = (0..SAMPLES).map(|sample| self.nblocks() / SAMPLES * sample);
@@ -149,7 +154,7 @@ impl Heap {
     }
 }
 
-/// The filtered pages ahead of a scan.
+/// The filtered pages that have been fetched ahead of a scan.
 pub(super) struct Window {
     pushdown: Pushdown,
     first: BlockNo,
@@ -161,7 +166,7 @@ impl Window {
         Self { pushdown, first: 0, pages: Vec::new() }
     }
 
-    /// The filtered page of a block below `end`; nothing when it is to be pinned.
+    /// Returns the filtered page for a block below `end`, or `None` if the caller must read it through the buffer pool.
     pub(super) fn take(&mut self, heap: &Heap, block: BlockNo, end: BlockNo) -> PgResult<Option<Page>> {
         let Some(at) = block.checked_sub(self.first) else { return Ok(None) };
         if let Some(page) = self.pages.get_mut(at as usize) {
@@ -175,8 +180,8 @@ impl Window {
     }
 }
 
-/// Tests are made from the last to the first, so that their jumps are known. Returns the number of the one to begin with;
-/// nothing for what storage cannot test.
+/// Compiles a condition into storage tests. Tests are emitted from last to first, so that their jump targets are known.
+/// Returns the index of the entry test, or `None` if storage cannot test the condition.
 fn emit(condition: &Condition, on_pass: u8, on_fail: u8, tests: &mut Vec<Test>) -> Option<u8> {
     match condition {
         Condition::All(terms) => emit_all(terms, on_pass, on_fail, tests),
@@ -201,7 +206,7 @@ fn emit(condition: &Condition, on_pass: u8, on_fail: u8, tests: &mut Vec<Test>) 
     }
 }
 
-/// Terms that cannot be tested are left out.
+/// Compiles a conjunction, omitting the terms that storage cannot test.
 fn emit_all(terms: &[Condition], on_pass: u8, on_fail: u8, tests: &mut Vec<Test>) -> Option<u8> {
     let mut first = None;
     for term in terms.iter().rev() {

@@ -1,7 +1,7 @@
-//! Copying a table's row versions into new storage with their stamps, for VACUUM FULL, CLUSTER and ALTER TABLE.
+//! Copies a table's row versions into new storage with their MVCC headers, for VACUUM FULL, CLUSTER and ALTER TABLE.
 //!
-//! An older snapshot may still lock a replaced version FOR KEY SHARE, and that lock has to reach the row's later versions.
-//! So the update chains are linked again in the new storage.
+//! An older snapshot may still lock a replaced version FOR KEY SHARE, and that lock has to reach the row's later
+//! versions. So the update chains are linked again in the new storage.
 
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PatchTarget};
@@ -12,46 +12,46 @@ use crate::heap::page::tuple;
 use crate::heap::{Heap, InsertBuffer, InsertOptions};
 use crate::tuple::{AT_XMAX, Tid, TupleRef, copy_stamps, detach, encode_end, mask};
 
-/// At most so many updates wait for their other version, which takes 17 MB. An update that finds no room stays unlinked and
-/// looks like a deletion, so that a transaction that would follow it fails with `40001`.
+/// The maximum number of updates for which only one of the two versions has been copied; they take 17 MB. Beyond that,
+/// an update stays unlinked and looks like a deletion, so a transaction that tries to follow it fails with `40001`.
 const MAX_OPEN_LINKS: usize = 400_000;
 
-/// The version of an update that was copied first, at its new place.
+/// The one of an update's two versions that was copied first, with its new TID.
 enum Half {
     Replaced { place: Tid, changes_key: bool },
     Successor(Tid),
 }
 
-/// One copy of a table under way. Other transactions that have made or ended its versions are over.
+/// An in-progress rewrite of a table. All other transactions that inserted, updated or deleted its rows have ended.
 pub struct Rewrite<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
     options: InsertOptions<'a>,
     horizon: Horizon,
-    /// Versions that need no link, so that their new places do not matter.
+    /// Buffers the versions that need no link, whose new TIDs therefore do not matter.
     buffer: InsertBuffer<'a>,
-    /// By the old place of an update's new version, and the transaction that made it.
+    /// The unpaired versions, keyed by the old TID of the update's new version and the updating transaction.
     open_links: FxHashMap<(Tid, Xid), Half>,
 }
 
 impl<'a> Rewrite<'a> {
-    /// Begins a copy into `heap`, which is new. The copy is complete only after [`Rewrite::finish`].
+    /// Starts a rewrite into the new table `heap`. It is complete only after [`HeapRewrite::finish`].
     pub fn new(heap: &'a Heap, txn: &'a Txn, options: InsertOptions<'a>) -> Self {
         let buffer = InsertBuffer::new(heap, txn, options).keeping_stamps();
         Self { heap, txn, options, buffer, horizon: heap.txns.horizon(), open_links: FxHashMap::default() }
     }
 
-    /// Stores `row` with the stamps of `version`, which lay at `from`. `row` is a copy of that version, or is made by
-    /// [`crate::form_tuple`].
+    /// Stores `row` with the MVCC header of `version`, whose old TID is `from`. `row` is a copy of that version, or is
+    /// built by [`crate::form_tuple`].
     ///
     /// # Errors
-    /// As [`Heap::insert`].
+    /// Same as [`Heap::insert`].
     pub fn insert(&mut self, from: Tid, version: TupleRef<'_>, row: &mut Vec<u8>) -> PgResult<()> {
         copy_stamps(version, row);
         detach(row);
         let heap = self.heap;
         let (xmin, xmax) = (version.xmin(), version.xmax());
-        // If everybody sees its maker, the version before it is dead and is not copied.
+        // If its `xmin` is visible to every snapshot, the previous version is dead and is not copied.
         let has_predecessor = version.has(mask::UPDATED) && !heap.retry(|| self.horizon.all_see(xmin))?;
         let has_successor = version.ctid().is_valid() && heap.txns.state_blocking(xmax)? != XidState::Aborted;
         if !has_predecessor && !has_successor {
@@ -69,15 +69,15 @@ impl<'a> Rewrite<'a> {
         Ok(())
     }
 
-    /// Stores the last rows.
+    /// Stores the remaining buffered rows.
     ///
     /// # Errors
-    /// As [`Heap::insert`].
+    /// Same as [`Heap::insert`].
     pub fn finish(mut self) -> PgResult<()> {
         self.buffer.flush()
     }
 
-    /// Links the two versions of an update if the other has been copied, and else remembers this one.
+    /// Links the two versions of an update if the other one has been copied. Otherwise records this one.
     fn pair(&mut self, update: (Tid, Xid), half: Half) -> PgResult<()> {
         match (self.open_links.remove(&update), half) {
             (Some(Half::Replaced { place, changes_key }), Half::Successor(next))

@@ -1,8 +1,7 @@
 //! Sequential scans, a page at a time.
 //!
-//! The page is copied under one short latch, and everything else happens on the copy: visibility, which may
-//! have to load status pages, and handing rows out. So a scan never holds a latch between rows, and nobody who
-//! prunes a page has to wait for those who read it.
+//! Each page is copied under one short latch. Visibility checks, which may have to load status pages, and returning
+//! rows both use the copy. So a scan never holds a latch between rows, and pruning never has to wait for a scan.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -23,80 +22,80 @@ use crate::tuple::{Tid, TupleRef, mask};
 const PAGES_PER_INTERRUPT_CHECK: u32 = 16;
 
 thread_local! {
-    /// Memory for the next scan's copy of a page.
+    /// A page buffer for the next scan on this thread to reuse.
     static SPARE_PAGE: Cell<Option<Page>> = const { Cell::new(None) };
 }
 
-/// Which way to go.
+/// The direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// Towards higher places, or keys.
+    /// Towards higher TIDs or keys.
     Forward,
-    /// Towards lower ones.
+    /// Towards lower TIDs or keys.
     Backward,
 }
 
-/// A scan over a range of a table's blocks. Can turn round at any row, as cursors do.
+/// A scan over a range of a table's blocks. It can change direction at any row, as cursors require.
 pub struct HeapScan {
     heap: Arc<Heap>,
     snapshot: Snapshot,
     access: Access,
     first: BlockNo,
-    /// One past the last.
+    /// The block after the last one to scan.
     end: BlockNo,
     /// The block whose copy is in `page`.
     block: Option<BlockNo>,
     page: Page,
-    /// The row handed out last, if it has long values.
+    /// The detoasted copy of the last returned row, if it had TOASTed values.
     whole: Vec<u8>,
-    /// The slots (from 1) of that block that the snapshot sees.
+    /// The one-based slots of the current block that are visible to the snapshot.
     visible: Vec<u16>,
-    /// Where in `visible` the row handed out last is; beyond either end when the block is done.
+    /// The index in `visible` of the last returned row. It is out of range when the block is finished.
     at: isize,
     ahead: ScanAhead,
     filtered: Option<Window>,
-    /// If storage has folded the block: a row for each of `visible`.
+    /// If storage has pre-aggregated the block: a synthetic row for each element of `visible`.
     stand_ins: StandIns,
-    /// All rows have been handed out in this direction.
+    /// The direction in which all rows have been returned, if any.
     done: Option<Direction>,
     cache: ViewCache,
-    /// Counts towards the next check for interrupts.
+    /// Counts pages, to check for interrupts periodically.
     pages_read: u32,
 }
 
 impl Heap {
-    /// For each of the blocks, a position that differs after every change of it ([`redoubt_buffer::LastChanges`]).
+    /// Returns an LSN for each block that changes whenever the block is modified ([`redoubt_buffer::LastChanges`]).
     ///
     /// # Errors
-    /// What the volume says of the map that says where they are.
+    /// Fails if the relation's block map cannot be read from the volume.
     pub fn last_changes(&self, blocks: std::ops::Range<BlockNo>) -> PgResult<Vec<Lsn>> {
         let changes = self.pool().last_changes();
         blocks.map(|block| Ok(changes.of(self.space.page_of(&self.main, block)?))).collect()
     }
 
-    /// How many blocks a scan of the whole table has to read. Under SERIALIZABLE the table is locked first, so that a row
-    /// in a later block meets the lock.
+    /// Returns the number of blocks that a full scan must read. Under SERIALIZABLE the table is predicate-locked first,
+    /// so that an insertion into a later block conflicts with the lock.
     pub fn blocks_to_scan(&self, snapshot: &Snapshot) -> BlockNo {
         snapshot.serial_reader(self.table).iter().for_each(|reader| reader.lock(Read::Table));
         self.nblocks()
     }
 
-    /// Whether so many blocks are too much to read through the pool: as in PostgreSQL, a scan of more than a
-    /// quarter of it must not push everything else out. Who divides a scan asks for the whole of it, and then
-    /// calls [`HeapScan::once`] on the parts.
+    /// Whether a scan of this many blocks is too large to cache. As in PostgreSQL, a scan of more than a quarter of the
+    /// buffer pool must not evict everything else. A caller that splits a scan should test its total size, and then
+    /// call [`HeapScan::with_bulk_read`] on each part.
     pub fn is_large(&self, blocks: BlockNo) -> bool {
         blocks as usize > self.pool().capacity_pages() / 4
     }
 }
 
 impl HeapScan {
-    /// A scan over the whole table as it is now.
+    /// Creates a scan over all blocks that the table currently has.
     pub fn new(heap: Arc<Heap>, snapshot: Snapshot) -> Self {
         let end = heap.blocks_to_scan(&snapshot);
         Self::over(heap, snapshot, 0, end)
     }
 
-    /// A scan over the blocks from `first` to before `end`.
+    /// Creates a scan over the blocks `first..end`.
     pub fn over(heap: Arc<Heap>, snapshot: Snapshot, first: BlockNo, end: BlockNo) -> Self {
         let end = end.min(heap.nblocks());
         let is_large = heap.is_large(end.saturating_sub(first));
@@ -122,14 +121,14 @@ impl HeapScan {
         }
     }
 
-    /// Keeps the scan from pushing other pages out of the pool, however small it is.
+    /// Prevents the scan from evicting other pages from the buffer pool, regardless of its size.
     pub fn once(mut self) -> Self {
         self.access = Access::Once;
         self
     }
 
-    /// Lets storage filter the pages that are not cached, until the scan is rewound. The caller still checks every row. Under
-    /// SERIALIZABLE it does nothing: the scan has to meet every version.
+    /// Lets storage filter the pages that are not cached, until the scan is rewound. The caller must still check every
+    /// row. Does nothing under SERIALIZABLE, where the scan must examine every version.
     pub fn push_down(&mut self, pushdown: &Pushdown) {
         if self.snapshot.serial_reader(self.heap.table).is_none() {
             self.ahead.stop();
@@ -137,19 +136,19 @@ impl HeapScan {
         }
     }
 
-    /// Starts to fetch blocks that are sure to be read, unless storage is to filter them.
+    /// Starts fetching blocks that will certainly be read, unless storage will filter them.
     pub fn read_ahead(&self, blocks: impl IntoIterator<Item = BlockNo>) {
         if self.filtered.is_none() {
             self.heap.read_ahead(blocks.into_iter().take(self.heap.most_ahead()), self.access);
         }
     }
 
-    /// Ends the scan, and leaves its memory to the next one on this thread.
+    /// Ends the scan, and saves its page buffer for the next scan on this thread.
     pub fn finish(self) {
         SPARE_PAGE.set(Some(self.page));
     }
 
-    /// Starts over, from either end.
+    /// Restarts the scan, which can then begin at either end.
     pub fn rewind(&mut self) {
         self.ahead = ScanAhead::default();
         self.filtered = None;
@@ -157,10 +156,11 @@ impl HeapScan {
         self.done = None;
     }
 
-    /// The next row that the snapshot sees, or nothing at the end; then the other direction starts from that end.
+    /// Returns the next row visible to the snapshot, or `None` at the end. Reversing direction then starts from that
+    /// end.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     #[inline]
     pub fn next(&mut self, direction: Direction) -> PgResult<Option<(Tid, TupleRef<'_>)>> {
         let Some(tid) = self.advance(direction)? else { return Ok(None) };
@@ -174,17 +174,17 @@ impl HeapScan {
         Ok(Some((tid, tuple)))
     }
 
-    /// The same without the row's long values.
+    /// Like [`HeapScan::next`], but does not detoast the row.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     #[inline]
     pub fn next_partial(&mut self, direction: Direction) -> PgResult<Option<(Tid, PartialTuple<'_>)>> {
         let Some(tid) = self.advance(direction)? else { return Ok(None) };
         Ok(Some((tid, row_at(&self.page, tid, self.stand_ins.get(self.at as usize)).into())))
     }
 
-    /// The row that [`HeapScan::next_partial`] gave last.
+    /// Returns the row that [`HeapScan::next_partial`] returned last.
     #[inline]
     pub fn current(&self) -> Option<PartialTuple<'_>> {
         let tid = Tid::new(self.block?, self.current_slot()?);
@@ -203,7 +203,7 @@ impl HeapScan {
 
     fn first_of_next_page(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
         while self.current_slot().is_none() {
-            // The caller may drop every row, or there may be none that the snapshot sees.
+            // Check for interrupts here, because the caller may discard every row, or no row may be visible.
             self.pages_read = self.pages_read.wrapping_add(1);
             if self.pages_read.is_multiple_of(PAGES_PER_INTERRUPT_CHECK) {
                 redoubt_functions::interrupts::check()?;
@@ -217,7 +217,8 @@ impl HeapScan {
         Ok(Some(Tid::new(block, slot)))
     }
 
-    /// Goes forward over the next rows of the current block as long as their stored bytes fail the conditions; counts them.
+    /// Skips the following rows of the current block as long as their stored bytes fail the conditions. Returns the
+    /// number skipped.
     pub fn skip_failing(&mut self, conditions: &Pushdown) -> usize {
         if self.current_slot().is_none() || self.stand_ins.get(0).is_some() {
             return 0;
@@ -232,11 +233,11 @@ impl HeapScan {
         count
     }
 
-    /// Goes before the first row of a block. Says how many rows the snapshot sees there, and whether every later snapshot
-    /// sees the same until the block changes.
+    /// Positions the scan before the first row of `block`. Returns the number of visible rows there, and whether every
+    /// later snapshot will see the same rows until the block is modified.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn enter(&mut self, block: BlockNo) -> PgResult<(usize, bool)> {
         self.load(block)?;
         self.at = -1;
@@ -259,12 +260,12 @@ impl HeapScan {
         usize::try_from(self.at).ok().and_then(|at| self.visible.get(at)).copied()
     }
 
-    /// Loads the next block in this direction; false when there is none.
+    /// Loads the next block in `direction`. Returns false if there is none.
     fn next_page(&mut self, direction: Direction) -> PgResult<bool> {
         let next = match (self.block, direction) {
             (Some(block), Direction::Forward) => Some(block + 1),
             (Some(block), Direction::Backward) => block.checked_sub(1),
-            // At one of the ends: where the scan turns round, or starts.
+            // The scan is at one of its ends, and is either starting or reversing direction.
             (None, Direction::Forward) if self.done != Some(Direction::Forward) => Some(self.first),
             (None, Direction::Backward) if self.done != Some(Direction::Backward) => self.end.checked_sub(1),
             (None, _) => None,

@@ -1,4 +1,4 @@
-//! Making a long row short: its values are compressed, and then moved to the overflow fork, the longest first.
+//! Toasts an oversized row: its values are compressed and then moved to the overflow fork, largest first.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -13,28 +13,30 @@ use crate::heap::{Heap, MAX_TUPLE_BYTES};
 use crate::tuple::{HEADER_BYTES, TupleRef, mask, set_external};
 use crate::value::compressed;
 
-/// Rows up to this length are stored as they are: four fit a page, as in PostgreSQL.
+/// Rows up to this length are stored unchanged, so that four fit on a page, as in PostgreSQL.
 pub(super) const INLINE_BYTES: usize = 2032;
-/// The target without [`LongValues`]. Catalogs' rows may be overwritten in place, so they stay whole for longer.
+/// The target row size when there are no [`ToastOptions`]. Catalog rows may be overwritten in place, so they are
+/// toasted only at a larger size.
 const CATALOG_TARGET_BYTES: usize = 4000;
-/// Shorter values stay as they are in any row that fits a page, because moving them saves little.
+/// Smaller values are left unchanged in any row that fits on a page, because moving them saves little.
 const MIN_VALUE_BYTES: usize = 64;
-/// A longer value leaves its row however well it compresses, so that scans and updates can leave it unread.
+/// A larger value is moved out of line however well it compresses, so that scans and updates need not read it.
 const MAX_EXPANDED_BYTES: usize = 4000;
 
-/// How a table wants its long values stored.
+/// A table's settings for storing large values.
 #[derive(Clone, Debug)]
 pub struct LongValues {
     /// `attstorage` and `attcompression` of each column.
     pub columns: Arc<[(char, char)]>,
-    /// The compression method of columns that name none.
+    /// The compression method for columns that do not specify one.
     pub default_method: char,
-    /// `toast_tuple_target`: how short a long row is to become.
+    /// `toast_tuple_target`: the size to which an oversized row is reduced.
     pub target_bytes: Option<usize>,
 }
 
 impl LongValues {
-    /// Whether a column's values stay in any row that fits a page, and the method that compresses them.
+    /// Returns whether a column's values stay inline in any row that fits on a page, and their compression method, if
+    /// any.
     fn rule(&self, column: usize) -> (bool, Option<char>) {
         let (storage, method) = self.columns.get(column).copied().unwrap_or(('x', '\0'));
         let method = if method == '\0' { self.default_method } else { method };
@@ -42,20 +44,21 @@ impl LongValues {
     }
 }
 
-/// A row made to fit, with what has to be ended along with the version it replaces, or with itself if it is not
-/// stored after all.
+/// The result of toasting a row, with the out-of-line values to delete if the row is stored (`unreferenced`) or is not
+/// (`created`).
 #[derive(Default)]
 pub(super) struct Shortened {
-    /// The row with references and compressed values; nothing when it is stored as it came.
+    /// The row with TOAST pointers and compressed values, or `None` if it is stored unchanged.
     pub(super) row: Option<Vec<u8>>,
-    /// Values stored for it.
+    /// The out-of-line values that were stored for the row.
     pub(super) made: Vec<Reference>,
-    /// Values of the version it replaces that it does not refer to.
+    /// The out-of-line values of the replaced version that the new row does not point to.
     pub(super) left_behind: Vec<Reference>,
 }
 
 impl Heap {
-    /// `old` is the version that the row replaces, whose stored values are used again where they are the same.
+    /// Toasts `row` if necessary. `old` is the version that it replaces, whose stored values are reused where they are
+    /// unchanged.
     #[inline]
     pub(super) fn shorten(
         &self,
@@ -100,12 +103,12 @@ impl Heap {
     }
 }
 
-/// A row on its way to being short. Every change makes it shorter.
+/// A row in the process of being toasted. Every step makes it smaller.
 struct Draft<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
     values: Vec<Cow<'a, [u8]>>,
-    /// The values of the version that it replaces.
+    /// The stored values of the version that the row replaces.
     old: Vec<&'a [u8]>,
     bytes: usize,
     made: Vec<Reference>,
@@ -127,7 +130,7 @@ impl<'a> Draft<'a> {
                 }
                 let is_huge = !stays && self.values[at].len() > MAX_EXPANDED_BYTES;
                 self.compress(at, rule(at).1)?;
-                // It has to leave anyway, and then the others may not need compressing.
+                // This value must move out of line anyway, and then the others may not need compressing.
                 if is_huge || self.values[at].len() > limit {
                     self.move_out(at)?;
                 }
@@ -142,7 +145,7 @@ impl<'a> Draft<'a> {
         if self.bytes > MAX_TUPLE_BYTES { self.move_out_short_values(&|at| rule(at).0) } else { Ok(()) }
     }
 
-    /// Makes a row of many short values fit a page. The columns that prefer to stay in the row are moved last.
+    /// Makes a row with many small values fit on a page. The columns that prefer inline storage are moved last.
     fn move_out_short_values(&mut self, stays: &dyn Fn(usize) -> bool) -> PgResult<()> {
         let mut columns = Vec::from_iter(0..self.values.len());
         columns.retain(|&at| self.values[at].len() > REFERENCE_BYTES);
@@ -157,7 +160,8 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Gives a value the form that it was read in, or that the old version has for it, or else compresses it.
+    /// Replaces a value with the compressed form that it was read in, or with the old version's stored form of it. If
+    /// there is neither, compresses it.
     fn compress(&mut self, at: usize, method: Option<char>) -> PgResult<()> {
         let (value, old) = (&*self.values[at], self.old.get(at).copied().unwrap_or_default());
         let is_longer = Reference::decode(old).is_some_and(|reference| reference.len > value.len());

@@ -1,5 +1,5 @@
-//! Rows in the place of those that storage has folded (decision 19). They have the same keys, count, sums, minima and maxima,
-//! so that the aggregates above the scan need not know.
+//! Synthetic rows that replace the rows that storage has pre-aggregated (decision 19). They have the same keys, count,
+//! sums, minimums and maximums, so the aggregates above the scan need no special handling.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use redoubt_page::filter::Group;
 use crate::tuple::HEADER_BYTES;
 use crate::value::{self, Values};
 
-/// Those of one page.
+/// The synthetic rows of one page.
 #[derive(Default)]
 pub(super) struct StandIns {
     bytes: Vec<u8>,
@@ -18,7 +18,8 @@ pub(super) struct StandIns {
 }
 
 impl StandIns {
-    /// If the page has groups, makes the rows of those in `slots` (from 1), and repeats each slot as often.
+    /// If the page holds pre-aggregated groups, generates the rows for the groups in the one-based `slots`, and repeats
+    /// each slot once per row.
     pub(super) fn load(&mut self, page: &Page, slots: &mut Vec<u16>) -> PgResult<()> {
         self.bytes.clear();
         self.rows.clear();
@@ -41,7 +42,7 @@ impl StandIns {
     }
 
     fn add(&mut self, group: &Group<&[u8]>) -> PgResult<()> {
-        // For each total: what lies between the one before and its field, and that field.
+        // For each total, collect its field and the bytes between that field and the previous total's.
         let (mut parts, mut copied) = (Vec::new(), 0);
         let (mut values, mut field, mut end) = (Values::new(&group.row[HEADER_BYTES..]), 0, HEADER_BYTES);
         for total in &group.totals {

@@ -1,7 +1,7 @@
-//! Updates: a new version of a row, on the same page if it fits, and what becomes of the old one.
+//! Updates, which store a new version of a row, on the same page if it fits, and mark the old version as replaced.
 //!
-//! When no indexed column changes and the page has room, the new version is heap-only: index entries keep pointing
-//! to the root of the chain, and none is added (HOT). Room is made by pruning if need be.
+//! If no indexed column changes and the page has enough free space, the new version is heap-only (HOT): index entries
+//! keep pointing to the root of the chain, and none is added. The page is pruned if that is needed to free space.
 
 use redoubt_buffer::{Latched, Mtr};
 use redoubt_error::PgResult;
@@ -19,38 +19,38 @@ use crate::heap::shorten::INLINE_BYTES;
 use crate::heap::visibility_map::ChangeTarget;
 use crate::tuple::{AT_XMAX, Tid, encode_end, mask, stamp_new};
 
-/// What the caller knows about an update.
+/// Information about an update that the caller provides.
 #[derive(Clone, Copy, Debug)]
 pub struct UpdateOptions<'a> {
-    /// A column that other tables may refer to changes: a column of a unique index that is neither partial nor on
-    /// expressions. Then the update excludes FOR KEY SHARE.
+    /// Whether a column that a foreign key may reference changes: a column of a unique index that is neither partial
+    /// nor on expressions. Such an update conflicts with FOR KEY SHARE.
     pub key_changed: bool,
-    /// A column that some index needs changes, so that index entries for the new version must be made.
+    /// Whether a column used by any index changes, so that the new version needs index entries.
     pub indexed_changed: bool,
-    /// How to find room on another page.
+    /// The options for storing the new version on another page.
     pub insert: InsertOptions<'a>,
 }
 
-/// What came of an update.
+/// The result of a heap update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Updated {
-    /// [`TmResult::Ok`], or why nothing was done.
+    /// [`TmResult::Ok`], or the reason why nothing was updated.
     pub result: TmResult,
-    /// The new version's place.
+    /// The TID of the new version.
     pub tid: Tid,
-    /// Whether the indexes stay as they are. If not, entries for `tid` go into all of them.
+    /// Whether this was a HOT update. If not, the caller must insert entries for `tid` into all indexes.
     pub hot: bool,
 }
 
-/// What the old version's page says before log space is reserved and the page is latched for the change.
+/// The state of the old version's page, read before log space is reserved and the page is latched for the update.
 #[derive(Clone, Copy)]
 struct Preview {
-    /// The new version fits without pruning.
+    /// Whether the new version fits without pruning.
     fits: bool,
     prune_hint: Option<Xid>,
-    /// The old version refers to values elsewhere.
+    /// Whether the old version has TOASTed values.
     has_external: bool,
-    /// Nobody has tried to end the old version.
+    /// Whether the old version has no `xmax`.
     is_current: bool,
 }
 
@@ -67,19 +67,19 @@ impl Preview {
 }
 
 impl UpdateOptions<'_> {
-    /// How such an update locks its row.
+    /// Returns the row lock mode that this update takes.
     pub fn lock_mode(&self) -> RowLockMode {
         if self.key_changed { RowLockMode::Update } else { RowLockMode::NoKeyUpdate }
     }
 }
 
 impl Heap {
-    /// Replaces the row version at `tid` by `row`, made by [`crate::form_tuple`], waiting (or not) for those who are
-    /// changing or have locked it. Fills in the new row's header.
+    /// Replaces the row version at `tid` with `row`, built by [`crate::form_tuple`], and fills in the new row's header.
+    /// `wait` controls whether to wait for transactions that are modifying the version or have locked it.
     ///
     /// # Errors
-    /// `54000` when the row is longer than a page holds; deadlock, `lock_timeout` or an interrupt while waiting;
-    /// what the volume says.
+    /// `54000` if the row does not fit on a page; a deadlock, `lock_timeout` or an interrupt while waiting; or an error
+    /// from the volume.
     pub fn update(
         &self,
         txn: &Txn,
@@ -96,10 +96,10 @@ impl Heap {
         )
     }
 
-    /// The same for the row of a queue, whose mode is [`UpdateOptions::lock_mode`].
+    /// Like [`Heap::update`], for the row of `queue`, whose mode must be [`UpdateOptions::lock_mode`].
     ///
     /// # Errors
-    /// As [`Heap::update`].
+    /// Same as [`Heap::update`].
     pub fn update_in_queue(
         &self,
         queue: &mut RowQueue<'_>,
@@ -114,7 +114,7 @@ impl Heap {
         // FOR KEY SHARE has to wait for a lock FOR UPDATE, and must then see what was changed under it.
         options.key_changed |= held == Some(RowLockMode::Update);
         let infomask = mask::UPDATED | if held.is_some() { mask::LOCKED_BY_MAKER } else { 0 };
-        // For the caller: what is stored may be a shorter copy.
+        // Fill in the header of the caller's row too, since a toasted copy may be stored instead.
         stamp_new(row, xid, txn.command_for_write(), infomask);
         let mut target = ChangeTarget { pin: self.pin(tid.block)?, block: tid.block, map: None };
         let look = |target: &mut ChangeTarget, len| {
@@ -122,7 +122,7 @@ impl Heap {
         };
         let preview = look(&mut target, row.len())?;
         let shortened = if row.len() > INLINE_BYTES || preview.has_external {
-            // A version's values never change, so the old ones can be looked at before the row is ours.
+            // A version's values never change, so the old values can be read before the row is locked.
             let mut old = FetchBuf::default();
             let has_old = self.fetch_short(tid, &mut old)?;
             self.shorten(txn, row, has_old.then(|| old.bytes()), options.insert.long_values)?
@@ -158,7 +158,7 @@ impl Heap {
     }
 }
 
-/// One update under way.
+/// The state of one in-progress update.
 struct Update<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
@@ -170,7 +170,7 @@ struct Update<'a> {
 }
 
 impl Update<'_> {
-    /// Tries to put the new version beside the old one; nothing when there is no room.
+    /// Tries to store the new version on the old version's page. Returns `None` if it does not fit.
     fn on_same_page(
         &mut self,
         target: &ChangeTarget,
@@ -183,7 +183,7 @@ impl Update<'_> {
         if !fits && !may_prune && preview.is_current {
             return Ok(None);
         }
-        // Without room, what pruning takes is reserved as well; it is not worth reserving every time.
+        // Reserve log space for pruning only if the page is full. It is not worth reserving every time.
         let horizon = may_prune.then(|| match heap.is_temporary() {
             true => heap.txns.private_horizon(self.txn.backend()),
             false => heap.txns.horizon(),
@@ -194,7 +194,7 @@ impl Update<'_> {
         self.check(&mtr, page)?;
         if !has_room(mtr.page(page), row.len(), 0) {
             let Some(horizon) = horizon else {
-                // It was full when it was looked at, or it has been filled since.
+                // The page was full at the precheck, or has been filled since.
                 return if fits { Err(Stop::Again) } else { Ok(None) };
             };
             if !is_worthwhile(mtr.page(page), &horizon)? || self.is_being_loaded(mtr.page(page)) {
@@ -205,7 +205,8 @@ impl Update<'_> {
             pruning.apply(heap, self.tid.block, &mut mtr, page);
             if !has_room(mtr.page(page), row.len(), spare_bytes(mtr.page(page), row.len())) {
                 if has_room(mtr.page(page), row.len(), 0) {
-                    // It leaves to make spare room here, and must not take that of another page.
+                    // The row moves in order to leave spare space on this page, so it must not use up another page's
+                    // spare space.
                     let fillfactor = &mut self.options.insert.fillfactor;
                     *fillfactor = (100 - MAX_SPARE_PERCENT).min(*fillfactor);
                 }
@@ -228,21 +229,21 @@ impl Update<'_> {
         Ok(Some(Updated { result: TmResult::Ok, tid, hot }))
     }
 
-    /// Whether this is a trigger's update on a page that its COPY has written to. Slots that were freed there would put
-    /// later lines before earlier ones.
+    /// Whether this is an update by a trigger, on a page that the triggering COPY has written to. Slots freed there
+    /// would put later input lines before earlier ones.
     fn is_being_loaded(&self, page: &Page) -> bool {
         let copy = self.txn.backend().progress.of(Command::Copy);
         copy.is_some_and(|(table, _)| table == self.heap.table().relation)
             && items(page).any(|(_, item)| matches!(item, Item::Tuple(tuple) if tuple.xmin() == self.xid))
     }
 
-    /// Tries to put the new version on another page.
+    /// Tries to store the new version on another page.
     fn on_other_page(&self, old: &ChangeTarget, row: &mut [u8]) -> Result<Updated, Stop> {
         let heap = self.heap;
         let new = heap.block_with_room(self.txn, row.len(), self.options.insert, old.block)?;
         let block = new.block;
         let mut mtr = heap.pool().begin_mtr(4, row.len() + OP_BYTES + 256)?;
-        // In ascending order, so that two updates in opposite directions do not wait for each other.
+        // Latch in ascending block order, so that two updates in opposite directions cannot deadlock.
         let (old_page, new_page) = if self.tid.block < block {
             let old_page = old.latch(&mut mtr)?;
             (old_page, new.latch(&mut mtr)?)
@@ -259,7 +260,7 @@ impl Update<'_> {
         mtr.change(new_page, &Op::InsertItem { slot: slot - 1, bytes: row, shift: false });
         let tid = Tid::new(block, slot);
         self.end_old(&mut mtr, old_page, tid, false);
-        // The map pages, too, in ascending order.
+        // The visibility map pages are latched in ascending order too.
         if self.tid.block < block {
             old.changed(&mut mtr, old_page);
             new.changed(&mut mtr, new_page);
@@ -271,7 +272,7 @@ impl Update<'_> {
         Ok(Updated { result: TmResult::Ok, tid, hot: false })
     }
 
-    /// Succeeds when nothing stands in the way of replacing the old version.
+    /// Checks that no other transaction prevents replacing the old version.
     fn check(&self, mtr: &Mtr<'_>, page: Latched) -> Result<(), Stop> {
         let old = tuple(mtr.page(page), self.tid.slot).ok_or_else(|| no_such_row(self.tid))?;
         check(self.txn, old, self.txn.command(), |_| false)?;
@@ -280,7 +281,7 @@ impl Update<'_> {
         if busy.is_empty() { Ok(()) } else { Err(Stop::Busy(busy)) }
     }
 
-    /// Writes into the old version who replaced it by what.
+    /// Sets the old version's `xmax` and points its `ctid` to the new version.
     fn end_old(&self, mtr: &mut Mtr<'_>, page: Latched, new: Tid, hot: bool) {
         let old = tuple(mtr.page(page), self.tid.slot).expect("the row was checked under this latch");
         let mut infomask = old.infomask() & !(mask::HOT_UPDATED | mask::KEYS_UPDATED);

@@ -1,8 +1,9 @@
-//! Vacuum: what nobody can see any more is removed from a table and its indexes, and the maps are brought up to date.
+//! Vacuum, which removes the row versions that no snapshot can see from a table and its indexes, and updates the
+//! free-space and visibility maps.
 //!
-//! Three passes, as PostgreSQL's lazy vacuum: prune each page, leaving stubs where index entries point; remove those
-//! entries from every index; remove the stubs. When the list of dead rows has grown long, the last two are run in
-//! between. Transaction numbers have 64 bits, so nothing is ever frozen.
+//! It has three passes, like PostgreSQL's lazy vacuum: prune each page, leaving dead stubs where index entries point;
+//! remove those entries from every index; remove the stubs. The last two passes also run early whenever the list of
+//! dead rows is full. Transaction IDs have 64 bits, so rows never need freezing.
 
 use std::sync::Arc;
 
@@ -27,29 +28,31 @@ const VACUUMING_INDEXES: usize = 2;
 const VACUUMING_HEAP: usize = 3;
 const FINAL_CLEANUP: usize = 6;
 
-/// The indexes are bypassed when fewer than one page in so many has dead rows, as in PostgreSQL,
+/// Index vacuuming is skipped if fewer than one page in this many has dead rows, as in PostgreSQL.
 const BYPASS_PAGES: usize = 50;
-/// and these are fewer than this.
+/// Index vacuuming is skipped only if there are fewer dead rows than this.
 const BYPASS_ROWS: usize = 4 << 20;
-/// A smaller index is not worth a worker.
+/// The minimum size of an index that justifies a parallel worker.
 const WORKER_BLOCKS: BlockNo = 64;
 
-/// How to vacuum.
+/// Options for vacuuming a table.
 #[derive(Clone, Copy, Debug)]
 pub struct VacuumOptions {
-    /// Looks at pages, too, that the map says everybody sees all of.
+    /// Whether to also scan the pages that the visibility map marks as all-visible.
     pub all_pages: bool,
-    /// Dead rows that are remembered at once, 8 bytes each.
+    /// The maximum number of dead TIDs to collect before vacuuming the indexes. Each takes 8 bytes.
     pub max_dead_rows: usize,
-    /// Remove index entries. Without it dead rows leave their stubs. Nothing: unless they are few.
+    /// Whether to remove index entries. If not, dead rows leave their stubs. `None` removes them unless there are only
+    /// a few.
     pub index_cleanup: Option<bool>,
-    /// They take an index each.
+    /// The parallel workers, each of which vacuums one index at a time.
     pub workers: Workers,
-    /// Vacuum the long values too.
+    /// Whether to vacuum the overflow (TOAST) fork too.
     pub long_values: bool,
-    /// A larger table does not displace other pages from the pool. Without it, the size of the pool decides.
+    /// Vacuuming a table larger than this does not evict other pages from the buffer pool. If `None`, the limit depends
+    /// on the size of the pool.
     pub buffer_limit_pages: Option<u32>,
-    /// After how many pages to pause, and for how long.
+    /// The number of pages after which to pause, and the length of the pause.
     pub pause: Option<(u32, std::time::Duration)>,
 }
 
@@ -67,56 +70,56 @@ impl Default for VacuumOptions {
     }
 }
 
-/// What a vacuum found and did.
+/// Statistics of one vacuum of a table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VacuumStats {
-    /// Blocks of the table.
+    /// The number of blocks in the table.
     pub pages: u32,
-    /// Blocks that were looked at; the others were known to have nothing to do.
+    /// The number of blocks scanned. The others were known to need no work.
     pub pages_scanned: u32,
-    /// Rows that are alive, or may be for somebody, on the blocks looked at.
+    /// The number of remaining rows on the scanned blocks, which are or may be visible to some snapshot.
     pub rows_left: u64,
-    /// Among them, deleted ones that somebody may still see.
+    /// The number of remaining rows that are deleted but may still be visible to some snapshot.
     pub rows_recently_dead: u64,
-    /// Row versions removed.
+    /// The number of row versions removed.
     pub rows_removed: u64,
-    /// Index entries removed, in all indexes.
+    /// The number of index entries removed, over all indexes.
     pub index_entries_removed: u64,
-    /// How often the indexes were gone through.
+    /// The number of passes over the indexes.
     pub index_passes: u32,
-    /// Trailing blocks without anything on them; see [`Heap::truncate_empty_tail`].
+    /// The number of empty blocks at the end of the table; see [`Heap::truncate_empty_tail`].
     pub empty_tail_pages: u32,
 }
 
-/// One vacuum under way.
+/// The state of one in-progress vacuum.
 struct Vacuum<'a> {
     heap: &'a Heap,
     backend: &'a Backend,
     indexes: &'a [Arc<dyn AccessMethod>],
     horizon: Horizon,
-    /// A large table does not push everything else out of memory.
+    /// The buffer access strategy, which keeps a large table from evicting all other pages.
     access: Access,
-    /// Places of dead rows that index entries point to still, ascending.
+    /// The sorted TIDs of the dead rows that index entries still point to.
     dead: Vec<Tid>,
     stats: VacuumStats,
 }
 
-/// What is on a page after pruning.
+/// A summary of a page's contents after pruning.
 #[derive(Default)]
 struct Content {
     rows: u64,
     recently_dead: u64,
     stubs: Vec<u16>,
-    /// All rows that will be left are seen by everybody.
+    /// Whether all remaining rows are visible to every snapshot.
     all_visible: bool,
 }
 
 impl Heap {
-    /// Vacuums the table. The caller has it locked (`ShareUpdateExclusive`), so that one does at a time, and passes all
-    /// its indexes.
+    /// Vacuums the table. The caller must pass all of its indexes and hold a `ShareUpdateExclusive` lock on it, so that
+    /// only one vacuum runs at a time.
     ///
     /// # Errors
-    /// An interrupt, or what the volume says. What was done until then stays done.
+    /// An interrupt, or an error from the volume. Work done before the error is not undone.
     pub fn vacuum(
         &self,
         backend: &Backend,
@@ -169,20 +172,20 @@ impl Heap {
         Ok(vacuum.stats)
     }
 
-    /// The part of [`Heap::vacuum`] that removes dead long values, if the options ask for it.
+    /// The part of [`Heap::vacuum`] that removes dead TOAST values, if the options request it.
     ///
     /// # Errors
-    /// As for that.
+    /// Same as [`Heap::vacuum`].
     pub fn vacuum_long_values(&self, backend: &Backend, options: VacuumOptions) -> PgResult<()> {
         let overflow = self.overflow()?.filter(|_| options.long_values);
-        // Its pieces are rows that no index entry points to.
+        // TOAST chunks are rows that no index entry points to.
         overflow.map_or(Ok(()), |overflow| overflow.vacuum(backend, &[], options).map(drop))
     }
 
-    /// How many of the last `max_blocks` blocks have nothing on them or behind them.
+    /// Returns the number of empty blocks at the end of the table, up to `max_blocks`.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn count_empty_tail(&self, max_blocks: u32) -> PgResult<u32> {
         self.scan_empty_tail(max_blocks, || Ok(()))
     }
@@ -203,17 +206,17 @@ impl Heap {
         Ok(end - first)
     }
 
-    /// Gives up at most `max_blocks` trailing blocks that have nothing on them, and returns how many. The caller has the table
-    /// locked exclusively. It calls [`Heap::save_free_space`] after the last truncation.
+    /// Removes up to `max_blocks` empty blocks from the end of the table, and returns how many. The caller must hold an
+    /// exclusive lock on the table, and call [`Heap::save_free_space`] after the last truncation.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn truncate_empty_tail(&self, max_blocks: u32) -> PgResult<u32> {
         let before = self.nblocks();
         let end = before - self.count_empty_tail(max_blocks)?;
         if end < before {
             self.load_free_space()?;
-            // First, so that a block that is added later does not find a bit set.
+            // Clear the bits first, so that a block that is added later does not inherit a set bit.
             self.forget_all_visible(end, before)?;
             let truncated = self.space.truncate(&self.main, end);
             self.free.truncate(self.nblocks());
@@ -230,7 +233,7 @@ impl Vacuum<'_> {
         }
     }
 
-    /// Removes dead versions from a page and notes the stubs that are left.
+    /// Removes dead versions from a page, and records the dead stubs that remain.
     fn prune(&mut self, block: BlockNo) -> PgResult<()> {
         let heap = self.heap;
         heap.pool().throttle()?;
@@ -269,14 +272,15 @@ impl Vacuum<'_> {
         Ok(())
     }
 
-    /// What to prune from a page, and what will be on it then.
+    /// Returns the prune plan for a page, and a summary of the page after pruning.
     fn plan(&self, page: &Page) -> Result<(Pruning, Content), StatusMissing> {
         let plan = Pruning::plan(page, &self.horizon)?;
         let content = survey(page, &self.horizon, &plan)?;
         Ok((plan, content))
     }
 
-    /// Starts to fetch two windows of the blocks that will be looked at, and says where the first ends.
+    /// Starts prefetching two windows of the blocks to be scanned, and returns the block at which the first window
+    /// ends.
     fn fetch_from(&self, first: BlockNo, all_pages: bool) -> PgResult<BlockNo> {
         let (heap, most, mut blocks) = (self.heap, self.heap.most_ahead(), Vec::new());
         for block in first..self.stats.pages {
@@ -291,7 +295,8 @@ impl Vacuum<'_> {
         Ok(blocks.get(most).copied().unwrap_or(self.stats.pages))
     }
 
-    /// Whether the dead rows are too few to read every index for. Their stubs then wait for a later vacuum.
+    /// Whether there are too few dead rows to justify reading every index. Their stubs are then left for a later
+    /// vacuum.
     fn may_bypass_indexes(&self) -> bool {
         let pages = self.dead.chunk_by(|a, b| a.block == b.block).count();
         self.stats.index_passes == 0
@@ -371,7 +376,7 @@ impl Content {
     }
 }
 
-/// What will be on a page when it has been pruned as planned.
+/// Summarizes what a page will contain after `plan` is applied.
 fn survey(page: &Page, horizon: &Horizon, plan: &Pruning) -> Result<Content, StatusMissing> {
     let mut content = Content { all_visible: true, ..Content::default() };
     for (slot, item) in items(page) {

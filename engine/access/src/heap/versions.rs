@@ -1,7 +1,7 @@
-//! Every row of a table with its versions, for building an index: what a new index must lead to.
+//! Scans every row of a table with its versions, to find what a new index must point to.
 //!
-//! An index serves the snapshots that are already taken as well, so rows that only those see belong into it; and it
-//! leads to the root of a chain of versions, not to the version (PostgreSQL's `heapam_index_build_range_scan`).
+//! A new index also serves existing snapshots, so it must include rows that only they can see. Its entries point to the
+//! root of a HOT chain, not to an individual version (PostgreSQL's `heapam_index_build_range_scan`).
 
 use std::sync::Arc;
 
@@ -17,35 +17,35 @@ use crate::heap::page::{Item, item};
 use crate::heap::prune::is_dead;
 use crate::tuple::{Tid, TupleRef, mask};
 
-/// A version of a row that somebody sees or may come to see.
+/// A row version that is or may become visible to some snapshot.
 #[derive(Clone, Copy, Debug)]
 struct Version {
     slot: u16,
-    /// Nobody has deleted or replaced it.
+    /// Whether the version has been neither deleted nor updated.
     live: bool,
 }
 
-/// One row as [`RowVersions::next_row`] gives it.
+/// One row and its versions, as returned by [`RowVersions::next_row`].
 #[derive(Debug)]
 pub struct RowChain<'a> {
-    /// Where index entries point.
+    /// The root of the row's HOT chain, which index entries point to.
     pub root: Tid,
-    /// Its versions that somebody may see, oldest first; the last is the newest. Never empty.
+    /// The versions that some snapshot may see, oldest first. Never empty.
     pub versions: &'a [Vec<u8>],
-    /// Whether the newest version is alive, so that it counts for uniqueness.
+    /// Whether the newest version is live, and therefore subject to uniqueness checks.
     pub live: bool,
     places: &'a [Version],
 }
 
 impl RowChain<'_> {
-    /// The place of one of its versions.
+    /// Returns the TID of the version at this index in `versions`.
     pub fn place_of(&self, version: usize) -> Tid {
         Tid::new(self.root.block, self.places[version].slot)
     }
 }
 
-/// A pass over all rows of a table that anybody may see. The caller's lock keeps writers out, or [`RowVersions::seen_by`] is
-/// used; what the own transaction has changed is seen as changed.
+/// A scan over all rows of a table that any snapshot may see. The caller must hold a lock that excludes writers, or use
+/// [`RowVersions::visible_to`]. Changes by the caller's own transaction count as committed.
 pub struct RowVersions<'a> {
     heap: Arc<Heap>,
     txn: &'a Txn,
@@ -54,14 +54,14 @@ pub struct RowVersions<'a> {
     end: BlockNo,
     ahead: ScanAhead,
     page: Page,
-    /// The next slot of the page to look at, from 1.
+    /// The next one-based slot of the page to examine.
     slot: u16,
     versions: Vec<Vec<u8>>,
     places: Vec<Version>,
     wanted: Wanted,
 }
 
-/// Which of the versions that somebody may see are given.
+/// Selects which of the possibly visible versions are returned.
 enum Wanted {
     All,
     SeenBy(Snapshot),
@@ -69,7 +69,7 @@ enum Wanted {
 }
 
 impl<'a> RowVersions<'a> {
-    /// Over the whole table as it is now.
+    /// Creates a scan over all blocks that the table currently has.
     pub fn new(heap: Arc<Heap>, txn: &'a Txn) -> Self {
         let end = heap.nblocks();
         let horizon = heap.txns.horizon();
@@ -91,25 +91,25 @@ impl<'a> RowVersions<'a> {
         }
     }
 
-    /// Only the versions that a snapshot sees, while writers go on. They all count as alive.
+    /// Creates a scan that returns only the versions visible to `snapshot`, all as live. Writers may run concurrently.
     pub fn seen_by(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
         RowVersions { wanted: Wanted::SeenBy(snapshot), ..Self::new(heap, txn) }
     }
 
-    /// As [`RowVersions::seen_by`], and also the versions that only older snapshots see.
+    /// Like [`RowVersions::visible_to`], but also returns the versions that only older snapshots see.
     pub fn made_before(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
         RowVersions { wanted: Wanted::MadeBefore(snapshot), ..Self::new(heap, txn) }
     }
 
-    /// Only the rows of some blocks.
+    /// Restricts the scan to a range of blocks.
     pub fn within(self, blocks: &std::ops::Range<BlockNo>) -> Self {
         RowVersions { block: blocks.start.min(self.end), end: blocks.end.min(self.end), ..self }
     }
 
-    /// The next row, in physical order of roots.
+    /// Returns the next row, in the physical order of the roots.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn next_row(&mut self) -> PgResult<Option<RowChain<'_>>> {
         loop {
             if self.slot == u16::MAX || self.slot > self.page.slot_count() {
@@ -129,11 +129,11 @@ impl<'a> RowVersions<'a> {
         }
     }
 
-    /// The row whose root is here, for who wants them in another order; nothing if [`RowVersions::next_row`] would pass it
-    /// over.
+    /// Returns the row with this root, for callers that need rows in another order. Returns `None` if
+    /// [`RowVersions::next_row`] would skip it.
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`RowVersions::next_row`].
     pub fn row_at(&mut self, root: Tid) -> PgResult<Option<RowChain<'_>>> {
         if self.slot == u16::MAX || self.block != root.block + 1 {
             self.load(root.block, Access::Normal)?;
@@ -149,8 +149,8 @@ impl<'a> RowVersions<'a> {
         Ok(())
     }
 
-    /// Reads the versions of a chain that somebody may see, and says whether the newest is alive; nothing if there are none,
-    /// or no chain begins in this slot.
+    /// Reads the possibly visible versions of a HOT chain, and returns whether the newest is live. Returns `None` if
+    /// there are none, or if no chain starts in this slot.
     fn read_row(&mut self, root: u16) -> PgResult<Option<bool>> {
         let is_root = match item(&self.page, root) {
             Item::Tuple(tuple) => !tuple.has(mask::HEAP_ONLY),
@@ -176,7 +176,8 @@ impl<'a> RowVersions<'a> {
     }
 }
 
-/// The version of a chain that a snapshot sees. With a horizon, those before it that are not dead for everybody come first.
+/// Returns the version of a HOT chain that is visible to `snapshot`. With a `horizon`, it is preceded by the earlier
+/// versions that some snapshot may still see.
 fn versions_up_to(
     page: &Page,
     root: u16,
@@ -199,7 +200,7 @@ fn versions_up_to(
     Ok(found)
 }
 
-/// The versions of a chain that are not dead for everybody.
+/// Returns the versions of a HOT chain that some snapshot may see.
 fn visible_versions(
     page: &Page,
     root: u16,
@@ -215,12 +216,12 @@ fn visible_versions(
     Ok(found)
 }
 
-/// Whether the transaction that made the version has failed.
+/// Whether the transaction that inserted the version has aborted.
 fn has_failed(tuple: TupleRef<'_>, txn: &Txn) -> Result<bool, StatusMissing> {
     Ok(txn.state_of(tuple.xmin())? == XidState::Aborted)
 }
 
-/// Whether nobody has ended the version, or whoever has tried failed.
+/// Whether the version has no `xmax`, or its `xmax` has aborted.
 fn is_live(tuple: TupleRef<'_>, txn: &Txn) -> Result<bool, StatusMissing> {
     let xmax = tuple.xmax();
     Ok(!xmax.is_valid() || txn.state_of(xmax)? == XidState::Aborted)

@@ -1,7 +1,8 @@
-//! Which blocks everybody sees all of: one bit per block, in a fork of the table, and a flag on the block.
+//! The visibility map, which records the blocks whose rows are all visible to every snapshot. Each block has one bit in
+//! a fork of the table, and a flag on its own page.
 //!
-//! Vacuum or COPY FREEZE sets both in one mini-transaction; whoever changes a row on the block clears both in his. So the map never
-//! says more than is true, which is what index-only scans rely on.
+//! Vacuum or COPY FREEZE sets both in one mini-transaction, and any change to a row on the block clears both in the
+//! same mini-transaction as the change. So a set bit is always correct, which index-only scans rely on.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,15 +20,15 @@ const MAP_BLOCKS: u32 = MAP_BYTES as u32 * 8;
 
 pub(super) const ALL_VISIBLE: u8 = 1;
 
-/// The page of a table's map that a scan has read last.
+/// Caches a pin on the visibility map page that a scan read last.
 #[derive(Default)]
 pub struct MapPin(Option<(u32, PinnedPage)>);
 
-/// The map of one table; the fork is made by the first vacuum that has something to say.
+/// The visibility map of one table. Its fork is created by the first vacuum that needs it.
 #[derive(Default)]
 pub(super) struct VisibilityMap {
     relation: RwLock<Option<Arc<Relation>>>,
-    /// How many bits have been set.
+    /// The number of times that a bit has been set.
     marked: AtomicU64,
 }
 
@@ -37,7 +38,7 @@ impl VisibilityMap {
         Ok(Self { relation: RwLock::new(relation), marked: AtomicU64::new(0) })
     }
 
-    /// The page that has the bit of `block`, if there is one yet.
+    /// Pins the map page that holds the bit for `block`, if that page exists.
     fn pin(&self, space: &Space, block: BlockNo) -> PgResult<Option<PinnedPage>> {
         let relation = self.relation.read().clone();
         match relation {
@@ -48,7 +49,7 @@ impl VisibilityMap {
         }
     }
 
-    /// The page that has the bit of `block`, made if need be.
+    /// Pins the map page that holds the bit for `block`, creating it if necessary.
     fn pin_or_extend(&self, space: &Space, node: RelNode, block: BlockNo) -> PgResult<PinnedPage> {
         if let Some(pin) = self.pin(space, block)? {
             return Ok(pin);
@@ -59,7 +60,7 @@ impl VisibilityMap {
                 Some(relation) => relation.clone(),
                 None => {
                     let key = RelKey { node, fork: Fork::Visibility };
-                    // A promoted reader may have opened the table while the writer before made the fork.
+                    // A promoted replica may have opened the table while the previous writer was creating the fork.
                     let made = space.relation(key)?.map_or_else(|| space.create_relation(key, 0), Ok)?;
                     relation.insert(made).clone()
                 }
@@ -77,13 +78,13 @@ fn place_of(block: BlockNo) -> (usize, u8) {
     ((index / 8) as usize, 1 << (index % 8))
 }
 
-/// Whether the block's own flag says that everybody sees all rows on it.
+/// Whether the page's all-visible flag is set.
 #[inline]
 pub(super) fn is_all_visible(page: &Page) -> bool {
     page.special().first().is_some_and(|flags| flags & ALL_VISIBLE != 0)
 }
 
-/// A block that is about to be changed, with the map page that may have to change with it.
+/// A pinned block that is about to be modified, with the visibility map page that may have to be modified too.
 pub(super) struct ChangeTarget {
     pub(super) pin: PinnedPage,
     pub(super) block: BlockNo,
@@ -91,8 +92,8 @@ pub(super) struct ChangeTarget {
 }
 
 impl ChangeTarget {
-    /// Latches the block; asks to start over when its flag was set since it was pinned. Needs room for two
-    /// records in the MTR. With several targets, blocks are latched in ascending order.
+    /// Latches the block, or requests a retry if its all-visible flag has been set since it was pinned. The MTR needs
+    /// space for two records. Several targets must be latched in ascending block order.
     #[inline]
     pub(super) fn latch(&self, mtr: &mut Mtr<'_>) -> Result<Latched, Stop> {
         let page = mtr.latch(&self.pin);
@@ -102,7 +103,8 @@ impl ChangeTarget {
         Ok(page)
     }
 
-    /// Called with a change of the block's rows, after all blocks are latched: clears the flag and the bit.
+    /// Clears the block's all-visible flag and its map bit. Call this with any change to the block's rows, after all
+    /// blocks are latched.
     pub(super) fn changed(&self, mtr: &mut Mtr<'_>, page: Latched) {
         if !is_all_visible(mtr.page(page)) {
             return;
@@ -135,7 +137,8 @@ impl Heap {
         Ok(target)
     }
 
-    /// Reads a block that is about to be changed, and pins its map page if that has to change too.
+    /// Calls `look` on a block that is about to be modified, and pins its visibility map page if that must be modified
+    /// too.
     pub(super) fn look_before_change<T>(
         &self,
         target: &mut ChangeTarget,
@@ -150,19 +153,20 @@ impl Heap {
         Ok(seen)
     }
 
-    /// Whether everybody sees all rows of a block: then an index entry that leads there need not be checked.
+    /// Whether all rows of a block are visible to every snapshot, so that an index entry that points to it needs no
+    /// visibility check.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     #[inline]
     pub fn is_all_visible(&self, block: BlockNo) -> PgResult<bool> {
         self.is_all_visible_by(block, &mut MapPin::default())
     }
 
-    /// The same for one of many blocks.
+    /// Like [`Heap::is_all_visible`], but reuses the map page pinned in `kept` across calls.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn is_all_visible_by(&self, block: BlockNo, kept: &mut MapPin) -> PgResult<bool> {
         let number = block / MAP_BLOCKS;
         if kept.0.as_ref().is_none_or(|(pinned, _)| *pinned != number) {
@@ -174,11 +178,11 @@ impl Heap {
         Ok(is_set)
     }
 
-    /// A number that changes before any block is newly said to be seen by everybody.
+    /// Returns a counter that changes before any block is marked all-visible.
     ///
-    /// Who reads an index entry and finds its block marked afterwards knows that everybody sees the row only if
-    /// this did not change in between: otherwise vacuum may have removed the entry, its row, and marked the block
-    /// since the entry was read.
+    /// A caller that reads an index entry and then finds its block all-visible may treat the row as visible only if the
+    /// counter did not change in between. Otherwise vacuum may have removed the entry and its row, and marked the
+    /// block, after the entry was read.
     pub fn visibility_marks(&self) -> u64 {
         self.map.marked.load(Ordering::SeqCst) + self.pool().replayed_map_changes()
     }
@@ -187,19 +191,19 @@ impl Heap {
         self.map.relation.read().is_some()
     }
 
-    /// On a reader: the writer may have made the map's fork.
+    /// Reopens the map on a read replica, since the writer may have created its fork.
     pub(crate) fn reopen_visibility_map(&self) -> PgResult<()> {
         *self.map.relation.write() =
             self.space.relation(RelKey { node: self.node(), fork: Fork::Visibility })?;
         Ok(())
     }
 
-    /// The map page for vacuum to set a bit in.
+    /// Pins the map page for `block`, creating it if necessary, so that its bit can be changed.
     pub(super) fn pin_map(&self, block: BlockNo) -> PgResult<PinnedPage> {
         self.map.pin_or_extend(&self.space, self.node(), block)
     }
 
-    /// Notes on a latched block, and in the map, that everybody sees all its rows.
+    /// Marks a latched block as all-visible, both on its page and in the map.
     pub(super) fn mark_all_visible(
         &self,
         mtr: &mut Mtr<'_>,
@@ -207,20 +211,20 @@ impl Heap {
         map: &PinnedPage,
         block: BlockNo,
     ) {
-        // Before the bit can be seen: see `visibility_marks`.
+        // This must happen before the bit can be seen; see `visibility_map_generation`.
         self.map.marked.fetch_add(1, Ordering::SeqCst);
         set_flag(mtr, page, true);
         let map = mtr.latch(map);
         set_bit(mtr, map, block, true);
     }
 
-    /// Clears the bits of the blocks from `first` to before `end`, which are about to go.
+    /// Clears the bits of the blocks `first..end`, which are about to be truncated.
     pub(super) fn forget_all_visible(&self, first: BlockNo, end: BlockNo) -> PgResult<()> {
         for block in (first / MAP_BLOCKS * MAP_BLOCKS..end).step_by(MAP_BLOCKS as usize) {
             let Some(pin) = self.map.pin(&self.space, block)? else { continue };
             let mut mtr = self.pool().begin_mtr(1, MAP_BYTES + 64)?;
             let map = mtr.latch(&pin);
-            // Blocks before `first` keep their bits; there are none behind `end`.
+            // Blocks before `first` keep their bits. There are no blocks after `end`.
             let start = first.max(block);
             let (byte, bit) = place_of(start);
             let mut bytes = mtr.page(map).special()[byte..].to_vec();
@@ -233,10 +237,10 @@ impl Heap {
         Ok(())
     }
 
-    /// How many blocks the map says everybody sees all of (`pg_class.relallvisible`).
+    /// Returns the number of blocks marked all-visible in the map (`pg_class.relallvisible`).
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn all_visible_blocks(&self) -> PgResult<u32> {
         let mut count = 0;
         for first in (0..self.nblocks()).step_by(MAP_BLOCKS as usize) {

@@ -18,27 +18,29 @@ use rustc_hash::FxHashSet;
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
-// The first byte of a key.
+// The first byte of a key, which gives the kind of entry.
 const ENTRANCE: u8 = b'E';
 const FINISHED: u8 = b'F';
 const LINKS: u8 = b'N';
 const ROW: u8 = b'R';
 const VECTOR: u8 = b'V';
 
-/// A wider search reads all vectors instead.
+/// The maximum width of a graph search. A wider search scans all vectors instead.
 const MAX_WIDTH: usize = 20_000;
-/// What a cached vector takes besides its numbers.
+/// The memory overhead of a cached vector, in addition to its coordinates.
 const CACHED_BYTES: usize = 64;
 
-/// Nodes that vacuum is removing.
+/// A set of nodes that vacuum is removing.
 pub(super) type Doomed = FxHashSet<u64>;
 
-/// What those who change a graph take, in this order and with nothing latched. Nodes share the mutexes.
+/// The locks for modifying a graph. They are taken in field order, with no page latched. The mutexes are striped by
+/// node.
 #[derive(Default)]
 pub(crate) struct GraphLocks {
-    /// Shared by insertions; exclusive for a new entrance, and for changing the set.
+    /// The nodes that vacuum is removing. Insertions lock this shared; adding an entry point or changing the set locks
+    /// it exclusively.
     doomed: RwLock<Arc<Doomed>>,
-    /// Held while a node is made or gets a row.
+    /// Held while a node is created or a row is added to it.
     nodes: [Mutex<()>; 32],
     /// Held while a node's links are replaced.
     links: [Mutex<()>; 32],
@@ -69,7 +71,8 @@ impl Nearest {
                 if !self.has(VECTOR, node)? {
                     break held;
                 }
-                // Rows with one vector share its node, unless a crash or a cancel has left that half linked.
+                // Rows with equal vectors share a node, unless a crash or cancellation has left that node partly
+                // linked.
                 self.nodes.remove(&node);
                 if self.has(FINISHED, node)? && self.vector(node)?.is_some_and(|other| *other == *bytes) {
                     return self.insert_once(&key(ROW, node, &[]), row, &[]);
@@ -86,7 +89,8 @@ impl Nearest {
         tree.insert(&key(ROW, node, &[]), row, &[])
     }
 
-    /// Offers the rows of the `width` nearest nodes. Where the graph leads to fewer, it offers all rows and says so.
+    /// Adds the rows of the `width` nearest nodes to `round`. If the graph search finds fewer nodes, adds all rows
+    /// instead and returns true.
     pub(super) fn search_graph(&mut self, query: &[u8], width: usize, round: &mut Round) -> PgResult<bool> {
         let found = if width > MAX_WIDTH { None } else { self.descend(query, 0, width)?.pop() };
         let mut offer = |(distance, node): Candidate| {
@@ -105,7 +109,7 @@ impl Nearest {
         Ok(true)
     }
 
-    /// As a search does, this leaves out the rows of a node without a vector.
+    /// Calls `visit` for each row in the graph. Like a search, it skips the rows of a node without a vector.
     pub(super) fn visit_graph_rows(
         &mut self,
         visit: &mut impl FnMut(&[u8], Tid) -> PgResult<()>,
@@ -119,7 +123,7 @@ impl Nearest {
         Ok(())
     }
 
-    /// Gives a node its links, then links its neighbours to it. Says on how many levels.
+    /// Links a node to its neighbours, and then links them back to it. Returns the number of levels linked.
     fn link(&mut self, node: u64, vector: &[u8], m: usize, width: usize) -> PgResult<usize> {
         let mut levels = Vec::new();
         for (level, mut candidates) in (0..).zip(self.descend(vector, level_of(node, m), width)?) {
@@ -150,7 +154,7 @@ impl Nearest {
         version.map_or(Ok(()), |old| tree.remove(&links_key(from, level, old), NO_ROW))
     }
 
-    /// The newest version of a node's links on a level.
+    /// Returns the newest version number of a node's links on a level, and those links.
     fn newest_links(&self, node: u64, level: u8) -> PgResult<(Option<u64>, Vec<u64>)> {
         let (mut scan, mut newest) = (self.scan(&key(LINKS, node, &[level])), (None, Vec::new()));
         while let Some(entry) = scan.next(Direction::Forward)? {
@@ -159,7 +163,7 @@ impl Nearest {
         Ok(newest)
     }
 
-    /// A node's vector; nothing if it lacks a piece, because it is being written or vacuumed.
+    /// Reads a node's vector. Returns `None` if a chunk is missing, because the vector is being written or vacuumed.
     fn read_node(&mut self, node: u64) -> PgResult<Option<&[u8]>> {
         let Self { tree, hints, buffer, .. } = self;
         let (hints, mut prefix) = (&*hints.get_or_insert_with(|| tree.hints()), [VECTOR; 10]);
@@ -207,7 +211,7 @@ impl Graph for Nearest {
 
     fn read_ahead(&self, vectors: impl Iterator<Item = u64>, links: impl Iterator<Item = u64>, level: u8) {
         let mut lookups = crate::Lookups::default();
-        // A long vector's first and last piece may be on different leaves.
+        // The first and last chunk of a large vector may be on different leaves.
         let vectors = vectors.flat_map(|node| [key(VECTOR, node, &[1]), key(VECTOR, node, &[])]);
         vectors
             .chain(links.map(|node| key(LINKS, node, &[level])))
@@ -215,7 +219,7 @@ impl Graph for Nearest {
         lookups.start();
     }
 
-    /// Most candidates are looked at once, so they do not enter the cache.
+    /// Most candidates are examined only once, so their vectors are not added to the cache.
     fn candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
         let class = self.class;
         let measure =
@@ -251,7 +255,7 @@ fn hash_of(vector: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// One node in `m` reaches the next level.
+/// Returns the highest level of a node. One in `m` nodes reaches each next level.
 fn level_of(node: u64, m: usize) -> u8 {
     (u64::MAX / node.max(1)).ilog(m as u64) as u8
 }

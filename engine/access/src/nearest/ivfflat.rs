@@ -1,4 +1,4 @@
-//! Inverted lists: each row lies in the list of the nearest centre, and k-means finds the centres.
+//! IVFFlat indexes. Each row is stored in the list of its nearest centre, and the centres are computed with k-means.
 
 use super::{Distance, NO_ROW, Nearest, Round};
 use crate::tuple::Tid;
@@ -7,25 +7,25 @@ use redoubt_functions::extension::{Coordinates, VectorClass};
 use redoubt_functions::interrupts;
 use redoubt_functions::random::Prng;
 
-// The first byte of a key.
+// The first byte of a key, which gives the kind of entry.
 const CENTRE: u8 = b'C';
 pub(super) const MEMBER: u8 = b'L';
 
-/// The list of rows that came while there were no centres. Every search reads it.
+/// The list for rows that were inserted while there were no centres. Every search reads it.
 const UNASSIGNED: usize = 0xffff;
 const SAMPLES_PER_LIST: usize = 50;
 const ITERATIONS: usize = 10;
 
 impl Nearest {
-    /// Gives a new index up to `lists` centres, from a sample of the keys that it is going to hold.
+    /// Computes and stores up to `lists` centres for a new index, from a sample of the keys that it will hold.
     ///
     /// # Errors
-    /// Those of `keys`, and of [`Nearest::insert`].
+    /// Same as [`VectorIndex::insert`], or an error from `keys`.
     pub fn train(&mut self, lists: usize, keys: impl Iterator<Item = PgResult<Vec<u8>>>) -> PgResult<()> {
         let Some(Coordinates { decode, encode }) = self.class.format.coordinates else { return Ok(()) };
         let (mut sample, mut random) = (Vec::new(), Prng::from_seed(0));
         for (seen, key) in (1..).zip(keys) {
-            // A shuffle of all keys, of which only the beginning is kept.
+            // Shuffle all keys incrementally, keeping only the start of the result.
             let (key, place, last) = (key?, (random.next_u64() % seen) as usize, sample.len());
             sample.push(encode(&scaled(self.class, decode(&key))));
             sample.swap(place.min(last), last);
@@ -64,7 +64,7 @@ impl Nearest {
         )
     }
 
-    /// Offers the rows of the nearest lists, and says whether there were fewer than that.
+    /// Adds the rows of the `probes` nearest lists to `round`. Returns true if the index has fewer lists than that.
     pub(super) fn search_lists(&mut self, query: &[u8], probes: usize, round: &mut Round) -> PgResult<bool> {
         let lists = self.nearest_lists(query, probes)?;
         for list in lists.iter().chain(&[UNASSIGNED]) {
@@ -93,7 +93,7 @@ fn key(kind: u8, list: usize) -> [u8; 3] {
     [kind, high, low]
 }
 
-/// The numbers of the `count` nearest centres, in no order.
+/// Returns the indexes of the `count` nearest centres, in no particular order.
 fn by_distance(
     class: &VectorClass,
     centres: &[Vec<u8>],
@@ -110,7 +110,7 @@ fn by_distance(
     Ok(distances.into_iter().take(count).map(|(_, list)| list).collect())
 }
 
-/// Of length one, if the class groups vectors by direction.
+/// Normalizes a vector to unit length if the operator class clusters vectors by direction.
 fn scaled(class: &VectorClass, mut vector: Vec<f32>) -> Vec<f32> {
     let length = vector.iter().map(|number| number * number).sum::<f32>().sqrt();
     if class.by_direction && length.is_normal() {

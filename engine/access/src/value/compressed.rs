@@ -1,4 +1,4 @@
-//! The bytes of [`crate::compression`] as a value of a row.
+//! Wraps the output of [`crate::compression`] as an inline value of a row.
 
 use super::{COMPRESSED, Values, put_long};
 
@@ -8,7 +8,7 @@ pub(crate) fn encode(compressed: &[u8]) -> Vec<u8> {
     value
 }
 
-/// Nothing for any other value.
+/// Returns the compressed bytes, or `None` if `value` is not an inline compressed value.
 pub(crate) fn decode(value: &[u8]) -> Option<&[u8]> {
     Values::new(value.strip_prefix(&[COMPRESSED])?).long().ok()
 }

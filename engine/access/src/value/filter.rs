@@ -1,4 +1,4 @@
-//! Stored values as a row filter has to be told of them.
+//! Describes the stored value format to the row filters that run on storage nodes.
 
 use std::ops::RangeInclusive;
 
@@ -6,7 +6,7 @@ use redoubt_page::filter::{COUNTED, Comparison, NO_FIELD};
 
 use super::*;
 
-/// By tag, how many bytes follow: whatever [`Values::skip`] passes over.
+/// Returns, for each tag, the number of bytes that follow it, as [`ValueReader::skip`] would skip them.
 pub(crate) fn lengths() -> [u8; 256] {
     let length = |tag: usize, filler: u8| {
         let mut value = [filler; 128];
@@ -16,7 +16,7 @@ pub(crate) fn lengths() -> [u8; 256] {
     std::array::from_fn(|tag| if length(tag, 0) == length(tag, 1) { length(tag, 0) } else { COUNTED })
 }
 
-/// With which stored values one of this tag can be compared, and how.
+/// Returns the range of tags that a value with this tag can be compared with, and the comparison method.
 pub(crate) fn comparison(tag: u8) -> Option<(RangeInclusive<u8>, Comparison)> {
     Some(match tag {
         FALSE | TRUE => (FALSE..=TRUE, Comparison::Tag),
@@ -31,7 +31,7 @@ pub(crate) fn comparison(tag: u8) -> Option<(RangeInclusive<u8>, Comparison)> {
     })
 }
 
-/// Appends `units * 10^-scale` as a value of the same type as a stored one.
+/// Appends `units * 10^-scale` as a value of the same type as `stored`.
 pub(crate) fn put_like(stored: &[u8], units: i64, scale: u8, out: &mut Vec<u8>) -> PgResult<()> {
     match *stored {
         [NUMERIC, ..] => put_numeric_units(units.into(), scale.into(), out),

@@ -1,11 +1,11 @@
-//! Reading a value over the same column's value of the row before, and passing over values.
+//! Fast paths for decoding a value into the datum of the previous row's column, and for skipping values.
 //!
-//! What is not inlined gets a copy of the cursor, so that the caller's stays in registers.
+//! Functions that are not inlined get a copy of the cursor, so that the caller's cursor can stay in registers.
 
 use super::*;
 
-/// By tag, the bytes of a value with its tag; 0 where the tag does not say. The tags of neighbouring columns would defeat
-/// branch prediction.
+/// The size of a value, including its tag, for each tag; 0 if the tag does not determine it. This is a table because
+/// branching on the varying tags of adjacent columns would be mispredicted.
 static STORED_BYTES: [u8; 256] = {
     let (mut table, mut at) = ([0; 256], 0);
     while at < table.len() {
@@ -32,7 +32,8 @@ static STORED_BYTES: [u8; 256] = {
     table
 };
 
-/// Writes only the payload if the variant stays. A whole datum would be put together on the stack, and read back with a stall.
+/// Assigns a datum, writing only the payload if the variant is unchanged. Otherwise a whole datum would be assembled on
+/// the stack and read back with a stall.
 macro_rules! overwrite {
     ($to:ident, $variant:ident, $value:expr) => {
         match ($value, $to) {
@@ -42,7 +43,7 @@ macro_rules! overwrite {
     };
 }
 
-/// The check for UTF-8 takes 16 aligned bytes at a step, and all others singly.
+/// An aligned buffer for UTF-8 validation, which processes aligned bytes 16 at a time and all others one by one.
 #[repr(align(16))]
 struct PaddedText([u8; 128]);
 
@@ -65,10 +66,10 @@ fn short_text_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
 }
 
 impl<'a> Values<'a> {
-    /// The bytes of the next value if that is a text. Any other value stays unread.
+    /// Consumes the next value and returns its bytes if it is text. A value of any other type is left unread.
     ///
     /// # Errors
-    /// `XX001` when the bytes end too early.
+    /// `XX001` if the data is truncated.
     #[inline(always)]
     pub fn take_text_bytes(&mut self) -> PgResult<Option<&'a [u8]>> {
         match self.rest {
@@ -86,7 +87,8 @@ impl<'a> Values<'a> {
         }
     }
 
-    /// As [`Values::read`], into its place: to move a value that was just written takes longer than to decode an integer.
+    /// Like [`ValueReader::read`], but decodes directly into `to`. Moving a datum that was just written takes longer
+    /// than decoding an integer.
     #[inline(always)]
     pub fn read_into(&mut self, to: &mut Datum) -> PgResult<()> {
         let tag = self.byte()?;
@@ -138,10 +140,10 @@ impl<'a> Values<'a> {
         Ok(())
     }
 
-    /// Passes over so many values.
+    /// Skips `count` values.
     ///
     /// # Errors
-    /// `XX001` when the bytes are damaged.
+    /// `XX001` if the data is corrupt.
     #[inline(always)]
     pub fn skip_many(&mut self, count: usize) -> PgResult<()> {
         for _ in 0..count {
@@ -157,7 +159,7 @@ impl<'a> Values<'a> {
     }
 }
 
-/// The bytes of a value whose length follows its tag.
+/// Returns the total size of a value whose length follows its tag.
 #[inline(never)]
 fn counted_bytes(stored: &[u8]) -> PgResult<usize> {
     let mut values = Values::new(stored);

@@ -1,9 +1,10 @@
-//! `numeric` in few bytes: PostgreSQL's binary form with its header of eight bytes cut to two where that will do.
+//! A compact stored format for `numeric`: PostgreSQL's binary form, with the eight-byte header reduced to two bytes
+//! where possible.
 //!
 //! ```text
-//! u8      low 3 bits: sign; high 5 bits: display scale, or 31: a u16 with it follows
-//! i8      weight, or -128: an i16 with it follows
-//! u16...  digits to base 10000, as in the binary form
+//! u8      low 3 bits: sign; high 5 bits: display scale, or 31 if the scale follows as a u16
+//! i8      weight, or -128 if the weight follows as an i16
+//! u16...  base-10000 digits, as in the binary form
 //! ```
 
 use redoubt_error::PgResult;
@@ -11,7 +12,7 @@ use redoubt_functions::numeric::Numeric;
 
 use crate::value::damaged;
 
-/// The sign field's values, in the order in which the stored form numbers them.
+/// The values of the binary form's sign field, indexed by their code in the stored form.
 const SIGNS: [u16; 5] = [0x0000, 0x4000, 0xC000, 0xD000, 0xF000];
 const LONG_SCALE: u8 = 31;
 const LONG_WEIGHT: i8 = i8::MIN;
@@ -71,8 +72,8 @@ fn word(rest: &mut &[u8]) -> PgResult<u16> {
     Ok(u16::from_be_bytes([byte(rest)?, byte(rest)?]))
 }
 
-/// A stored `numeric` as a whole number of `10^-scale` and that scale, if it is finite and so small that sums
-/// of it stay exact in 128 bits for long: at most 18 decimals, and below `10^20`.
+/// Decodes a stored `numeric` as an integer multiple of `10^-scale`, and that scale. Returns `None` unless it is finite
+/// and small enough for long sums to stay exact in 128 bits: at most 18 decimals, and below `10^20`.
 pub(super) fn units(bytes: &[u8]) -> Option<(i128, u32)> {
     let mut rest = bytes;
     let first = byte(&mut rest).ok()?;
@@ -91,20 +92,20 @@ pub(super) fn units(bytes: &[u8]) -> Option<(i128, u32)> {
         let digit = i128::from(u16::from_be_bytes([digit[0], digit[1]]));
         value = value.checked_mul(10_000)?.checked_add(digit)?;
     }
-    // The last digit stands for 10000^last.
+    // The last digit has the weight 10000^last.
     let last = weight - (rest.len() / 2) as i32 + 1;
     let shift = last * 4 + scale as i32;
     let units = match shift {
         0.. => value.checked_mul(10i128.checked_pow(shift as u32)?)?,
-        // Below the scale there are only zeros.
+        // The digits beyond the scale are all zero.
         _ => value / 10i128.checked_pow(shift.unsigned_abs())?,
     };
     Some((if negative { -units } else { units }, scale))
 }
 
-/// Appends the stored form of `units * 10^-scale`, which shows `scale` decimals.
+/// Appends the stored form of `units * 10^-scale`, with display scale `scale`.
 pub(super) fn encode_units(units: i128, scale: u32, out: &mut Vec<u8>) {
-    // Digits to base 10000 begin at the decimal point, so that the last may want zeros behind it.
+    // Base-10000 digits are aligned to the decimal point, so the last one may need trailing zeros.
     let (decimals, missing) = (scale.div_ceil(4), (4 - scale % 4) % 4);
     let mut digits = [0u16; 11];
     let mut first = digits.len();
@@ -113,7 +114,7 @@ pub(super) fn encode_units(units: i128, scale: u32, out: &mut Vec<u8>) {
         digits[first] = digit;
     };
     let mut rest = units.unsigned_abs();
-    // What is taken first has fewer than four decimal digits if zeros are missing.
+    // If padding is needed, the least significant digit takes fewer than four decimal digits from the value.
     if missing > 0 {
         let unit = 10u128.pow(4 - missing);
         push((rest % unit) as u16 * 10u16.pow(missing));

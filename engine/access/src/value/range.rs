@@ -1,4 +1,5 @@
-//! Ranges and multiranges: their type, the type by which their bounds compare, and each span's bounds.
+//! The stored format of ranges and multiranges: the type, the subtype by which bounds are compared, and the bounds of
+//! each range.
 
 use super::{Values, damaged, encode_nested, put_varint};
 use redoubt_error::PgResult;
@@ -8,7 +9,7 @@ use redoubt_functions::{Bound, Datum, RangeValue, Span};
 const INFINITE: u8 = 0;
 const INCLUSIVE: u8 = 1;
 const EXCLUSIVE: u8 = 2;
-/// Since format 7, before the bounds: the name of their collator follows, as text.
+/// Marks that the name of the bounds' collator follows, as text, before the bounds. Added in format 7.
 const COLLATOR: u8 = 3;
 
 pub(super) fn encode(value: &RangeValue, body: &mut Vec<u8>, depth: u32) -> PgResult<()> {

@@ -1,8 +1,8 @@
-//! Strings and integers in as few bytes as they need.
+//! Encodes strings and integers in as few bytes as possible.
 
 use super::{SHORT_TEXT, TEXT, put};
 
-/// Appends a string with so many blanks behind it.
+/// Appends a string, padded with `spaces` trailing spaces.
 #[inline]
 pub fn put_text(text: &str, blanks: usize, out: &mut Vec<u8>) {
     match text.len() + blanks {
@@ -16,7 +16,7 @@ pub fn put_text(text: &str, blanks: usize, out: &mut Vec<u8>) {
     out.resize(out.len() + blanks, b' ');
 }
 
-/// The fewest bytes from which the sign extends to the value.
+/// Appends an integer in the fewest bytes that sign-extend to its value.
 pub(super) fn put_signed(out: &mut Vec<u8>, tag: u8, value: i64) {
     let significant_bits = 64 - (value ^ value >> 63).leading_zeros();
     let len = if value == 0 { 0 } else { (significant_bits as usize + 1).div_ceil(8) };

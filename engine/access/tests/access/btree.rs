@@ -1,4 +1,5 @@
-//! B-trees against a model, alone and under threads; every tree ends by being checked and compared with the log.
+//! Tests B-trees against a model, single-threaded and concurrently. Each tree is finally verified and compared with the
+//! log.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -20,7 +21,7 @@ pub(crate) fn index() -> (Arc<Engine>, MemVolume, Arc<BTree>) {
     (engine, volume, tree)
 }
 
-/// A prefix-free key: so many bytes, then an end that no other byte can be.
+/// Returns a prefix-free key: `len` bytes, then a terminator that occurs nowhere else in it.
 fn key(number: u64, len: usize) -> Vec<u8> {
     let mut key = format!("{number:06}").into_bytes();
     key.resize(len.max(6), b'~');
@@ -141,7 +142,7 @@ fn ranges_in_both_directions() {
             KeyRange::new(low_key.as_ref().map(|key| &key[..]), high_key.as_ref().map(|key| &key[..]));
         let mut expect: Vec<_> = model.iter().filter(|(key, _)| within(key)).cloned().collect();
         assert_eq!(entries(&tree, range.clone(), Direction::Forward), expect, "{range:?}");
-        // Steps to and fro, over both ends.
+        // Step back and forth, past both ends.
         let mut scan = BTreeScan::new(tree.clone(), range.clone());
         let mut at = -1i64;
         for _ in 0..60 {
@@ -227,7 +228,7 @@ fn vacuum_removes_entries_and_empty_leaves_and_their_blocks_are_used_again() {
     let holder = begin(&engine);
     let held = holder.statement_snapshot().unwrap();
     let consume = || begin(&engine).xid().map(drop).unwrap();
-    // A wide gap, and every other one elsewhere.
+    // Remove one wide range, and every other entry elsewhere.
     let is_dead = |tid: Tid| {
         let n = u64::from(tid.block) * 100 + u64::from(tid.slot) - 1;
         (2000..17_000).contains(&n) || n % 2 == 0
@@ -244,7 +245,7 @@ fn vacuum_removes_entries_and_empty_leaves_and_their_blocks_are_used_again() {
     consume();
     assert_eq!(vacuum(&engine, &tree, |_| false).pages_free, 0, "somebody may be on his way to them");
     drop(held);
-    // The settled mark follows when snapshots are taken.
+    // Taking a snapshot advances the settled watermark.
     drop(holder.statement_snapshot().unwrap());
     let freed = vacuum(&engine, &tree, |_| false).pages_free;
     assert_eq!(freed, stats.pages_deleted);
@@ -264,7 +265,7 @@ fn vacuum_removes_entries_and_empty_leaves_and_their_blocks_are_used_again() {
 fn threads_insert_remove_and_scan() {
     const THREADS: u64 = 4;
     let (engine, volume, tree) = index();
-    // Entries that are surely there, for scans to be checked against.
+    // Entries that are known to be present, which every scan must find.
     let sure: Mutex<BTreeSet<(Vec<u8>, Tid)>> = Mutex::default();
     let dead: Mutex<BTreeSet<Tid>> = Mutex::default();
     let running = AtomicBool::new(true);
@@ -284,7 +285,7 @@ fn threads_insert_remove_and_scan() {
                         };
                         let len = if thread == 3 { 300 } else { 6 };
                         let entry = (key(number, len), tid(n * THREADS + thread));
-                        // A running transaction keeps blocks on its way from being used for something else.
+                        // A running transaction prevents the blocks on its search path from being reused.
                         let txn = begin(engine);
                         txn.xid().unwrap();
                         tree.insert(&entry.0, entry.1, b"").unwrap();
@@ -306,7 +307,7 @@ fn threads_insert_remove_and_scan() {
                 while running.load(Ordering::SeqCst) {
                     let now = std::mem::take(&mut *dead.lock());
                     vacuum(engine, tree, |tid| now.contains(&tid));
-                    // The settled mark follows when snapshots are taken, so that blocks become free.
+                    // Taking a snapshot advances the settled watermark, so that blocks become free.
                     drop(begin(engine).statement_snapshot().unwrap());
                 }
             });
@@ -355,7 +356,7 @@ fn threads_insert_remove_and_scan() {
 fn a_crash_anywhere_leaves_a_sound_tree() {
     let (engine, volume, tree) = index();
     let mut dice = Dice(4242);
-    // What is in, by the log's end at that time.
+    // Each inserted entry, with the end of the log at that time.
     let mut history: Vec<(u64, Vec<u8>, Tid)> = Vec::new();
     let start = volume.last_lsn();
     for n in 0..1500 {
@@ -378,7 +379,7 @@ fn a_crash_anywhere_leaves_a_sound_tree() {
                 assert!(!found.contains(&entry));
             }
         }
-        // Incomplete splits are finished by whoever comes by.
+        // Later insertions finish any incomplete splits that they encounter.
         let mut model = found;
         for n in 0..60 {
             let entry = (key(dice.roll(2000), 60), tid(500_000 + n));

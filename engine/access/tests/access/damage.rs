@@ -1,4 +1,4 @@
-//! The checks of `amcheck` find damage that is planted in pages.
+//! Tests that the `amcheck` checks detect corruption that is injected into pages.
 
 use crate::common::{NODE, begin, row, table};
 use redoubt_access::{
@@ -81,7 +81,7 @@ fn a_search_ends_when_the_root_is_its_own_child() {
     }
 }
 
-/// The message with which `next` fails, long before it has been asked a million times.
+/// Calls `next` until it fails, which must happen within a million calls, and returns the error message.
 fn failure(mut next: impl FnMut() -> PgResult<bool>) -> String {
     let end = (0..1_000_000).map(|_| next()).find(|step| !matches!(step, Ok(true)));
     end.expect("the walk ends").unwrap_err().message().to_owned()
@@ -95,7 +95,7 @@ fn walks_over_leaves_end_at_a_damaged_right_link() {
         let target = target.unwrap_or(tree.census().unwrap().root.0);
         plant(&engine, Fork::Main, 2, &patch(Special, 0, &target.to_le_bytes()));
         let mut scan = BTreeScan::new(tree.clone(), KeyRange::all());
-        // No row is judged, so any table will do.
+        // No row's liveness is checked, so any table will do.
         let ((_other, _its_volume, heap), txn, row) = (table(), begin(&engine), Tid::new(0, 1));
         for message in [
             failure(|| scan.advance(Direction::Forward)),

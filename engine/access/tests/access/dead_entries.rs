@@ -1,4 +1,4 @@
-//! Entries of dead rows go without vacuum, and those of living rows never do.
+//! Tests that index entries of dead rows are removed without vacuum, and that those of live rows never are.
 
 use crate::common::{KEY, begin, insert, row, table, via_index};
 use redoubt_access::{
@@ -40,7 +40,7 @@ impl Indexed {
         self.committed(|txn| ids.map(|id| self.enter(txn, id, insert(&self.heap, txn, id, id))).collect())
     }
 
-    /// Moves rows to the keys from `first` on.
+    /// Updates `rows` to consecutive keys starting at `first`.
     fn update(&self, rows: &mut [Tid], first: i64) {
         self.committed(|txn| {
             for (id, tid) in (first..).zip(rows) {
@@ -128,7 +128,7 @@ fn a_scan_from_before_a_vacuum_removes_nothing() {
     let snapshot = reader.statement_snapshot().unwrap();
     scan.advance(Direction::Forward).unwrap();
     t.vacuum(None);
-    // As the leaf is when new rows take the places just after the scan has found them unused.
+    // Recreate the state of the leaf when new rows reuse the TIDs just after the scan has found them unused.
     (0_i64..).zip(&rows).for_each(|(id, tid)| t.tree.insert(&id.to_be_bytes(), *tid, b"").unwrap());
     t.count(&mut scan, &snapshot, Direction::Forward);
     assert_eq!(t.tree.check().unwrap().len(), 40);

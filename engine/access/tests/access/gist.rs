@@ -1,4 +1,4 @@
-//! Generalized search trees against a model, alone and under threads; every tree ends by being checked and compared
+//! Tests GiST indexes against a model, single-threaded and concurrently. Each tree is finally verified and compared
 //! with the log.
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use redoubt_functions::{Datum, Geometry, Point, gist_class};
 use redoubt_txn::Xid;
 
 const NODE: RelNode = RelNode(30_000);
-/// The strategy of `&&`.
+/// The strategy number of `&&`.
 const OVERLAPS: i16 = 3;
 
 /// Two columns: a box, and a point that may be NULL.
@@ -29,7 +29,7 @@ fn index() -> (Arc<Engine>, MemVolume, Arc<Gist>) {
     (engine, volume, tree)
 }
 
-/// A row: lower left corner and side of the box, and the point's abscissa.
+/// A row: the lower left corner and side length of the box, and the point's x coordinate.
 type Row = ((u64, u64, u64), Option<u64>);
 
 fn row(dice: &mut Dice, range: u64) -> Row {
@@ -122,7 +122,7 @@ fn vacuum(engine: &Engine, tree: &Gist, is_dead: impl Fn(Tid) -> bool) -> redoub
 
 #[test]
 fn searches_find_what_was_inserted_and_not_removed() {
-    // Many equal keys, few equal keys; tight and spare leaves.
+    // Cover many and few equal keys, and both full leaves and leaves with spare space.
     for (seed, range, spare) in [(1, 6, 0), (2, 40, 0), (3, 1000, 800), (4, 1000, 7000)] {
         let (engine, volume, tree) = index();
         let mut dice = Dice(seed);
@@ -157,7 +157,7 @@ fn blocks_of_empty_leaves_are_used_again() {
     let blocks = tree.nblocks();
     let stats = vacuum(&engine, &tree, |_| true);
     assert!(stats.pages_deleted > 0, "{stats:?}");
-    // A transaction later, nobody can be on his way to them.
+    // One transaction later, no search can still reach the deleted leaves.
     for _ in 0..2 {
         let txn = begin(&engine);
         txn.xid().unwrap();
@@ -181,7 +181,7 @@ fn threads_insert_remove_and_search() {
     const THREADS: u64 = 4;
     const RANGE: u64 = 300;
     let (engine, volume, tree) = index();
-    // Entries that are surely there, for searches to be checked against.
+    // Entries that are known to be present, which every matching search must find.
     let sure: Mutex<BTreeSet<(Tid, Row)>> = Mutex::default();
     let dead: Mutex<BTreeSet<Tid>> = Mutex::default();
     let running = AtomicBool::new(true);
@@ -194,7 +194,7 @@ fn threads_insert_remove_and_search() {
                     let mut own = Vec::new();
                     for n in 0..1500_u64 {
                         let entry = (tid(n * THREADS + thread), row(&mut dice, RANGE));
-                        // A running transaction keeps blocks on its way from being used for something else.
+                        // A running transaction prevents the blocks on its search path from being reused.
                         let txn = begin(engine);
                         txn.xid().unwrap();
                         tree.insert(&columns(), &key(entry.1), entry.0, 0).unwrap();
@@ -216,7 +216,7 @@ fn threads_insert_remove_and_search() {
                 while running.load(Ordering::SeqCst) {
                     let now = std::mem::take(&mut *dead.lock());
                     vacuum(engine, tree, |tid| now.contains(&tid));
-                    // The settled mark follows when snapshots are taken, so that blocks become free.
+                    // Taking a snapshot advances the settled watermark, so that blocks become free.
                     drop(begin(engine).statement_snapshot().unwrap());
                 }
             });
@@ -256,7 +256,7 @@ fn threads_insert_remove_and_search() {
 fn a_crash_anywhere_leaves_a_sound_tree() {
     let (engine, volume, tree) = index();
     let mut dice = Dice(4242);
-    // What is in, by the log's end at that time.
+    // Each inserted entry, with the end of the log at that time.
     let mut history: Vec<(u64, Tid, Row)> = Vec::new();
     let start = volume.last_lsn();
     for n in 0..1200 {

@@ -1,5 +1,5 @@
-//! Transfers between accounts by several connections: every snapshot shows the same total, found by scanning and by
-//! following chains; so does every crash. In the end the pool equals what the log makes.
+//! Several connections transfer money between accounts. The total must be the same in every snapshot and after every
+//! crash, both by scanning and by following HOT chains. At the end, the buffer pool must match a replay of the log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -26,7 +26,7 @@ enum Outcome {
 }
 
 impl Bank {
-    /// Moves money under READ COMMITTED: waits for the row, goes on with its latest version.
+    /// Adds to a balance under READ COMMITTED: waits for the row, and continues with its latest version.
     fn add_latest(
         &self,
         txn: &Txn,
@@ -43,7 +43,7 @@ impl Bank {
         self.write(txn, locked.tid, read(buf.tuple()), sum, long)
     }
 
-    /// Moves money under REPEATABLE READ: gives up when somebody else has been there.
+    /// Adds to a balance under REPEATABLE READ: fails if another transaction has updated the row.
     fn add_seen(
         &self,
         txn: &Txn,
@@ -69,8 +69,8 @@ impl Bank {
         let note = if long { "n".repeat(120) } else { String::new() };
         let updated = self.heap.update(txn, tid, &mut row(id, amount + sum, &note), HOT, LockWait::Block)?;
         match updated.result {
-            // Indexes would get an entry for a version on another page; here the chain must stay together, so
-            // that roots find it.
+            // A version on another page would need a new index entry. This test has no indexes, so the chain must stay
+            // on one page to be found from its root.
             TmResult::Ok if updated.hot => Ok(Outcome::Done),
             TmResult::Ok | TmResult::Updated { .. } => Ok(Outcome::Lost),
             other => panic!("{other:?}"),
@@ -123,7 +123,7 @@ impl Bank {
 fn the_total_never_changes() {
     let (engine, volume, heap) = table();
     let txn = begin(&engine);
-    // Mostly empty pages, so that there is room for the versions that held snapshots keep.
+    // Leave the pages mostly empty, so that the versions retained for open snapshots fit.
     let sparse = InsertOptions { long_values: None, fillfactor: 10, appends: false };
     let new = |id: usize| heap.insert(&txn, &mut row(id as i64, START, &"n".repeat(120)), sparse).unwrap();
     let roots = (0..ACCOUNTS).map(new).collect();
@@ -171,7 +171,7 @@ fn the_total_never_changes() {
                     let snapshot = txn.statement_snapshot().unwrap();
                     bank.check(&snapshot);
                     old.push(snapshot);
-                    // Old snapshots stay right, too.
+                    // Old snapshots must stay correct too.
                     bank.check(&old[dice.roll(old.len() as u64) as usize]);
                     if old.len() > 4 {
                         old.swap_remove(dice.roll(5) as usize);
@@ -183,8 +183,8 @@ fn the_total_never_changes() {
         running.store(false, Ordering::SeqCst);
         ended.into_iter().for_each(|result| result.unwrap());
     });
-    // How many lose to others depends on how fast the machine is; that enough were done for the checks to
-    // mean something does not.
+    // The number of conflicts depends on the machine's speed, but enough transfers must succeed for the checks to be
+    // meaningful.
     assert!(done.into_inner() > 100, "{lost:?} lost");
     volume.assert_pool_matches(engine.pool());
     assert!(engine.locks().list().is_empty() && engine.txns().row_locks().is_empty());
@@ -196,7 +196,7 @@ fn the_total_never_changes() {
         let heap = engine.heap(NODE, TABLE).unwrap();
         let bank = Bank { engine: engine.clone(), heap, roots: bank.roots.clone() };
         bank.check(&begin(&engine).statement_snapshot().unwrap());
-        // Nothing of before the crash stands in anybody's way.
+        // No transaction from before the crash may block an update.
         let txn = begin(&engine);
         let snapshot = txn.statement_snapshot().unwrap();
         for &root in &bank.roots {

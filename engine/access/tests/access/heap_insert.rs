@@ -1,4 +1,4 @@
-//! Inserting, fetching and scanning, and what a crash leaves of it.
+//! Tests inserting, fetching and scanning, and which rows survive a crash.
 
 use std::sync::Arc;
 use std::thread;
@@ -90,7 +90,7 @@ fn a_scan_turns_round_anywhere() {
     let mut scan = HeapScan::new(heap, txn.statement_snapshot().unwrap()).once();
     let mut at = -1i64;
     let mut next = |direction| scan.next(direction).unwrap().map(|(_, tuple)| id(tuple));
-    // Steps of changing length, over both ends.
+    // Take steps of varying length, past both ends.
     for step in [3i64, -2, 200, -150, 600, -1, -700, 5, 1000, -3, 2] {
         for _ in 0..step.abs() {
             let direction = if step > 0 { Direction::Forward } else { Direction::Backward };
@@ -110,7 +110,7 @@ fn fill_factor_and_size_limits() {
         heap.insert(&txn, &mut row(n, &"f".repeat(200)), half).unwrap();
     }
     assert!((5..=7).contains(&heap.nblocks()), "{}", heap.nblocks());
-    // Many values, each as short as a reference to it.
+    // Many values, each no longer than a TOAST pointer.
     let wide = TupleDesc::new(vec![Attribute::new("c", types::TEXT); 1000]);
     let mut too_wide = Vec::new();
     form_tuple(&wide, &vec![Datum::text("w".repeat(10)); 1000], &mut too_wide).unwrap();
@@ -162,7 +162,7 @@ fn threads_insert_and_a_crash_keeps_what_was_committed() {
             committed.iter().filter(|(lsn, _)| *lsn <= cpl).flat_map(|(_, ids)| ids.clone()).collect();
         expect.sort_unstable();
         assert_eq!(found, expect, "after a crash at {cpl}");
-        // Life goes on.
+        // The table is still writable after the crash.
         let txn = begin(&engine);
         heap.insert(&txn, &mut row(1, "after"), InsertOptions::default()).unwrap();
         txn.commit().unwrap();

@@ -1,4 +1,4 @@
-//! Updates, deletions and row locks: who gets what, and what others see.
+//! Tests updates, deletions and row locks: which operations succeed, and what other transactions see.
 
 use std::thread;
 
@@ -161,7 +161,7 @@ fn a_full_page_gives_up_a_few_rows_and_is_then_seldom_pruned() {
             tid.block == 0
         });
     }
-    // Most of the rows that leave make room for the redirects of the others.
+    // Most of the rows that move away do so to free space for the redirects of the others.
     assert!(tids.len() > rows * 3 / 4 && prunings < tids.len() / 4, "{rows} {} {prunings}", tids.len());
     volume.assert_pool_matches(engine.pool());
 }
@@ -213,7 +213,7 @@ fn locks_and_updates_exclude_each_other_by_mode() {
             assert_eq!(lock(&a, held), TmResult::Ok);
             assert_eq!(lock(&b, wanted), expect, "{held:?} {wanted:?}");
             b.abort();
-            // Updates and deletions are locks, too.
+            // Updates and deletions conflict like locks.
             let b = begin(&engine);
             for (mode, options) in [(NoKeyUpdate, HOT), (Update, KEY)] {
                 b.begin_sub().unwrap();

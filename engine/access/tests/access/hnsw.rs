@@ -1,4 +1,4 @@
-//! HNSW graphs: built in memory, changed by several threads, and rid of unused nodes.
+//! Tests HNSW graphs: building in memory, concurrent changes, and the removal of unused nodes.
 
 use crate::common::{Dice, begin};
 use redoubt_access::{BTree, Engine, GraphBuilder, Nearest, NearestSearch, Tid, Workers};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 const NODE: RelNode = RelNode(30_000);
 
-/// An integer stands for a random point.
+/// An operator class that maps each integer to a pseudo-random point.
 static CLASS: VectorClass = VectorClass {
     format: &VectorFormat {
         encode: |value| {
@@ -58,7 +58,7 @@ fn search(tree: &Arc<BTree>, point: u32, width: usize) -> impl Iterator<Item = T
     std::iter::from_fn(move || search.next_tid().unwrap())
 }
 
-/// How many points a narrow search for them does not find.
+/// Returns how many of `points` a narrow search fails to find.
 fn missed(tree: &Arc<BTree>, points: Range<u32>) -> usize {
     points.filter(|point| search(tree, *point, 12).next().map(|row| row.block) != Some(*point)).count()
 }

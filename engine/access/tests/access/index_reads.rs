@@ -1,4 +1,4 @@
-//! What a scan through an index does besides reading: it removes dead entries and fetches pages ahead.
+//! Tests the side effects of index scans: removing dead entries and prefetching pages.
 
 use crate::common::{begin, insert, table, via_index};
 use redoubt_access::{BTree, BTreeScan, Direction, Engine, FetchBuf, Heap, KeyRange, Tid, Unique};
@@ -19,7 +19,7 @@ fn filled(engine: &Engine, heap: &Heap) -> (Arc<BTree>, Vec<Tid>) {
     (index, rows)
 }
 
-/// Entries with a row, and entries without.
+/// Returns the number of entries with a visible row, and the number without.
 fn scan(index: &Arc<BTree>, heap: &Heap, snapshot: &Snapshot) -> (usize, usize) {
     let mut scan = BTreeScan::new(index.clone(), KeyRange::all());
     let (mut found, mut missing) = (0, 0);
@@ -52,7 +52,7 @@ fn entries_go_once_nobody_sees_their_rows() {
     assert_eq!(fresh(), (10, ROWS - 10));
     assert_eq!(scan(&index, &heap, &old), (ROWS, 0));
     drop((old, reader));
-    // The second scan finds the leaves that the first has left a few entries in.
+    // The second scan cleans up the leaves in which the first left a few entries.
     fresh();
     fresh();
     let (found, missing) = fresh();

@@ -1,4 +1,4 @@
-//! Keys longer than an entry, among short ones, against a model.
+//! Tests keys that are too long for one entry, mixed with short keys, against a model.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -7,7 +7,8 @@ use crate::btree::{entries, index, tid, vacuum};
 use crate::common::Dice;
 use redoubt_access::{BTreeScan, Direction, KeyRange, MAX_ENTRY_BYTES};
 
-/// Many share their heads, end just around the longest whole key, or take several chunks.
+/// Returns a random key. Many keys share their heads, are close to the length limit of ordinary keys, or need several
+/// chunks.
 fn key(dice: &mut Dice) -> Vec<u8> {
     let lengths = [1, MAX_ENTRY_BYTES - 11 + dice.roll(14) as usize, 4000];
     let mut key = vec![b'a' + dice.roll(3) as u8; lengths[dice.roll(3) as usize]];
@@ -21,7 +22,7 @@ fn key(dice: &mut Dice) -> Vec<u8> {
 fn scans_agree_with_a_model() {
     let ((engine, volume, tree), mut dice, mut model) = (index(), Dice(5), BTreeSet::new());
     for round in 0..3 {
-        // Later rounds use the places again that vacuum has freed.
+        // Later rounds reuse the TIDs that vacuum has freed.
         for place in (0..240).map(|n| tid(n * 7 % 240)).filter(|place| round == 0 || place.slot % 2 == 0) {
             let key = key(&mut dice);
             tree.insert(&key, place, &[]).unwrap();

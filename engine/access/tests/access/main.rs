@@ -1,4 +1,4 @@
-//! The heap and the indexes, over a volume in memory.
+//! Tests of the heap and the indexes, on an in-memory volume.
 
 mod btree;
 mod common;

@@ -1,4 +1,5 @@
-//! Values longer than a page: stored in pieces, shared by versions, gone with the last of them.
+//! Tests values longer than a page, which are stored in chunks, shared between row versions, and removed with the last
+//! of them.
 
 use std::sync::Arc;
 use std::thread;
@@ -12,7 +13,7 @@ use redoubt_buffer::{Fork, RelKey};
 use redoubt_functions::Datum;
 use redoubt_txn::{LockWait, RowLockMode, Snapshot, Txn};
 
-/// A text that tells where a piece is missing or misplaced.
+/// Returns a non-repeating text, so that a missing or misplaced chunk is detected.
 fn text(seed: u64, len: usize) -> String {
     (0..).flat_map(|n: u64| format!("{} ", n * 7 + seed).into_bytes()).take(len).map(char::from).collect()
 }
@@ -48,7 +49,7 @@ fn notes(heap: &Arc<Heap>, snapshot: Snapshot) -> Vec<String> {
     found
 }
 
-/// Blocks of the fork that has the pieces.
+/// Returns the number of blocks in the overflow fork.
 fn overflow_blocks(engine: &Engine) -> u32 {
     let key = RelKey { node: NODE, fork: Fork::Overflow };
     engine.space().relation(key).unwrap().map_or(0, |fork| fork.nblocks())
@@ -100,7 +101,7 @@ fn versions_share_what_did_not_change() {
         let txn = begin(&engine);
         tid = update(&heap, &txn, tid, amount, &long);
         txn.commit().unwrap();
-        // Only what the latest version refers to is safe from vacuum.
+        // Only the values that the latest version points to survive vacuum.
         drop(begin(&engine).statement_snapshot().unwrap());
         vacuum(&engine, &heap);
         assert_eq!(notes(&heap, begin(&engine).statement_snapshot().unwrap()).concat(), long);
@@ -155,7 +156,7 @@ fn failed_transactions_leave_values_alone() {
         vacuum(&engine, &heap);
         assert_eq!(notes(&heap, begin(&engine).statement_snapshot().unwrap()).concat(), long);
     }
-    // What was taken back, or lost a race, is not kept by the transaction's success.
+    // Values from an aborted insertion or a failed update are not retained when the transaction commits.
     let (winner, loser) = (begin(&engine), begin(&engine));
     let latest = update(&heap, &winner, tid, 1, &long);
     winner.commit().unwrap();

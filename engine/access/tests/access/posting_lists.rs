@@ -1,4 +1,4 @@
-//! B-trees with many equal keys against a model, alone and under threads.
+//! Tests B-trees with many equal keys against a model, single-threaded and concurrently.
 
 use crate::common::{Dice, begin};
 use redoubt_access::{BTree, BTreeScan, BulkBuilder, Direction, Engine, KeyRange, Tid};
@@ -25,7 +25,7 @@ fn read(tree: &Arc<BTree>, range: &KeyRange, direction: Direction) -> Vec<Entry>
     found
 }
 
-/// Reads a range both ways, then walks to and fro in it.
+/// Reads a range in both directions, then steps back and forth in it.
 fn check_range(tree: &Arc<BTree>, range: KeyRange, expect: &[Entry], dice: &mut Dice) {
     assert!(
         read(tree, &range, Direction::Forward) == expect && read(tree, &range, Direction::Backward) == expect
@@ -61,7 +61,7 @@ fn lists_agree_with_a_model() {
         let (engine, volume) = Engine::in_memory().unwrap();
         let tree = engine.create_btree(NODE, Xid::INVALID).unwrap();
         let mut model: BTreeMap<_, _> = (0..count).map(|_| entry(&mut dice)).collect();
-        // Without deduplication the leaves are those of older formats.
+        // Without deduplication, the leaves look like those of older formats.
         tree.set_deduplication(dice.roll(2) == 0);
         let mut builder = BulkBuilder::new(tree.clone(), Some(100)).unwrap();
         model.iter().for_each(|((key, tid), payload)| builder.add(key, *tid, payload).unwrap());

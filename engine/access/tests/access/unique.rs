@@ -1,4 +1,4 @@
-//! Unique indexes: one living row per key, whoever races whom.
+//! Tests that unique indexes allow only one live row per key, under any concurrency.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ fn a_key_is_free_again_when_its_row_is_dead() {
     assert_eq!(inserted, Inserted::Conflict(first), "own rows count");
     heap.retract(&txn, second).unwrap();
     txn.advance_command().unwrap();
-    // Deleted by the same transaction, the key may be used again.
+    // The key may be reused after the same transaction has deleted its row.
     assert_eq!(heap.delete(&txn, first, LockWait::NoWait).unwrap(), TmResult::Ok);
     let (third, inserted) = put(&heap, &index, &txn, 7).unwrap();
     assert_eq!(inserted, Inserted::Done);
@@ -51,7 +51,7 @@ fn a_key_is_free_again_when_its_row_is_dead() {
     assert_eq!(index.find_conflict(&other, &heap, &key(8), Tid::INVALID).unwrap(), None);
     other.abort();
 
-    // An update on the page moves the living version; the entry for the root still finds it.
+    // A HOT update creates a new live version, which the entry for the root still finds.
     let txn = begin(&engine);
     let updated = heap.update(&txn, third, &mut row(7, 1, ""), HOT, LockWait::NoWait).unwrap();
     assert!(updated.hot);
@@ -106,7 +106,7 @@ fn many_dead_versions_of_one_key() {
         put(&heap, &index, &txn, id).unwrap();
         txn.commit().unwrap();
     }
-    // More entries with one key than a leaf holds, kept by an old snapshot.
+    // Create more entries with one key than a leaf holds, retained by an old snapshot.
     index.set_deduplication(false);
     let holder = begin(&engine);
     let _old = holder.statement_snapshot().unwrap();
@@ -177,18 +177,18 @@ fn races_leave_one_row_per_key() {
     index.check().unwrap();
     volume.assert_pool_matches(engine.pool());
 
-    /// Inserts, moves or deletes a few rows; false when it lost a race for a key.
+    /// Inserts, updates or deletes a few rows. Returns false if it lost a race for a key.
     fn work(txn: &Txn, heap: &Arc<Heap>, index: &BTree, dice: &mut Dice) -> PgResult<bool> {
         for _ in 0..=dice.roll(3) {
             let id = dice.roll(KEYS) as i64;
-            // Held while its rows are being worked on, as a statement does.
+            // Hold the snapshot while working on its rows, as a statement does.
             let snapshot = txn.statement_snapshot()?;
             let rows = all(heap, snapshot.clone());
             match rows.iter().find(|row| row.1 == id) {
                 None => {
                     let (tid, inserted) = put(heap, index, txn, id)?;
                     if inserted != Inserted::Done {
-                        // As ON CONFLICT does: the row was never there, and the transaction goes on.
+                        // As in ON CONFLICT, abort the insertion and let the transaction continue.
                         heap.retract(txn, tid)?;
                     }
                 }

@@ -1,5 +1,5 @@
-//! Vacuum with everything else going on: rows are found through indexes and by scanning alike, at any snapshot and
-//! after any crash; what is gone makes room.
+//! Tests vacuum under concurrent activity. Index scans and sequential scans must find the same rows, at any snapshot
+//! and after any crash, and the space of removed rows must be reused.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -80,7 +80,7 @@ impl Table {
         stats
     }
 
-    /// Rows as an index shows them: id and amount.
+    /// Returns the id and amount of the rows found through an index.
     fn via(&self, index: &Arc<BTree>, snapshot: &Snapshot, direction: Direction) -> Vec<(i64, i64)> {
         let mut scan = BTreeScan::new(index.clone(), KeyRange::all());
         let (mut buf, mut rows) = (FetchBuf::default(), Vec::new());

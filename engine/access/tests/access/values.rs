@@ -1,4 +1,4 @@
-//! Stored values: what goes in comes out, in as few bytes as promised, and damage is an error.
+//! Tests that stored values round-trip, take the documented number of bytes, and cause errors when corrupt.
 
 use std::sync::Arc;
 
@@ -157,7 +157,7 @@ fn damaged_values_are_errors() {
             for flip in [1, 0x80, 0xff] {
                 let mut bent = bytes.clone();
                 bent[at] ^= flip;
-                // Anything but a panic.
+                // Any result is acceptable, as long as there is no panic.
                 let _ = Values::new(&bent).read();
                 let _ = Values::new(&bent).skip();
             }

@@ -1,4 +1,4 @@
-//! How far each subscription has applied its publisher's commits.
+//! Replication origins, which record how far each subscription has applied its publisher's commits.
 
 use redoubt_buffer::{BlockNo, Lsn};
 use redoubt_error::PgResult;
@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::register::Record;
 use crate::{Txn, TxnManager, Xid, XidState};
 
-/// Written before `xid` commits. Its commit bits choose between the two positions, so rows and position change as one.
+/// A subscription's progress, written before `xid` commits. The commit status of `xid` selects one of the two LSNs, so
+/// the rows and the progress change atomically.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Origin {
     pub(super) subscription: u32,
@@ -15,7 +16,7 @@ pub(super) struct Origin {
     xid: Xid,
     before_lsn: u64,
     after_lsn: u64,
-    /// The publisher's slot may have served another branch of this volume since.
+    /// Whether the publisher's slot may since have served another branch of this volume.
     #[serde(default)]
     is_branched: bool,
 }
@@ -27,10 +28,10 @@ impl Origin {
 }
 
 impl TxnManager {
-    /// The publisher's position up to which a subscription has applied; 0 before its first commit.
+    /// Returns the publisher's LSN up to which a subscription has applied changes, or 0 before its first commit.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn origin_progress(&self, subscription: u32) -> PgResult<u64> {
         let Some(origin) = self.inner.changes.state.lock().origins.get(&subscription).copied() else {
             return Ok(0);
@@ -40,10 +41,11 @@ impl TxnManager {
         Ok(if has_committed { origin.after_lsn } else { origin.before_lsn })
     }
 
-    /// Notes that a subscription may have gone on in another branch, until its position is next moved.
+    /// Records that a subscription may have continued in another branch. The flag is cleared when its progress next
+    /// advances.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn branch_origin(&self, subscription: u32) -> PgResult<()> {
         let lsn = self.origin_progress(subscription)?;
         let written = self.store_origin(subscription, |block| Origin {
@@ -57,7 +59,7 @@ impl TxnManager {
         self.space().pool().wait_durable(written)
     }
 
-    /// See [`TxnManager::branch_origin`].
+    /// Whether the flag set by [`TxnManager::mark_origin_branched`] is still set.
     pub fn is_origin_branched(&self, subscription: u32) -> bool {
         self.inner.changes.state.lock().origins.get(&subscription).is_some_and(|origin| origin.is_branched)
     }
@@ -71,10 +73,10 @@ impl TxnManager {
         Ok(written)
     }
 
-    /// Forgets the subscriptions that do not exist any more.
+    /// Removes the progress of subscriptions that no longer exist.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn retain_origins(&self, exists: impl Fn(u32) -> bool) -> PgResult<()> {
         let mut state = self.inner.changes.state.lock();
         while let Some(origin) = state.origins.values().find(|origin| !exists(origin.subscription)).copied() {
@@ -86,10 +88,10 @@ impl TxnManager {
 }
 
 impl Txn {
-    /// Moves a subscription's position if this transaction commits. One transaction at a time does that.
+    /// Advances a subscription's progress if this transaction commits. Only one transaction at a time may do this.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn advance_origin(&self, subscription: u32, after_lsn: u64) -> PgResult<()> {
         let (txns, xid) = (self.manager(), self.xid()?);
         let before_lsn = txns.origin_progress(subscription)?;

@@ -1,4 +1,4 @@
-//! Reading the change log: commit after commit, and the changes of each in the order in which they were made.
+//! Reads the change log in commit order, and each commit's changes in the order in which they were made.
 
 use std::sync::Arc;
 
@@ -11,23 +11,23 @@ use super::ring::{self, Item, LoggedCommit, Place, damaged, links};
 use super::{Cursor, FRAME_BYTES, SlotDefinition, slots};
 use crate::{TxnManager, Xid, XidState};
 
-/// The end of the change log at some time. All commits before it are durable.
+/// The end of the change log at some point in time. All commits before it are durable.
 #[derive(Clone, Copy)]
 pub struct LogEnd {
     pub(super) cursor: Cursor,
-    /// The commits before it end at or before this position, and the others begin above it.
+    /// The commits before the cursor end at or before this LSN, and all others start above it.
     pub lsn: Lsn,
 }
 
 /// One change of a committed transaction.
 pub struct LoggedChange<'a> {
-    /// Where it was made.
+    /// The LSN of the change.
     pub lsn: Lsn,
-    /// What was given to [`crate::Txn::log_change`].
+    /// The bytes passed to [`crate::Txn::log_change`].
     pub bytes: &'a [u8],
 }
 
-/// Reads one database's commits. It takes no lock, and keeps one change in memory.
+/// Reads one database's commits. It takes no lock, and holds only one change in memory.
 pub struct ChangeReader {
     txns: TxnManager,
     relation: Arc<Relation>,
@@ -40,10 +40,10 @@ impl ChangeReader {
         Ok(Self { relation: txns.space().existing_relation(ring::KEY)?, txns, slot, cursor })
     }
 
-    /// The next commit before `end`, unless it ends after `up_to`.
+    /// Returns the next commit before `end`, unless it ends after `up_to`.
     ///
     /// # Errors
-    /// `55000` if it has been overwritten; what the volume says.
+    /// `55000` if it has been overwritten, or an error from the volume.
     pub fn next_commit(&mut self, end: &LogEnd, up_to: Lsn) -> PgResult<Option<LoggedCommit>> {
         let mut place = self.cursor.place;
         while place < end.cursor.place {
@@ -67,10 +67,10 @@ impl ChangeReader {
         Ok(None)
     }
 
-    /// Hands `take` the changes of the commit that was just returned, but for those of failed subtransactions.
+    /// Calls `take` for each change of the commit that was just returned, except those of aborted subtransactions.
     ///
     /// # Errors
-    /// As [`ChangeReader::next_commit`]; those of `take`.
+    /// Same as [`ChangeReader::next_commit`], or an error from `take`.
     pub fn read_changes(&self, mut take: impl FnMut(LoggedChange<'_>) -> PgResult<()>) -> PgResult<()> {
         let mut place = Place { slot: self.cursor.place.slot - 1, ..self.cursor.place };
         let mut pieces = vec![place];
@@ -115,7 +115,8 @@ impl ChangeReader {
         const AHEAD_BLOCKS: u32 = 32;
         let space = self.txns.space();
         if space.pin_cached(&self.relation, place.block).is_none() {
-            // Neighbours in the ring are mostly neighbours in the relation, and pieces are followed backwards too.
+            // Pages that are adjacent in the ring are usually adjacent in the relation, and fragments are also followed
+            // backwards.
             let first = place.block - place.block % AHEAD_BLOCKS;
             let blocks = first..first.saturating_add(AHEAD_BLOCKS).min(self.relation.nblocks());
             space.read_ahead(&self.relation, blocks, Access::Once);

@@ -1,4 +1,4 @@
-//! Slots and origins on the volume, a page for each (`storage/page/FORMAT.md`).
+//! Stores replication slots and origins in the volume, one per page (`storage/page/FORMAT.md`).
 
 use redoubt_buffer::{BlockNo, Lsn, REPLICATION_STATE_NODE, RelKey, Space, kinds};
 use redoubt_error::PgResult;
@@ -11,7 +11,7 @@ use crate::commit_record::mark_time;
 
 const KEY: RelKey = RelKey::main(REPLICATION_STATE_NODE);
 
-/// The names in it are part of the format.
+/// A stored slot or origin. The variant and field names are part of the on-disk format.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Record {
     Slot(Slot),

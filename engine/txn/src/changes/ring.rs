@@ -1,4 +1,5 @@
-//! The pages of the change log: a circular list that grows when its oldest page is still needed (`storage/page/FORMAT.md`).
+//! The pages of the change log: a circular list that grows when its oldest page is still needed
+//! (`storage/page/FORMAT.md`).
 
 use std::sync::Arc;
 
@@ -13,14 +14,15 @@ use serde::{Deserialize, Serialize};
 use crate::xid::Xid;
 
 pub(super) const KEY: RelKey = RelKey::main(CHANGE_LOG_NODE);
-/// A page's number, and the next block.
+/// The size of the special area: the page's sequence number and the next block.
 const SPECIAL_BYTES: usize = 12;
 const AT_NEXT: u16 = 8;
-/// An item's kind, and the place of the piece before.
+/// The size of an item's header: its kind and the position of the previous fragment.
 const PIECE_BYTES: usize = 15;
 const COMMIT_BYTES: usize = 36;
 
-/// Where an item is. Pages are numbered from 1 as they are begun, so a block that was used again has another number.
+/// The position of an item in the change log. Pages are numbered from 1 as they are started, so a reused block gets a
+/// new page number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Place {
     pub(super) page: u64,
@@ -31,19 +33,19 @@ pub(super) struct Place {
 /// A commit in the change log.
 #[derive(Clone, Copy, Debug)]
 pub struct LoggedCommit {
-    /// [`Xid::INVALID`] for a change outside transactions.
+    /// The committed transaction, or [`Xid::INVALID`] for a non-transactional change.
     pub xid: Xid,
-    /// Its position for clients: above those of earlier commits, below the LSN of its commit record.
+    /// The LSN reported to clients. It is above those of earlier commits, and below the LSN of the commit record.
     pub lsn: Lsn,
-    /// Microseconds since 2000-01-01.
+    /// The commit time, in microseconds since 2000-01-01.
     pub time_us: i64,
     pub(super) database: u32,
-    /// No later commit has pieces before this page.
+    /// No later commit has fragments before this page.
     pub(super) first_page: u64,
 }
 
 impl LoggedCommit {
-    /// What a client confirms when it has the transaction.
+    /// Returns the LSN that a client confirms once it has received the transaction.
     pub fn end_lsn(&self) -> Lsn {
         self.lsn.next()
     }
@@ -51,20 +53,20 @@ impl LoggedCommit {
 
 pub(super) struct Ring {
     relation: Arc<Relation>,
-    /// Block 0, whose next block is the tail.
+    /// Block 0, whose link points to the tail.
     head: PinnedPage,
     tail: PinnedPage,
     tail_page: u64,
     pub(super) oldest_page: u64,
 }
 
-/// An item for the tail, which has room for it.
+/// An encoded item to append to the tail page, which must have space for it.
 pub(crate) struct NewItem<'a> {
     ring: &'a Ring,
     pub(crate) bytes: Vec<u8>,
 }
 
-/// An item as it is read.
+/// A decoded item of the change log.
 pub(super) struct Item<'a> {
     pub(super) previous: Option<Place>,
     pub(super) commit: Option<LoggedCommit>,
@@ -96,7 +98,7 @@ impl Ring {
         self.tail_page.saturating_sub(self.oldest_page) + 1
     }
 
-    /// Where the next item goes.
+    /// Returns the position at which the next item will be stored.
     pub(super) fn end(&self) -> Place {
         let block = next_block(&self.head);
         Place { page: self.tail_page, block, slot: self.tail.read().slot_count() }
@@ -106,7 +108,7 @@ impl Ring {
         self.tail.read().free_bytes().saturating_sub(SLOT_BYTES + PIECE_BYTES + COMMIT_BYTES)
     }
 
-    /// Begins a page: in the place of the oldest, or in a new block before it.
+    /// Starts a new tail page, either by reusing the oldest page or in a new block linked before it.
     pub(super) fn turn_page(&mut self, space: &Space, reuses: bool) -> PgResult<()> {
         let (oldest, reuses) = (next_block(&self.tail), reuses && self.pages() > 1);
         let (block, pin) = match reuses {
@@ -114,7 +116,7 @@ impl Ring {
             false => space.extend(&self.relation, kinds::CHANGE_LOG, &[])?,
         };
         let next = if reuses { links(&pin.read())?.1 } else { oldest };
-        // Commits would wait for that read.
+        // Prefetch the next page to be reused, since commits would otherwise wait for that read.
         space.read_ahead(&self.relation, [next].into_iter().filter(|_| reuses), Access::Normal);
         let mut mtr = space.pool().begin_mtr(3, 192)?;
         link(&mut mtr, &self.head, block);
@@ -171,7 +173,7 @@ impl NewItem<'_> {
         Ok(mtr.commit())
     }
 
-    /// Takes two LSNs, as a commit does.
+    /// Appends the item with a filler record, so that it uses two LSNs as a commit does.
     pub(super) fn append_with_filler(&self, space: &Space) -> PgResult<Lsn> {
         let mut mtr = space.pool().begin_mtr(2, 128 + self.bytes.len())?;
         link(&mut mtr, &self.ring.head, next_block(&self.ring.head));
@@ -204,7 +206,7 @@ impl Item<'_> {
     }
 }
 
-/// A page's number and the next block.
+/// Returns a page's sequence number and the next block.
 pub(super) fn links(page: &Page) -> PgResult<(u64, BlockNo)> {
     let special = page.special();
     if page.kind() != kinds::CHANGE_LOG || special.len() != SPECIAL_BYTES {

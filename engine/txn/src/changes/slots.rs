@@ -1,4 +1,4 @@
-//! Replication slots: named places in the change log.
+//! Replication slots, which are named positions in the change log.
 
 mod history;
 
@@ -17,46 +17,46 @@ use super::{ChangeLog, ChangeReader, Cursor, LogEnd, State};
 use crate::manager::now_us;
 use crate::{Backend, CommandId, Snapshot, TxnManager, Xid};
 
-/// What a slot is made with.
+/// The properties that a slot is created with.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct SlotDefinition {
-    /// Unique among all databases.
+    /// The slot's name, which is unique across all databases.
     pub name: String,
     /// The output plugin.
     pub plugin: String,
-    /// OID of the database whose changes it has.
+    /// The OID of the database whose changes the slot provides.
     pub database: u32,
-    /// It ends with its session, and is never on the volume.
+    /// Whether the slot is dropped with its session. A temporary slot is never stored in the volume.
     pub is_temporary: bool,
-    /// Its client has asked that it survive a failover, as every slot on the volume does.
+    /// Whether the client requested that the slot survive a failover. Every slot stored in the volume does so anyway.
     #[serde(default)]
     pub failover: bool,
 }
 
-/// What has been read through a slot since this instance became the writer.
+/// Statistics on the data read through a slot since this instance became the writer.
 #[derive(Clone, Copy, Default)]
 pub struct SlotStatistics {
-    /// Commits.
+    /// The number of commits read.
     pub transactions: u64,
-    /// Their changes.
+    /// The total size of their changes.
     pub bytes: u64,
     /// When the counters were last reset.
     pub reset_us: Option<i64>,
 }
 
-/// A slot, for the views.
+/// The status of a slot, for the system views.
 pub struct SlotStatus {
-    /// Name, plugin, database.
+    /// The slot's name, plugin and database.
     pub definition: SlotDefinition,
-    /// The session that uses it.
+    /// The process ID of the session that is using the slot.
     pub pid: Option<i32>,
-    /// Nothing while it is being made.
+    /// The LSN that the client has confirmed, or `None` while the slot is being created.
     pub confirmed_lsn: Option<u64>,
-    /// How much of the change log it needs; nothing if that has been overwritten.
+    /// The size of the change log that the slot still needs, or `None` if that has been overwritten.
     pub retained_bytes: Option<u64>,
-    /// When it was last used, or this instance became the writer. Nothing while it is in use.
+    /// When the slot was last used, or this instance became the writer. `None` while the slot is in use.
     pub inactive_since_us: Option<i64>,
-    /// Its counters.
+    /// The slot's statistics.
     pub statistics: SlotStatistics,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Slot {
     pub(super) definition: SlotDefinition,
     block: Option<BlockNo>,
     confirmed_lsn: Option<u64>,
-    /// Before the first commit that has not been confirmed.
+    /// The position before the first commit that has not been confirmed.
     pub(super) cursor: Cursor,
     #[serde(default)]
     history: history::History,
@@ -77,20 +77,20 @@ pub(super) struct Slot {
     released_us: i64,
     #[serde(skip)]
     statistics: SlotStatistics,
-    /// Called at the next commit.
+    /// A callback to run at the next commit.
     #[serde(skip)]
     pub(super) waker: Option<Arc<dyn Fn() + Send + Sync>>,
 }
 
-/// A slot that nobody else can use or drop meanwhile.
+/// An acquired slot, which no other session can use or drop until this handle is dropped.
 pub struct HeldSlot {
     txns: TxnManager,
-    /// Name, plugin, database.
+    /// The slot's name, plugin and database.
     pub definition: SlotDefinition,
 }
 
 impl TxnManager {
-    /// All slots, by name. A reader has none.
+    /// Returns all slots, sorted by name. A read replica has none.
     pub fn slots(&self) -> Vec<SlotStatus> {
         let state = self.inner.changes.state.lock();
         let status = |slot: &Slot| SlotStatus {
@@ -120,10 +120,11 @@ impl TxnManager {
             .any(|slot| slot.definition.database == database && &*slot.definition.plugin == plugin)
     }
 
-    /// Takes a name for a new slot, of which there may be `limit`. The slot goes again unless it is given a start.
+    /// Reserves the name of a new slot, allowing at most `limit` slots. The slot is dropped again unless it is given a
+    /// start position.
     ///
     /// # Errors
-    /// `42710`, `53400`; what the volume says.
+    /// `42710` if the name is in use, `53400` if the limit is reached, or an error from the volume.
     pub fn reserve_slot(&self, definition: SlotDefinition, pid: i32, limit: usize) -> PgResult<HeldSlot> {
         let (log, name) = (&self.inner.changes, definition.name.clone());
         let mut state = log.state.lock();
@@ -158,10 +159,10 @@ impl TxnManager {
         Ok(HeldSlot { txns: self.clone(), definition })
     }
 
-    /// Takes a slot for a session's use.
+    /// Acquires a slot for a session.
     ///
     /// # Errors
-    /// `42704`; `55006` while another has it.
+    /// `42704` if the slot does not exist, `55006` if it is in use.
     pub fn hold_slot(&self, name: &str, pid: i32) -> PgResult<HeldSlot> {
         let mut state = self.inner.changes.state.lock();
         let slot = state.slot(name)?;
@@ -175,10 +176,10 @@ impl TxnManager {
         Ok(HeldSlot { txns: self.clone(), definition: slot.definition.clone() })
     }
 
-    /// Changes a slot's counters.
+    /// Updates a slot's statistics.
     ///
     /// # Errors
-    /// `42704`.
+    /// `42704` if the slot does not exist.
     pub fn count_for_slot(&self, name: &str, count: impl FnOnce(&mut SlotStatistics)) -> PgResult<()> {
         self.inner.changes.state.lock().slot(name).map(|slot| count(&mut slot.statistics))
     }
@@ -196,14 +197,15 @@ impl ChangeLog {
 }
 
 impl HeldSlot {
-    /// Starts a new slot at the end of the log, after the transactions that may not have logged their changes have ended.
-    /// The snapshot sees exactly the commits that the slot will not have. `backend` has not written.
+    /// Starts a new slot at the end of the log, after waiting for the transactions that may not have logged their
+    /// changes. The returned snapshot sees exactly the commits that the slot will not provide. `backend` must not have
+    /// written anything.
     ///
     /// # Errors
-    /// Those of waiting for a lock; what the volume says.
+    /// An error from waiting for a lock, or from the volume.
     pub fn start(&self, backend: &Arc<Backend>, command: CommandId) -> PgResult<Snapshot> {
         let (txns, pool) = (&self.txns, self.txns.space().pool());
-        // Whoever gets a number after this knows of the slot: both write the counter.
+        // Any transaction that is assigned an ID after this sees the slot, because both write the same counter.
         txns.inner.next_xid.fetch_add(0, std::sync::atomic::Ordering::AcqRel);
         for xid in (txns.settled().get()..txns.next_xid().get()).map(Xid::new) {
             txns.wait_for(backend, xid)?;
@@ -218,10 +220,10 @@ impl HeldSlot {
         pool.wait_durable(written).map(|()| snapshot)
     }
 
-    /// Starts a new slot where another one is.
+    /// Starts a new slot at the position of another.
     ///
     /// # Errors
-    /// `42704`, `55000` if that cannot be read; what the volume says.
+    /// `42704` if the other slot does not exist, `55000` if it cannot be read, or an error from the volume.
     pub fn start_like(&self, other: &str) -> PgResult<()> {
         let mut state = self.txns.inner.changes.state.lock();
         state.check_not_lost(other)?;
@@ -235,66 +237,67 @@ impl HeldSlot {
         self.txns.space().pool().wait_durable(written)
     }
 
-    /// Its client has all commits that end at or before this.
+    /// Returns the confirmed LSN. The client has received all commits that end at or before it.
     pub fn confirmed_lsn(&self) -> Lsn {
         Lsn::new(self.slot().confirmed_lsn.unwrap_or(0))
     }
 
-    /// Reads on from what has been confirmed.
+    /// Returns a reader that starts at the confirmed position.
     ///
     /// # Errors
-    /// `55000` if that has been overwritten.
+    /// `55000` if that position has been overwritten.
     pub fn reader(&self) -> PgResult<ChangeReader> {
         self.txns.inner.changes.state.lock().check_not_lost(&self.definition.name)?;
         let cursor = self.slot().cursor;
         ChangeReader::new(self.txns.clone(), self.definition.clone(), cursor)
     }
 
-    /// Has `wake` called once, at the next logged commit and under the log's lock.
+    /// Registers `wake` to be called once, at the next logged commit, under the log's lock.
     pub fn wake_at_next_commit(&self, wake: Arc<dyn Fn() + Send + Sync>) {
         self.slot().waker = Some(wake);
     }
 
-    /// The present end of the log, once it is durable.
+    /// Returns the current end of the log, after waiting until it is durable.
     ///
     /// # Errors
-    /// As [`HeldSlot::reader`]; when this instance is fenced.
+    /// Same as [`AcquiredSlot::reader`]. Also fails if this instance is fenced.
     pub fn log_end(&self) -> PgResult<LogEnd> {
         let log = &self.txns.inner.changes;
         let state = log.state.lock();
-        // Changes are not logged for a lost slot, even if its reader is ahead of what was overwritten.
+        // Changes are not logged for an invalidated slot, even if its reader is ahead of the overwritten pages.
         state.check_not_lost(&self.definition.name)?;
         let end = LogEnd { cursor: state.end_without(Xid::INVALID), lsn: log.complete_to(&state) };
         drop(state);
         log.space.pool().wait_durable(end.lsn).map(|()| end)
     }
 
-    /// Gives up the commits that end at or before `lsn`. Returns what must be durable for that to last.
+    /// Confirms the commits that end at or before `lsn`, so that the slot no longer retains them. Returns the LSN that
+    /// must be durable for the confirmation to persist.
     ///
     /// # Errors
-    /// As [`HeldSlot::reader`]; what the volume says.
+    /// Same as [`AcquiredSlot::reader`], or an error from the volume.
     pub fn confirm(&self, lsn: Lsn) -> PgResult<Lsn> {
         let (mut reader, end) = (self.reader()?, self.log_end()?);
         let (lsn, before) = (lsn.min(end.lsn).max(self.confirmed_lsn()), reader.cursor);
         while reader.next_commit(&end, lsn)?.is_some() {}
         if reader.cursor == before {
-            // A record would move the end of the log, which the client would confirm in turn.
+            // Writing a record would advance the end of the log, which the client would then confirm again, endlessly.
             self.slot().confirmed_lsn = Some(lsn.get());
             return Ok(Lsn::ZERO);
         }
         self.store(&mut self.txns.inner.changes.state.lock(), reader.cursor, lsn)
     }
 
-    /// Changes [`SlotDefinition::failover`], durably.
+    /// Durably sets [`SlotDefinition::failover`].
     ///
     /// # Errors
-    /// As [`HeldSlot::confirm`].
+    /// Same as [`AcquiredSlot::confirm`].
     pub fn set_failover(&mut self, failover: bool) -> PgResult<()> {
         self.definition.failover = failover;
         self.save()
     }
 
-    /// Makes the slot durable as it is.
+    /// Durably stores the slot's current state.
     fn save(&self) -> PgResult<()> {
         let confirmed = self.confirmed_lsn();
         let cursor = self.slot().cursor;
@@ -302,10 +305,10 @@ impl HeldSlot {
         self.txns.space().pool().wait_durable(written)
     }
 
-    /// Drops the slot, durably.
+    /// Durably drops the slot.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn remove(self) -> PgResult<()> {
         let (space, block) = (self.txns.space(), self.slot().block);
         let erased = block
@@ -321,7 +324,8 @@ impl HeldSlot {
         })
     }
 
-    /// The record is in the log before any page that the slot has given up is used again.
+    /// Stores the slot with a new position. The record is appended before any page that the slot has released can be
+    /// reused.
     fn store(&self, state: &mut State, cursor: Cursor, confirmed: Lsn) -> PgResult<Lsn> {
         let (space, name) = (self.txns.space(), &self.definition.name);
         state.check_not_lost(name)?;

@@ -1,13 +1,14 @@
-//! How many backends wait in queues that move. Admission control goes by this number.
+//! Counts the backends that are waiting in lock queues that make progress. Admission control uses this number.
 //!
-//! Those behind a long transaction do not count: holding others back would not shorten their wait.
+//! Backends blocked by a long transaction are not counted, because delaying other sessions would not shorten their
+//! wait.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// A wait stops counting when no other has ended for so long,
+/// A wait stops being counted if no other wait has ended for this long.
 const STANDSTILL: Duration = Duration::from_millis(100);
-/// or when its own queue has not moved for so long.
+/// A wait also stops being counted if its own queue has not moved for this long.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
@@ -16,12 +17,12 @@ pub(super) struct Contention {
     ended: AtomicUsize,
 }
 
-/// One backend's wait.
+/// One backend's wait, as tracked by [`Contention`].
 pub(super) struct CountedWait<'a> {
     contention: &'a Contention,
     start: Instant,
     ended_before: usize,
-    /// When [`CountedWait::review`] is due; none once it has stopped counting.
+    /// When [`CountedWait::recheck`] is next due, or `None` once the wait is no longer counted.
     pub(super) review_at: Option<Instant>,
 }
 
@@ -38,14 +39,14 @@ impl Contention {
 }
 
 impl CountedWait<'_> {
-    /// `moved` is when it began, or last followed its row to a new version.
+    /// Decides whether the wait is still counted. `moved` is when it began, or last followed its row to a new version.
     pub(super) fn review(&mut self, now: Instant, moved: Instant) {
         if self.review_at.take_if(|at| *at <= now).is_none() {
             return;
         }
         let (ended, waited) = (self.contention.ended.load(Ordering::Relaxed), now - self.start);
         if std::mem::replace(&mut self.ended_before, ended) != ended && now < moved + MAX_WAIT {
-            // Ever more seldom, as each review wakes a thread.
+            // Recheck at growing intervals, since each recheck wakes a thread.
             self.review_at = Some((now + waited).min(moved + MAX_WAIT));
         } else {
             self.contention.waiting.fetch_sub(1, Ordering::Relaxed);

@@ -1,10 +1,10 @@
-//! Deadlock detection, after PostgreSQL's `deadlock.c`.
+//! Deadlock detection, modelled on PostgreSQL's `deadlock.c`.
 //!
-//! Run by a waiter whose `deadlock_timeout` has passed, with all shards locked. A waiter waits for every holder
-//! in its way (a hard edge) and for every conflicting waiter ahead of it in the queue (a soft edge). A cycle
-//! through the caller that has a soft edge may be broken by letting the waiter behind go first. There may be
-//! several cycles, and breaking one may make another: nobody looks a second time, so the caller goes on until
-//! no cycle is left, or none of the orders does that; then its statement ends.
+//! A waiter runs the check, with all shards locked, when its `deadlock_timeout` expires. A waiter waits for every
+//! conflicting holder (a hard edge) and for every conflicting waiter ahead of it in the queue (a soft edge). A cycle
+//! through the caller that has a soft edge may be broken by moving the later waiter ahead. There may be several cycles,
+//! and breaking one may create another. No waiter checks twice, so the caller continues until no cycle is left. If no
+//! order achieves that, its statement fails.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,19 +18,19 @@ use crate::locks::manager::Shard;
 use crate::locks::shard::Waiter;
 use crate::locks::{LockMode, LockTag};
 
-/// One wait on the way round.
+/// An edge in the waits-for graph.
 #[derive(Clone)]
 struct Edge {
     waiter: Arc<Backend>,
     blocker: Arc<Backend>,
     tag: LockTag,
     mode: LockMode,
-    /// The blocker only queues ahead; it does not have the lock.
+    /// Whether the blocker is only ahead in the queue, rather than holding the lock.
     soft: bool,
 }
 
-/// Looks for a deadlock that `start` is part of, and resolves it by reordering queues if that can be done.
-/// The answer is the error for `start`, or nothing when it may wait on.
+/// Searches for a deadlock that involves `start`, and resolves it by reordering queues if possible. Returns the error
+/// for `start`, or `None` if it may keep waiting.
 pub(super) fn find_deadlock(shards: &mut [MutexGuard<'_, Shard>], start: &Arc<Backend>) -> Option<PgError> {
     if !leads_back(shards, start.waits_for()?) {
         return None;
@@ -44,8 +44,8 @@ pub(super) fn find_deadlock(shards: &mut [MutexGuard<'_, Shard>], start: &Arc<Ba
     None
 }
 
-/// Whether a holder of `start` waits for it, itself or through the holders of other locks. Every cycle through one of its
-/// waiters needs that, and finding it out takes no look at any queue, however long.
+/// Whether a holder of the lock `start` is waiting for that lock, directly or through the holders of other locks. Every
+/// cycle through one of its waiters requires this, and the test does not examine any queue, however long.
 fn leads_back(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
     let (mut reached, mut open) = (FxHashSet::default(), vec![start]);
     while let Some(tag) = open.pop() {
@@ -57,21 +57,21 @@ fn leads_back(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
     reached.contains(&start)
 }
 
-/// Queues put into another order for as long as it is not known whether that helps.
+/// A tentative reordering of wait queues, while searching for one that resolves the deadlock.
 struct Rearrangement<'a, 'b> {
     shards: &'a mut [MutexGuard<'b, Shard>],
     start: &'a Arc<Backend>,
-    /// Soft edges whose waiter is to go before its blocker.
+    /// The soft edges whose waiter must be moved ahead of its blocker.
     reversed: Vec<Edge>,
-    /// The touched queues as they were.
+    /// The original order of each modified queue.
     originals: Vec<(LockTag, Vec<Waiter>)>,
 }
 
 impl Rearrangement<'_, '_> {
-    /// Looks for soft edges, of this cycle and of those that are left or arise when it is broken, whose reversal
-    /// leaves none. The queues are as they were if there are none.
+    /// Searches for a set of soft edges whose reversal breaks this cycle and any cycles that remain or arise from that.
+    /// If there is none, restores the queues and returns false.
     fn breaks(&mut self, cycle: &[Edge]) -> bool {
-        // PostgreSQL tries the end of the cycle first: whoever looks for the deadlock goes on last.
+        // Like PostgreSQL, try the end of the cycle first, so that the backend running the check proceeds last.
         for edge in cycle.iter().rev().filter(|edge| edge.soft) {
             self.reversed.push(edge.clone());
             if self.arrange(edge.tag) && self.remaining_cycle().is_none_or(|next| self.breaks(&next)) {
@@ -84,8 +84,9 @@ impl Rearrangement<'_, '_> {
         false
     }
 
-    /// Puts a queue into the order that obeys the reversals and differs from its own only where it must: filled
-    /// from its end, each place with the last one that need not go before another. False when they contradict.
+    /// Reorders a queue to satisfy the reversed edges with as little change as possible. The queue is filled from the
+    /// end, each time with the last waiter that need not precede another. Returns false if the constraints contradict
+    /// each other.
     fn arrange(&mut self, tag: LockTag) -> bool {
         let queue = queue_of(self.shards, tag);
         let mut left = match self.originals.iter().find(|(touched, _)| *touched == tag) {
@@ -110,13 +111,13 @@ impl Rearrangement<'_, '_> {
         true
     }
 
-    /// A cycle through the caller, or through somebody whose place has changed.
+    /// Returns a cycle through the caller, or through a backend whose queue position has changed.
     fn remaining_cycle(&self) -> Option<Vec<Edge>> {
         let moved = self.reversed.iter().flat_map(|edge| [&edge.waiter, &edge.blocker]);
         moved.chain([self.start]).find_map(|backend| find_cycle(self.shards, backend))
     }
 
-    /// Grants what the new order allows.
+    /// Grants the locks that the new order allows.
     fn wake(self) {
         for (tag, _) in self.originals {
             let lock = self.shards.iter_mut().find_map(|shard| shard.get_mut(&tag));
@@ -130,7 +131,7 @@ fn queue_of<'a>(shards: &'a mut [MutexGuard<'_, Shard>], tag: LockTag) -> &'a mu
     &mut lock.expect("the lock is waited for").queue
 }
 
-/// A cycle through `start`, as the waits in order.
+/// Returns the edges of a cycle through `start`, in order.
 fn find_cycle(shards: &[MutexGuard<'_, Shard>], start: &Arc<Backend>) -> Option<Vec<Edge>> {
     let mut visited = FxHashSet::default();
     let mut path = Vec::new();
@@ -158,7 +159,7 @@ fn follow(
     false
 }
 
-/// Whom `waiter` waits for, as far as that can lead to `start`.
+/// Returns the outgoing edges of `waiter`, omitting those that are not needed to find a path to `start`.
 fn edges_of(shards: &[MutexGuard<'_, Shard>], waiter: &Arc<Backend>, start: &Arc<Backend>) -> Vec<Edge> {
     let Some((tag, mode)) = waiter.waiting_for() else { return Vec::new() };
     let Some(lock) = shards.iter().find_map(|shard| shard.get(&tag)) else { return Vec::new() };
@@ -171,7 +172,7 @@ fn edges_of(shards: &[MutexGuard<'_, Shard>], waiter: &Arc<Backend>, start: &Arc
     };
     let mut edges: Vec<Edge> = lock.in_the_way(waiter, mode).map(|blocker| edge(blocker, false)).collect();
     let ahead = lock.queue.iter().take_while(|other| !Arc::ptr_eq(&other.backend, waiter));
-    // One ahead in the same mode waits for nobody that this one does not wait for, except for this one as a holder.
+    // A waiter ahead with the same mode has no blockers that this waiter lacks, except this waiter itself as a holder.
     let is_holder = !lock.modes_of(waiter).is_empty();
     let ahead = ahead.filter(|other| other.mode != mode || is_holder || Arc::ptr_eq(&other.backend, start));
     edges.extend(

@@ -1,24 +1,24 @@
-//! What one backend holds.
+//! Tracks the heavyweight locks that one backend holds.
 
 use rustc_hash::FxHashMap;
 
 use crate::locks::{LockLife, LockMode, LockTag, Modes};
 
-/// The locks of one backend, and the order in which its transaction got them.
+/// The locks of one backend, and the order in which its transaction acquired them.
 #[derive(Default)]
 pub(crate) struct HeldLocks {
     by_tag: FxHashMap<LockTag, Held>,
-    /// Every mode held to the end of a (sub)transaction, once, with that one's depth; deeper ones last.
+    /// Each transaction-scoped lock, listed once with the depth of its (sub)transaction. Deeper ones come last.
     log: Vec<(u32, LockTag, LockMode)>,
 }
 
 #[derive(Default)]
 struct Held {
-    /// Modes held to the end of some (sub)transaction.
+    /// The modes held until the end of a (sub)transaction.
     transaction: Modes,
-    /// How often each mode was acquired for the session.
+    /// The number of session-level acquisitions of each mode.
     session: [u32; 9],
-    /// The modes whose count is not 0.
+    /// The modes with a nonzero session count.
     session_modes: Modes,
     /// The modes that are in the shared table; the others are on the fast path.
     shared: Modes,
@@ -29,7 +29,7 @@ impl Held {
         self.transaction.or(self.session_modes)
     }
 
-    /// Holds a mode for `life`. Gives the depth to log it with, if it is new to the transaction.
+    /// Adds a mode with scope `life`. If the transaction did not hold it yet, returns the depth to record in the log.
     fn add(&mut self, mode: LockMode, life: LockLife) -> Option<u32> {
         let LockLife::Transaction { depth } = life else {
             self.session[mode as usize] += 1;
@@ -42,19 +42,19 @@ impl Held {
     }
 }
 
-/// What has to happen in the shared table after a release.
+/// The result of a local release, which determines whether the shared table must be updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Released {
-    /// Nothing: it is held still.
+    /// The lock is still held, so the shared table is unchanged.
     Held,
-    /// Nothing: it was on the fast path.
+    /// The lock was on the fast path, so the shared table is unchanged.
     FastPath,
-    /// The shared table's entry goes.
+    /// The lock must be removed from the shared table.
     Shared,
 }
 
 impl HeldLocks {
-    /// If the mode is held already, notes that it is wanted for `life` as well, and says so.
+    /// If the mode is already held, records that it is also held with scope `life`, and returns true.
     pub(super) fn acquire_again(&mut self, tag: LockTag, mode: LockMode, life: LockLife) -> bool {
         let Some(held) = self.by_tag.get_mut(&tag) else { return false };
         if !held.modes().has(mode) {
@@ -66,7 +66,7 @@ impl HeldLocks {
         true
     }
 
-    /// Notes a new lock.
+    /// Records a newly acquired lock.
     pub(super) fn acquired(&mut self, tag: LockTag, mode: LockMode, life: LockLife, shared: bool) {
         let held = self.by_tag.entry(tag).or_default();
         if shared {
@@ -77,9 +77,10 @@ impl HeldLocks {
         }
     }
 
-    /// Releases everything at once, if all of it is the transaction's and on the fast path. Says whether it was.
+    /// Releases all locks at once if they are all transaction-scoped and on the fast path. Returns whether they were.
     pub(super) fn release_if_all_fast(&mut self) -> bool {
-        /// Clearing a table takes as long as it is large, so it has room for only so many times what was used.
+        /// Clearing a hash table takes time proportional to its capacity, so the capacity is limited to this multiple
+        /// of the entries used.
         const SLACK: usize = 32;
         let used = self.by_tag.len();
         let is_fast = self.by_tag.values().all(|held| held.shared.or(held.session_modes).is_empty());
@@ -101,7 +102,7 @@ impl HeldLocks {
         moved
     }
 
-    /// Takes back what was held to the end of (sub)transactions deeper than `depth`, last first.
+    /// Releases the most recent lock that is held by a (sub)transaction deeper than `depth`, and returns it.
     pub(super) fn pop_above(&mut self, depth: u32) -> Option<(LockTag, LockMode, Released)> {
         let &(at, tag, mode) = self.log.last()?;
         if at <= depth {
@@ -113,7 +114,7 @@ impl HeldLocks {
         Some((tag, mode, self.settle(tag, mode)))
     }
 
-    /// Takes one release back from the session's count; nothing when the session does not have it.
+    /// Releases one session-level acquisition. Returns `None` if the session does not hold the lock.
     pub(super) fn release_session(&mut self, tag: LockTag, mode: LockMode) -> Option<Released> {
         let held = self.by_tag.get_mut(&tag)?;
         let count = &mut held.session[mode as usize];
@@ -124,7 +125,7 @@ impl HeldLocks {
         Some(self.settle(tag, mode))
     }
 
-    /// Takes one mode back before its transaction's end; the last one acquired is found first.
+    /// Releases one mode before the end of its transaction. The search starts with the most recently acquired lock.
     pub(super) fn release_early(&mut self, tag: LockTag, mode: LockMode) -> Option<Released> {
         let place = self.log.iter().rposition(|&(_, t, m)| t == tag && m == mode)?;
         self.log.remove(place);
@@ -133,7 +134,7 @@ impl HeldLocks {
         Some(self.settle(tag, mode))
     }
 
-    /// Everything that the session holds beyond transactions.
+    /// Returns all session-level locks, with their counts.
     pub(crate) fn session_locks(&self) -> Vec<(LockTag, LockMode, u32)> {
         let all = self.by_tag.iter().flat_map(|(&tag, held)| {
             LockMode::ALL.into_iter().map(move |mode| (tag, mode, held.session[mode as usize]))
@@ -141,19 +142,19 @@ impl HeldLocks {
         all.filter(|&(_, _, count)| count > 0).collect()
     }
 
-    /// The transaction's locks, unless the session has one on the same thing.
+    /// Returns the transaction's locks, or `None` if the session also holds a lock on one of the same objects.
     pub(crate) fn transferable(&self) -> Option<Vec<(LockTag, LockMode)>> {
         let is_free = |tag: &LockTag| self.by_tag[tag].session.iter().all(|count| *count == 0);
         self.log.iter().map(|(_, tag, mode)| is_free(tag).then_some((*tag, *mode))).collect()
     }
 
-    /// A subtransaction ended well: its locks are its parent's, at `depth`.
+    /// Reassigns the locks of a committed subtransaction to its parent at `depth`.
     pub(super) fn adopt_by_parent(&mut self, depth: u32) {
         let deeper = self.log.iter_mut().rev().take_while(|(at, _, _)| *at > depth);
         deeper.for_each(|(at, _, _)| *at = depth);
     }
 
-    /// The modes on the fast path, for listing.
+    /// Returns the locks that are on the fast path.
     pub(super) fn fast_path(&self) -> Vec<(LockTag, LockMode)> {
         let fast = |held: &Held| held.modes().without(held.shared);
         self.by_tag.iter().flat_map(|(&tag, held)| fast(held).iter().map(move |mode| (tag, mode))).collect()
@@ -163,7 +164,7 @@ impl HeldLocks {
         self.by_tag.values().any(|held| !held.modes().without(held.shared).is_empty())
     }
 
-    /// Relations and other objects that are held in ACCESS EXCLUSIVE mode.
+    /// Returns the relations and other objects that are locked in ACCESS EXCLUSIVE mode.
     pub(crate) fn exclusive(&self) -> impl Iterator<Item = LockTag> {
         let held = self.by_tag.iter().filter(|(_, held)| held.modes().has(LockMode::AccessExclusive));
         held.map(|(tag, _)| *tag)
@@ -185,7 +186,7 @@ impl HeldLocks {
         Some(LockMode::ALL[highest_bit as usize - 1])
     }
 
-    /// Says what a release has to do, and forgets what is not held any more.
+    /// Determines the result of a release, and removes the entry if no mode is held any more.
     fn settle(&mut self, tag: LockTag, mode: LockMode) -> Released {
         let held = self.by_tag.get_mut(&tag).expect("the caller has just changed it");
         if held.modes().has(mode) {

@@ -1,4 +1,4 @@
-//! What is told of a wait that outlasts the deadlock timeout (`log_lock_waits`).
+//! Reports lock waits that last longer than the deadlock timeout (`log_lock_waits`).
 
 use std::sync::Arc;
 
@@ -6,49 +6,49 @@ use crate::backend::Backend;
 use crate::locks::{LastWait, LockManager};
 use crate::transaction::Txn;
 
-/// Takes the reports. It is called on the waiting thread, which holds no shard and no latch.
+/// The callback that receives the reports. It is called on the waiting thread, with no shard or latch held.
 pub type WaitLog = Arc<dyn Fn(LongWait) + Send + Sync>;
 
 /// A report about a long wait.
 pub struct LongWait {
-    /// Who has waited for what, and how long.
+    /// The log message, naming the process, the lock, and the time waited.
     pub message: String,
-    /// The process ids of the lock's holders and of its queue, unless the lock has been granted.
+    /// The process IDs of the lock's holders and waiters, unless the lock has been granted.
     pub holders_and_queue: Option<(Vec<i32>, Vec<i32>)>,
-    /// The row that the wait is about.
+    /// The row that is being waited for, if any.
     pub row: Option<RowWait>,
 }
 
-/// The row because of which a transaction waits for another.
+/// The row that causes a transaction to wait for another.
 #[derive(Clone, Copy, Debug)]
 pub struct RowWait {
-    /// What it wants to do.
+    /// The operation that the waiting transaction is attempting.
     pub action: RowAction,
     /// OID of the table.
     pub table: u32,
     /// The row's block.
     pub block: u32,
-    /// Its slot there.
+    /// The row's slot within the block.
     pub slot: u16,
 }
 
-/// What a transaction does with a row that it has to wait for.
+/// The operation for which a transaction has to wait for a row.
 #[derive(Clone, Copy, Debug)]
 pub enum RowAction {
-    /// It updates the row.
+    /// Updating the row.
     Update,
-    /// It deletes the row.
+    /// Deleting the row.
     Delete,
-    /// It locks the row.
+    /// Locking the row.
     Lock,
-    /// It follows the row to a later version.
+    /// Following the row to a later version.
     Recheck,
-    /// It inserts a key that must be unique.
+    /// Inserting a key that must be unique.
     Insert {
-        /// The index's file number, if the key is being put into it.
+        /// The index's file number, if the key is being inserted into it.
         index_file: Option<u32>,
     },
-    /// It checks an exclusion constraint against the row.
+    /// Checking an exclusion constraint against the row.
     Exclude,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct WaitLogging {
 }
 
 impl Txn {
-    /// Runs `wait`, whose waits the log attributes to a row.
+    /// Runs `wait`, attributing any long lock waits that it logs to `row`.
     #[cold]
     pub fn at_row<T>(&self, row: RowWait, wait: impl FnOnce() -> T) -> T {
         self.backend().wait_log.lock().row = Some(row);
@@ -70,7 +70,7 @@ impl Txn {
 }
 
 impl LockManager {
-    /// Reports the backend's current or last wait, if it logs waits. `what` is its verb.
+    /// Reports the backend's current or last wait, if it logs waits. `what` is the verb phrase of the message.
     pub(super) fn log_wait(&self, backend: &Backend, what: &str, is_granted: bool) {
         let logging = backend.wait_log.lock();
         let (Some(log), row) = (logging.log.clone(), logging.row) else { return };

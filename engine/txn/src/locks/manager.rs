@@ -22,7 +22,8 @@ use crate::table::XidState;
 use crate::xid::Xid;
 
 const SHARDS: usize = 64;
-/// Counters of strong locks, by hash of the tag; sharing one costs a detour, never a mistake.
+/// The number of strong-lock counters, indexed by tag hash. A collision only forces the slow path, and is never
+/// incorrect.
 const STRONG_SLOTS: usize = 1024;
 
 pub(super) type Shard = FxHashMap<LockTag, Lock>;
@@ -32,39 +33,39 @@ pub struct LockManager {
     shards: Box<[Mutex<Shard>]>,
     backends: Arc<Backends>,
     strong: Box<[StrongSlot]>,
-    /// Backends waiting, or about to, for a transaction to end.
+    /// The number of backends that are waiting, or about to wait, for a transaction to end.
     transaction_waits: AtomicUsize,
     pub(super) contention: Contention,
-    /// Numbers the waits for rows in the order of their arrival.
+    /// A counter that numbers row waits in arrival order.
     pub(super) tickets: AtomicU64,
     last_commit: AtomicU64,
 }
 
 #[derive(Default)]
 struct StrongSlot {
-    /// Strong locks held or wanted: while there are any, weak ones go through the shared table.
+    /// The number of strong locks held or requested. While it is nonzero, weak locks use the shared table.
     count: AtomicU32,
-    /// The highest commit that released a strong lock: whoever locks after it depends on it.
+    /// The highest commit LSN that released a strong lock. Later lockers depend on that commit.
     released_lsn: AtomicU64,
-    /// The same for ACCESS EXCLUSIVE, which alone conflicts with a query. Queries must not wait for an ANALYZE or a CREATE INDEX
-    /// to become durable: without a write quorum it never does.
+    /// Like `released_lsn`, for ACCESS EXCLUSIVE, the only mode that conflicts with a query. Queries must not wait for
+    /// an ANALYZE or a CREATE INDEX to become durable, which never happens without a write quorum.
     access_exclusive_lsn: AtomicU64,
 }
 
 /// One row of `pg_locks`.
 #[derive(Clone, Debug)]
 pub struct LockInfo {
-    /// What is locked.
+    /// The locked object.
     pub tag: LockTag,
-    /// How.
+    /// The lock mode.
     pub mode: LockMode,
-    /// Whether it is held; otherwise it is waited for.
+    /// Whether the lock is held rather than awaited.
     pub granted: bool,
-    /// Whether it is with the backend only.
+    /// Whether the lock is held through the fast path.
     pub fast_path: bool,
-    /// Since when it is waited for.
+    /// When the wait began, if the lock is awaited.
     pub wait_start: Option<Instant>,
-    /// Whose it is.
+    /// The backend that holds or awaits the lock.
     pub backend: Arc<Backend>,
 }
 
@@ -89,7 +90,7 @@ impl LockManager {
         self.last_commit.fetch_max(lsn.get(), Ordering::AcqRel);
     }
 
-    /// How many backends wait for a lock in a queue that moves: a measure of contention.
+    /// Returns the number of backends waiting in lock queues that make progress, as a measure of contention.
     pub fn short_waits(&self) -> usize {
         self.contention.waiting()
     }
@@ -143,7 +144,7 @@ impl LockManager {
             let mut shard = self.shard(tag);
             let lock = shard.entry(tag).or_default();
             if is_strong {
-                // Whoever takes a weak lock from now on sees the count; whoever took one before shows it here.
+                // Later weak lockers see the count. Earlier weak locks are moved to the shared table here.
                 self.backends.for_each_active(Holding::FastPathLocks, |other| {
                     let mut held = other.held.lock();
                     held.share_weak(tag).iter().for_each(|weak| lock.grant(other, weak));
@@ -189,7 +190,7 @@ impl LockManager {
         }
     }
 
-    /// Gives a prepared transaction a lock that was its own before, whoever has or wants it.
+    /// Grants a prepared transaction a lock that it held before, regardless of other holders and waiters.
     pub(crate) fn grant(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
         if mode.is_strong() && tag.has_fast_path() {
             self.strong_slot(tag).count.fetch_add(1, Ordering::SeqCst);
@@ -199,13 +200,14 @@ impl LockManager {
         backend.held.lock().acquired(tag, mode, LockLife::Transaction { depth: 1 }, true);
     }
 
-    /// Whoever waits for `xid` waits for this backend from now on.
+    /// Transfers the lock on `xid` to `backend`, so that its waiters now wait for that backend.
     pub(crate) fn change_owner(&self, xid: Xid, backend: &Arc<Backend>) {
         let tag = LockTag::Transaction(xid);
         self.shard(tag).entry(tag).and_modify(|lock| lock.change_owner(backend));
     }
 
-    /// At a promotion: the reader's sessions did not know of prepared transactions' locks.
+    /// Terminates the sessions that hold a conflicting lock. Used at promotion, because a replica's sessions were not
+    /// aware of the locks of prepared transactions.
     pub(crate) fn end_sessions_in_the_way(&self, tag: LockTag, mode: LockMode) {
         self.backends.for_each(|other| {
             if other.has_session() && other.held.lock().is_in_the_way(tag, mode) {
@@ -214,7 +216,8 @@ impl LockManager {
         });
     }
 
-    /// Waits until a transaction has ended. Its lock on itself gets into the table only now, by us.
+    /// Waits until a transaction has ended. The transaction's lock on its own ID is added to the table only now, by the
+    /// waiter.
     pub(crate) fn wait_for_transaction(
         &self,
         inner: &Inner,
@@ -248,7 +251,7 @@ impl LockManager {
         result
     }
 
-    /// Wakes whoever waits for these transactions, whose end the table knows already.
+    /// Wakes the waiters for these transactions. The transaction table must already record their end.
     pub(crate) fn transactions_ended(&self, xids: &[Xid]) {
         if xids.is_empty() {
             return;
@@ -265,19 +268,19 @@ impl LockManager {
         }
     }
 
-    /// Waits until all transactions have ended that have `tag` locked now in a way that conflicts with `mode`. Whoever locks
-    /// it from now on is not waited for (PostgreSQL's `WaitForLockers`).
+    /// Waits for the end of all transactions that currently hold `tag` in a mode that conflicts with `mode`. Does not
+    /// wait for transactions that lock it later (PostgreSQL's `WaitForLockers`).
     ///
     /// # Errors
-    /// As [`LockManager::acquire`].
+    /// Same as [`LockManager::acquire`].
     pub fn wait_for_holders(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) -> PgResult<()> {
         self.wait_for_some_holders(backend, (tag, mode), &|_| true)
     }
 
-    /// The same for those that `matters` selects.
+    /// Like [`LockManager::wait_for_holders`], but only for the backends for which `matters` returns true.
     ///
     /// # Errors
-    /// Those of waiting for a lock.
+    /// Same as [`LockManager::acquire`].
     pub fn wait_for_some_holders(
         &self,
         backend: &Arc<Backend>,
@@ -285,10 +288,10 @@ impl LockManager {
         matters: &dyn Fn(&Backend) -> bool,
     ) -> PgResult<()> {
         if mode == LockMode::AccessExclusive {
-            // Holders on readers are waited for there, before the next commit is shown.
+            // Holders on read replicas are waited for there, before the next commit becomes visible.
             backend.effects.lock().locks.push(tag);
         }
-        // Prepared transactions last: a session that was waited for may have left its lock to one.
+        // Wait for prepared transactions last, since a session that was waited for may have passed its lock to one.
         for has_session in [true, false] {
             let mut holders = Vec::new();
             self.backends.for_each(|other| {
@@ -301,7 +304,7 @@ impl LockManager {
                 self.wait_for_holder(backend, (tag, mode), other, *local)?;
             }
         }
-        // Those who have let go may have committed, and not be durable yet: the next snapshot has to see them.
+        // Former holders may have commits that are not durable yet, and the next snapshot must see them.
         backend.depend_on(self.last_commit());
         Ok(())
     }
@@ -315,7 +318,7 @@ impl LockManager {
     ) -> PgResult<()> {
         let ends = LockTag::VirtualTransaction { backend: other.id().get(), local };
         self.transaction_waits.fetch_add(1, Ordering::SeqCst);
-        // Either the ending transaction sees our count, or we see that it has let go.
+        // Either the ending transaction sees our count, or we see that it has released the lock.
         fence(Ordering::SeqCst);
         let waits = {
             let mut shard = self.shard(ends);
@@ -334,7 +337,7 @@ impl LockManager {
         result
     }
 
-    /// Wakes whoever waits for the backend's transaction, which has let go of its locks.
+    /// Wakes the waiters for the backend's virtual transaction, which has released its locks.
     pub(crate) fn virtual_transaction_ended(&self, backend: &Backend) {
         fence(Ordering::SeqCst);
         if self.transaction_waits.load(Ordering::SeqCst) == 0 {
@@ -346,22 +349,22 @@ impl LockManager {
         }
     }
 
-    /// Releases one acquisition of a session-level lock. Returns whether the session had it.
+    /// Releases one acquisition of a session-level lock. Returns whether the session held it.
     pub fn release_one(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) -> bool {
         let Some(released) = backend.held.lock().release_session(tag, mode) else { return false };
         self.give_back(backend, tag, mode, released, backend.dependency());
         true
     }
 
-    /// Releases a lock before its transaction's end; for locks on speculative insertions, or that turned out to
-    /// be on the wrong thing. Only for what answered [`LockOutcome::Acquired`].
+    /// Releases a lock before the end of its transaction, for speculative insertions and for locks that turned out to
+    /// be on the wrong object. The request must have returned [`LockOutcome::Acquired`].
     pub fn release_early(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
         let released = backend.held.lock().release_early(tag, mode);
         let released = released.expect("what is released early was acquired by this transaction");
         self.give_back(backend, tag, mode, released, Lsn::ZERO);
     }
 
-    /// Releases all that the session holds beyond transactions (`pg_advisory_unlock_all`).
+    /// Releases all session-level locks (`pg_advisory_unlock_all`).
     pub fn release_session(&self, backend: &Arc<Backend>) {
         let locks = backend.held.lock().session_locks();
         for (tag, mode, count) in locks {
@@ -369,12 +372,12 @@ impl LockManager {
         }
     }
 
-    /// Releases what was held to the end of (sub)transactions deeper than `depth`, which have failed.
+    /// Releases the locks of the aborted (sub)transactions deeper than `depth`.
     pub(crate) fn release_above(&self, backend: &Arc<Backend>, depth: u32) {
         self.release_all_above(backend, depth, Lsn::ZERO);
     }
 
-    /// Releases all that the transaction held, after its commit at `lsn` was appended, or its failure (zero).
+    /// Releases all locks of a transaction, after its commit was appended at `lsn` or after its abort (`lsn` is zero).
     pub(crate) fn release_transaction(&self, backend: &Arc<Backend>, lsn: Lsn) {
         if !backend.held.lock().release_if_all_fast() {
             self.release_all_above(backend, 0, lsn);
@@ -393,14 +396,14 @@ impl LockManager {
         backend.held.lock().adopt_by_parent(depth);
     }
 
-    /// The shared part of a release.
+    /// Updates the shared state after a backend has released a lock locally.
     fn give_back(&self, backend: &Backend, tag: LockTag, mode: LockMode, released: Released, lsn: Lsn) {
         if released == Released::Held {
             return;
         }
         let slot = self.strong_slot(tag);
         if !mode.is_weak() && lsn > Lsn::ZERO {
-            // Before the lock goes, so that whoever gets it finds it.
+            // Record the LSN before releasing the lock, so that the next holder sees it.
             slot.released_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
             if mode == LockMode::AccessExclusive {
                 slot.access_exclusive_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
@@ -422,8 +425,8 @@ impl LockManager {
         }
     }
 
-    /// Locks are released when a commit is appended, not when it is durable: whoever gets one depends on
-    /// the commits that released it. A strong lock may follow many weak ones, so it depends on all there are.
+    /// Makes a new holder depend on the commits that released the lock, since locks are released when a commit is
+    /// appended, not when it is durable. A strong lock may follow many weak ones, so it depends on all commits so far.
     fn inherit_dependency(&self, backend: &Backend, tag: LockTag, mode: LockMode) {
         let slot = self.strong_slot(tag);
         let released =
@@ -434,13 +437,13 @@ impl LockManager {
         }
     }
 
-    /// The strongest mode in which `backend` has `tag`.
+    /// Returns the strongest mode in which `backend` holds `tag`.
     pub fn strongest_held(&self, backend: &Backend, tag: LockTag) -> Option<LockMode> {
         backend.held.lock().strongest(tag)
     }
 
-    /// The backends whose end would let `backend` go on (`pg_blocking_pids`): holders first, then those
-    /// ahead in the queue.
+    /// Returns the backends that block `backend` (`pg_blocking_pids`): first the holders, then the waiters ahead of it
+    /// in the queue.
     pub fn blockers(&self, backend: &Backend) -> Vec<Arc<Backend>> {
         let Some((tag, mode)) = backend.waiting_for() else { return Vec::new() };
         let shard = self.shard(tag);
@@ -451,7 +454,7 @@ impl LockManager {
         found
     }
 
-    /// Everything held and waited for, for `pg_locks`. Transactions' locks on themselves are included.
+    /// Lists all held and awaited locks, for `pg_locks`. This includes the locks of transactions on their own IDs.
     pub fn list(&self) -> Vec<LockInfo> {
         let mut list = Vec::new();
         for shard in self.all_shards() {
@@ -485,7 +488,7 @@ impl LockManager {
         self.shards[shard_index(tag)].lock()
     }
 
-    /// The shard of `tag`, and that of `other` if it is another; README, rule 4.
+    /// Locks the shard of `tag`, and that of `other` if it is different, in index order (README, rule 4).
     pub(super) fn shard_pair(
         &self,
         tag: LockTag,
@@ -497,7 +500,7 @@ impl LockManager {
         (shard, lower.or(higher))
     }
 
-    /// All shards, in order; README, rule 4.
+    /// Locks all shards in index order (README, rule 4).
     pub(super) fn all_shards(&self) -> Vec<MutexGuard<'_, Shard>> {
         self.shards.iter().map(|shard| shard.lock()).collect()
     }

@@ -1,5 +1,5 @@
-//! The queue for a row. It is the tuple lock of the version that is waited for, as in PostgreSQL. When that version has
-//! been replaced, the first waiter moves the others to the newest one, asleep and in their order.
+//! The wait queue for a row, which is the tuple lock of the awaited version, as in PostgreSQL. When that version is
+//! replaced, the first waiter moves the others to the newest version, in order and without waking them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,35 +12,37 @@ use crate::locks::shard::{Waiter, start_waiting};
 use crate::locks::{LockManager, LockMode, LockTag};
 use crate::transaction::Txn;
 
-/// One statement's place in the queue for a row. Dropping it lets the next waiter go on.
+/// One statement's position in the wait queue for a row. Dropping it lets the next waiter proceed.
 pub struct TupleLock<'a> {
     locks: &'a LockManager,
     backend: &'a Arc<Backend>,
     mode: LockMode,
     follows_updates: bool,
-    /// Drawn at the first wait, and kept from version to version.
+    /// The arrival number, assigned at the first wait and retained across versions.
     ticket: Option<u64>,
     held: Option<LockTag>,
 }
 
 impl<'a> TupleLock<'a> {
-    /// Does not queue yet. With `follows_updates`, others may move it to a later version of the row while it waits.
+    /// Creates a handle without joining the queue. With `follows_updates`, other backends may move it to a later
+    /// version of the row while it waits.
     #[inline]
     pub fn new(txn: &'a Txn, mode: LockMode, follows_updates: bool) -> Self {
         let (locks, backend) = (txn.manager().locks(), txn.backend());
         Self { locks, backend, mode, follows_updates, ticket: None, held: None }
     }
 
-    /// The version whose queue it heads.
+    /// Returns the tuple lock that is held, which makes this the first waiter for that version.
     #[inline]
     pub fn held(&self) -> Option<LockTag> {
         self.held
     }
 
-    /// Waits until it heads the queue of the version `tag`, which is locked by others, or that of a later one.
+    /// Waits until this is the first waiter for the version `tag`, which other transactions have locked, or for a later
+    /// version.
     ///
     /// # Errors
-    /// As [`LockManager::acquire`].
+    /// Same as [`LockManager::acquire`].
     pub fn acquire(&mut self, tag: LockTag) -> PgResult<()> {
         if self.held == Some(tag) {
             return Ok(());
@@ -48,7 +50,8 @@ impl<'a> TupleLock<'a> {
         let Self { locks, backend, mode, follows_updates, .. } = *self;
         let ticket = *self.ticket.get_or_insert_with(|| locks.tickets.fetch_add(1, Ordering::Relaxed));
         let own = Waiter { backend: backend.clone(), mode, ticket, follows_updates };
-        // What blocks this mode need not block a weaker one. Those waiters wake and look for themselves.
+        // A lock that blocks this mode need not block a weaker one, so weaker waiters are woken to check for
+        // themselves.
         self.requeue(tag, Some(own), |other| other >= mode);
         if !backend.granted.load(Ordering::SeqCst) {
             locks.wait(backend, false)?;
@@ -57,7 +60,8 @@ impl<'a> TupleLock<'a> {
         Ok(())
     }
 
-    /// The transaction has locked the version `tag`. The waiters that this blocks queue there from now on.
+    /// Releases the tuple lock after the transaction has locked the version `tag`. The waiters that this blocks are
+    /// moved to that version's queue.
     #[inline]
     pub fn pass_on(&mut self, tag: LockTag) {
         let mode = self.mode;
@@ -67,7 +71,7 @@ impl<'a> TupleLock<'a> {
         self.release();
     }
 
-    /// Lets the next waiter go on.
+    /// Releases the tuple lock, so that the next waiter can proceed.
     #[inline]
     pub fn release(&mut self) {
         if let Some(tag) = self.held.take() {
@@ -75,8 +79,8 @@ impl<'a> TupleLock<'a> {
         }
     }
 
-    /// Releases what it holds, and puts `own` and the blocked waiters from there into the queue of `to`. Both shards
-    /// are locked throughout, so a waiter is in some queue whenever anybody looks.
+    /// Releases the held tuple lock, and moves `own` and the blocked waiters from its queue to the queue of `to`. Both
+    /// shards stay locked throughout, so a waiter is always visible in some queue.
     fn requeue(&mut self, to: LockTag, own: Option<Waiter>, is_blocked: impl Fn(LockMode) -> bool) {
         let from = self.held.take();
         let (mut target, mut source) = self.locks.shard_pair(to, from.unwrap_or(to));

@@ -1,4 +1,4 @@
-//! One lock in the shared table: who has it in which modes, and who queues for it.
+//! One lock in the shared table: its holders with their modes, and its wait queue.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::locks::{LastWait, LockMode, LockTag, Modes};
 pub(super) struct Lock {
     holders: Vec<Holder>,
     pub(super) queue: VecDeque<Waiter>,
-    /// How many backends have each mode.
+    /// The number of backends that hold each mode.
     granted: [u32; 9],
 }
 
@@ -25,7 +25,7 @@ struct Holder {
 pub(super) struct Waiter {
     pub(super) backend: Arc<Backend>,
     pub(super) mode: LockMode,
-    /// These two count only in the queue for a row; see [`crate::TupleLock`].
+    /// The arrival number. This field and the next are used only in row queues; see [`crate::TupleLock`].
     pub(super) ticket: u64,
     pub(super) follows_updates: bool,
 }
@@ -35,18 +35,18 @@ impl Lock {
         self.holders.is_empty() && self.queue.is_empty()
     }
 
-    /// The modes that `backend` has here.
+    /// Returns the modes in which `backend` holds this lock.
     pub(super) fn modes_of(&self, backend: &Backend) -> Modes {
         let holder = self.holders.iter().find(|holder| std::ptr::eq(&*holder.backend, backend));
         holder.map_or(Modes::default(), |holder| holder.modes)
     }
 
-    /// Everybody's modes.
+    /// Iterates over each holder and each of its modes.
     pub(super) fn holders(&self) -> impl Iterator<Item = (&Arc<Backend>, LockMode)> {
         self.holders.iter().flat_map(|holder| holder.modes.iter().map(move |mode| (&holder.backend, mode)))
     }
 
-    /// The backends that `backend` would have to wait for.
+    /// Returns the other holders whose modes conflict with `mode`.
     pub(super) fn in_the_way<'a>(
         &'a self,
         backend: &'a Backend,
@@ -58,7 +58,7 @@ impl Lock {
         self.holders.iter().filter(blocking).map(|holder| &holder.backend)
     }
 
-    /// Whether another backend has a mode that conflicts.
+    /// Whether another backend holds a mode that conflicts with `mode`.
     pub(super) fn conflicts(&self, backend: &Backend, mode: LockMode) -> bool {
         let own = self.modes_of(backend);
         mode.conflicts().iter().any(|other| self.granted[other as usize] > u32::from(own.has(other)))
@@ -79,13 +79,13 @@ impl Lock {
         }
     }
 
-    /// Makes a backend the only holder of a transaction's lock on itself.
+    /// Makes `backend` the only holder of a transaction ID lock.
     pub(super) fn change_owner(&mut self, backend: &Arc<Backend>) {
         (self.holders, self.granted) = Default::default();
         self.grant(backend, LockMode::Exclusive);
     }
 
-    /// Takes a mode from a backend and gives the lock to whoever can have it now.
+    /// Releases one mode of a backend, and grants the lock to the waiters that can now have it.
     pub(super) fn release(&mut self, backend: &Backend, mode: LockMode) {
         let place = self.holders.iter().position(|holder| std::ptr::eq(&*holder.backend, backend));
         let place = place.expect("a released lock is held");
@@ -99,9 +99,9 @@ impl Lock {
         self.wake_queue();
     }
 
-    /// Queues for the lock, or gets it at once: the answer is whether it does. As in PostgreSQL's `ProcSleep`,
-    /// whoever has a mode already that a waiter needs to go goes before that waiter, for it would
-    /// otherwise be waiting for somebody who waits for it.
+    /// Grants the lock and returns true, or queues the backend and returns false. As in PostgreSQL's `ProcSleep`, a
+    /// backend that already holds a mode that blocks a waiter is queued ahead of that waiter, since the two would
+    /// otherwise deadlock.
     pub(super) fn join_queue(&mut self, backend: &Arc<Backend>, mode: LockMode) -> bool {
         let own = self.modes_of(backend);
         let mut ahead = Modes::default();
@@ -128,8 +128,8 @@ impl Lock {
         false
     }
 
-    /// Whether somebody in the queue waits for what `backend` has here, and has himself what it wants: two that both want
-    /// more of one lock. That is a deadlock whatever anybody else does (PostgreSQL's `ProcSleep`).
+    /// Whether `backend` and a queued waiter each hold a mode that blocks the other, because both are upgrading the
+    /// same lock. That is always a deadlock (PostgreSQL's `ProcSleep`).
     pub(super) fn is_stuck(&self, backend: &Backend, mode: LockMode) -> bool {
         let own = self.modes_of(backend);
         let mut others = self.queue.iter().filter(|waiter| !std::ptr::eq(&*waiter.backend, backend));
@@ -139,7 +139,7 @@ impl Lock {
         })
     }
 
-    /// Gives up waiting.
+    /// Removes `backend` from the wait queue.
     pub(super) fn leave_queue(&mut self, backend: &Backend) {
         let place = self.queue.iter().position(|waiter| std::ptr::eq(&*waiter.backend, backend));
         if let Some(place) = place {
@@ -149,7 +149,7 @@ impl Lock {
         }
     }
 
-    /// Grants what can be granted, in the queue's order; nobody overtakes a conflicting waiter.
+    /// Grants the lock to as many waiters as possible, in queue order. No waiter overtakes a conflicting one.
     pub(super) fn wake_queue(&mut self) {
         let mut ahead = Modes::default();
         let mut at = 0;
@@ -167,13 +167,13 @@ impl Lock {
         }
     }
 
-    /// The lock is gone for good (a transaction has ended): everybody may go on.
+    /// Wakes all waiters of a lock that no longer exists, because its transaction has ended.
     pub(super) fn dissolve(self) {
         self.queue.iter().for_each(|waiter| tell_granted(&waiter.backend));
     }
 }
 
-/// Makes a backend a waiter for `tag`; called under the shard's lock.
+/// Records that a backend is waiting for `tag`. The caller must hold the shard's lock.
 pub(super) fn start_waiting(backend: &Backend, tag: LockTag, mode: LockMode, since: Instant) {
     backend.granted.store(false, Ordering::SeqCst);
     *backend.wait.lock() =

@@ -1,4 +1,4 @@
-//! A backend's sleep in the queue of a lock, with its timeouts.
+//! Puts a backend to sleep in a lock's wait queue, and handles its timeouts.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,22 +13,23 @@ use crate::locks::manager::{Shard, shard_index};
 use crate::locks::{LockManager, LockMode, LockTag};
 use crate::xid::Xid;
 
-/// While so many backends wait, a deadlock among rows is not left standing for the default `deadlock_timeout`.
+/// With at least this many waiting backends, a deadlock over rows is detected without waiting for the default
+/// `deadlock_timeout`.
 const CROWD: usize = 8;
 const DEFAULT_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How many waits are followed to find one.
+/// The maximum number of waits to follow when looking for such a deadlock.
 const MAX_CHAIN: usize = 24;
 
-/// A backend's current wait, or its last. It begins and ends under the lock of the tag's shard. A move to a later
-/// version of a row is a new wait: in PostgreSQL too, the timeouts start again at each version.
+/// A backend's current or most recent lock wait. It begins and ends under the lock of the tag's shard. Moving to a
+/// later version of a row starts a new wait; in PostgreSQL, too, the timeouts restart at each version.
 #[derive(Clone, Copy)]
 pub(crate) struct LastWait {
     pub(super) tag: LockTag,
     pub(super) mode: LockMode,
     pub(super) since: Instant,
-    /// It seems to be part of a deadlock, and is to look at once.
+    /// Whether the wait appears to be part of a deadlock, so that the waiter should check immediately.
     pub(super) is_suspect: bool,
-    /// It was found to be part of no deadlock.
+    /// Whether the deadlock check has run and found none.
     pub(super) is_checked: bool,
     pub(super) is_over: bool,
 }
@@ -59,7 +60,8 @@ impl Backend {
 }
 
 impl LockManager {
-    /// Waits until the backend, which is in a queue, has got the lock. Looks for a deadlock at once if `is_stuck`.
+    /// Waits until the backend, which must be queued, is granted the lock. Checks for a deadlock immediately if
+    /// `is_stuck`.
     pub(super) fn wait(&self, backend: &Arc<Backend>, is_stuck: bool) -> PgResult<()> {
         backend.last_waited_in.store(backend.local_xid(), Ordering::Relaxed);
         backend.wait.lock().is_suspect |= is_stuck;
@@ -77,15 +79,15 @@ impl LockManager {
         result
     }
 
-    /// The process's waits for one of [`LockTag::TYPE_NAMES`].
+    /// Returns the process-wide wait statistics for one of [`LockTag::TYPE_NAMES`].
     pub fn wait_totals(type_name: &str) -> Option<&'static WaitTotals> {
         const TYPES: usize = LockTag::TYPE_NAMES.len();
         static TOTALS: [WaitTotals; TYPES] = [const { WaitTotals::new() }; TYPES];
         LockTag::TYPE_NAMES.iter().position(|name| *name == type_name).map(|at| &TOTALS[at])
     }
 
-    /// If the waits for rows lead from `start` into a cycle: the member whose `deadlock_timeout` would find it. This
-    /// locks one shard at a time, so it may be wrong; that member's own search decides.
+    /// If the row waits starting at `start` lead into a cycle, returns the member whose `deadlock_timeout` would detect
+    /// it first. This locks one shard at a time, so it may be wrong; that member's own check decides.
     fn likely_victim(&self, start: &Arc<Backend>) -> Option<Arc<Backend>> {
         let mut chain = vec![start.clone()];
         while chain.len() < MAX_CHAIN {
@@ -106,7 +108,7 @@ impl LockManager {
         None
     }
 
-    /// Leaves the queue with the error of `reason`, unless there is none or the lock has been granted meanwhile.
+    /// Leaves the queue if `reason` returns an error, unless the lock has been granted in the meantime.
     fn give_up(&self, backend: &Backend, reason: impl FnOnce() -> PgResult<()>) -> PgResult<()> {
         let (tag, mut shard) = loop {
             let tag = backend.last_wait().tag;
@@ -126,7 +128,8 @@ impl LockManager {
         let mut counted = self.contention.count(backend.last_wait().since);
         while !is_granted() {
             if backend.interrupts().is_pending() {
-                // An interrupt is consumed only under the shard's lock, so a grant at the same moment cannot swallow it.
+                // An interrupt is consumed only under the shard's lock, so a simultaneous grant cannot cause it to be
+                // lost.
                 self.give_up(backend, || backend.check_for_interrupts())?;
                 continue;
             }
@@ -142,7 +145,7 @@ impl LockManager {
                 let mut shards = self.all_shards();
                 backend.wait.lock().is_checked = true;
                 if let Some(deadlock) = find_deadlock(&mut shards, backend) {
-                    // Before anybody else can look, or the same cycle would have a second victim.
+                    // Leave the queue before unlocking the shards, or the same cycle could get a second victim.
                     let tag = backend.last_wait().tag;
                     leave_queue(&mut shards[shard_index(tag)], backend, tag);
                     drop(shards);
@@ -166,7 +169,7 @@ impl LockManager {
 
 fn leave_queue(shard: &mut Shard, backend: &Backend, tag: LockTag) {
     shard.get_mut(&tag).expect("the lock is waited for").leave_queue(backend);
-    // A transaction's lock on itself is in the table only for those who wait for it.
+    // A transaction's lock on its own ID is in the table only while it has waiters.
     let for_waiters = matches!(tag, LockTag::Transaction(_) | LockTag::VirtualTransaction { .. });
     if shard.get(&tag).is_some_and(|lock| lock.is_unused() || for_waiters && lock.queue.is_empty()) {
         shard.remove(&tag);

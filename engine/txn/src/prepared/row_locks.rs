@@ -1,7 +1,7 @@
 //! The row locks in the record of a prepared transaction.
 //!
-//! The record does not change when a row locked FOR KEY SHARE is updated or pruned. So it names only versions that cannot be
-//! removed while the transaction is prepared, and recovery follows their update chains.
+//! The record is not updated when a row locked FOR KEY SHARE is updated or pruned. So it lists only versions that
+//! cannot be removed while the transaction is prepared, and recovery follows their update chains.
 
 use redoubt_buffer::{Lsn, RelNode};
 use redoubt_error::PgResult;
@@ -15,22 +15,23 @@ use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
 
-/// What a row version's header says about its place in the update chain.
+/// The header fields that link a row version into its update chain.
 #[derive(Clone, Copy, Debug)]
 pub struct RowVersion {
-    /// The transaction that made it.
+    /// The transaction that inserted the version.
     pub xmin: Xid,
-    /// The transaction that replaced or deleted it, if any.
+    /// The transaction that updated or deleted the version, if any.
     pub xmax: Xid,
-    /// Where `xmax` put the next version. If it was rolled back, the place may hold another row by now.
+    /// The next version, created by `xmax`. If `xmax` was rolled back, that slot may hold another row by now.
     pub next: Option<RowKey>,
 }
 
-/// The storage, first block and first slot of a tile, a mode, and the rows that are locked in that mode.
+/// The locks of one mode in one tile: the tile's relation file, first block and first slot, the mode, and the locked
+/// rows.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct LockedTile(u32, u32, u16, RowLockMode, Bitmap);
 
-/// Lists the row locks of a transaction that is being prepared. It has a snapshot at `horizon`.
+/// Lists the row locks of a transaction that is being prepared. It must hold a snapshot at `horizon`.
 pub(super) fn list(
     txn: &Txn,
     horizon: Lsn,
@@ -42,14 +43,14 @@ pub(super) fn list(
         backend.check_for_interrupts()?;
         for mode in RowLockMode::ALL {
             let mut rows = locks.rows_of(backend, tile, mode);
-            // The stronger modes keep updates away, so their versions stay.
+            // The stronger modes block updates, so their versions cannot be removed.
             if mode == RowLockMode::KeyShare {
                 for key in tile.rows(&rows) {
                     if !version_at(key)?.map_or(Ok(false), |version| stays(txns, version, horizon))? {
                         rows.remove(Tile::of(key).1);
                     }
                 }
-                // A slot may have been pruned and filled with another row before it was read.
+                // A slot may have been pruned and reused for another row before it was read.
                 rows.intersect(&locks.rows_of(backend, tile, mode));
             }
             if !rows.is_empty() {
@@ -61,7 +62,8 @@ pub(super) fn list(
     Ok(list)
 }
 
-/// Whether a snapshot at `horizon` keeps a version from being pruned. Every locked row has such a version among its locked ones.
+/// Whether a snapshot at `horizon` protects a version from pruning. Every locked row has such a version among its
+/// locked versions.
 fn stays(txns: &TxnManager, version: RowVersion, horizon: Lsn) -> PgResult<bool> {
     Ok(matches!(txns.state_blocking(version.xmin)?, XidState::Committed(_))
         && !matches!(txns.state_blocking(version.xmax)?, XidState::Committed(lsn) if lsn <= horizon))
@@ -72,7 +74,7 @@ pub(super) fn has_key_share(record: &Record) -> bool {
     locked_tiles(record).any(|(_, _, mode)| mode == RowLockMode::KeyShare)
 }
 
-/// Takes the row locks of a record again, for the backend of its transaction.
+/// Reacquires the row locks in a record, for the backend of its transaction.
 pub(super) fn restore(
     txns: &TxnManager,
     backend: &Backend,
@@ -86,7 +88,7 @@ pub(super) fn restore(
             continue;
         }
         for mut key in tile.rows(&rows) {
-            // A record of format 6 may name a version that is gone.
+            // A record in format 6 may list a version that has been removed.
             let mut found = version_at(key)?;
             while let Some(version) = found {
                 let (tile, place) = Tile::of(key);
@@ -105,7 +107,7 @@ pub(super) fn restore(
     Ok(())
 }
 
-/// The locks of a record of any format.
+/// Returns the row locks of a record, in either format.
 fn locked_tiles(record: &Record) -> impl Iterator<Item = (Tile, Bitmap, RowLockMode)> {
     let tile_of = |node, block, slot| Tile::of(RowKey { node: RelNode(node), block, slot });
     let single = record.row_locks.iter().map(move |&(node, block, slot, mode)| {

@@ -1,4 +1,4 @@
-//! The records of prepared transactions, on pages of a relation of their own (`storage/page/FORMAT.md`).
+//! Stores the records of prepared transactions in a dedicated relation (`storage/page/FORMAT.md`).
 
 use std::collections::BTreeMap;
 
@@ -18,28 +18,29 @@ use crate::serializable::TableId;
 use crate::xid::Xid;
 
 const KEY: RelKey = RelKey::main(PREPARED_TRANSACTIONS_NODE);
-/// The transaction, the piece's number, and how many pieces there are.
+/// The size of a chunk's header: the transaction ID, the chunk number, and the number of chunks.
 const HEADER_BYTES: usize = 24;
 const PIECE_BYTES: usize = 8000;
 
-/// What the next writer needs to take a prepared transaction over. The names in it are part of the format.
+/// The state that the next writer needs to recover a prepared transaction. The field names are part of the on-disk
+/// format.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) info: PreparedInfo,
-    /// Its number and its subtransactions', ascending.
+    /// The IDs of the transaction and its subtransactions, in ascending order.
     pub(super) xids: Vec<Xid>,
-    /// Every transaction below was settled when it was prepared.
+    /// Every transaction with a lower ID had aborted or committed durably when this one was prepared.
     pub(super) xmin: Xid,
     pub(super) locks: Vec<(LockTag, LockMode)>,
-    /// Row locks up to format 6: storage, block, slot and mode.
+    /// The row locks, up to format 6: relation file, block, slot and mode.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) row_locks: Vec<(u32, u32, u16, RowLockMode)>,
-    /// Row locks from format 7 on.
+    /// The row locks, in format 7 and later.
     #[serde(default)]
     pub(super) row_lock_tiles: Vec<LockedTile>,
-    /// If it is serializable.
+    /// The tables that the transaction has read, if it is serializable.
     pub(super) tables_read: Option<Vec<TableId>>,
-    /// What it has in the change log.
+    /// The transaction's entries in the change log.
     pub(super) changes: Option<crate::changes::Pending>,
 }
 
@@ -49,7 +50,7 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// Appends a record to the log; returns its blocks and where it ends.
+    /// Appends a record to the log, and returns its blocks and its end LSN.
     pub(super) fn write(&self, space: &Space, record: &Record) -> PgResult<(Vec<BlockNo>, Lsn)> {
         let bytes = serde_json::to_vec(record).expect("a record has only lists, strings and numbers");
         let (blocks, mut end) = (self.allocate(space, bytes.len().div_ceil(PIECE_BYTES))?, Lsn::ZERO);
@@ -62,7 +63,7 @@ impl Store {
         Ok((blocks, end))
     }
 
-    /// Takes the first piece away from a record, after which it no longer counts.
+    /// Invalidates a record by erasing its first chunk.
     pub(super) fn cancel(space: &Space, blocks: &[BlockNo]) -> PgResult<Lsn> {
         mark_time(space)?;
         put(space, blocks[0], &[])
@@ -72,7 +73,7 @@ impl Store {
         self.free.lock().extend(blocks);
     }
 
-    /// The whole records of transactions that are open, each with its blocks; and all other blocks.
+    /// Reads the complete records of open transactions, each with its blocks, and lists all other blocks as unused.
     pub(super) fn read(space: &Space, is_open: impl Fn(Xid) -> PgResult<bool>) -> PgResult<Contents> {
         let mut contents = Contents::default();
         let Some(relation) = space.relation(KEY)? else { return Ok(contents) };
@@ -115,7 +116,7 @@ impl Store {
 
 #[derive(Default)]
 pub(super) struct Contents {
-    /// Oldest first.
+    /// The records with their blocks, oldest first.
     pub(super) records: Vec<(Record, Vec<BlockNo>)>,
     pub(super) unused: Vec<BlockNo>,
 }

@@ -1,7 +1,7 @@
-//! Each backend's list of its row locks, and the operations that change a lock's owner or end it.
+//! Each backend's list of its row locks, and the operations that transfer or release them.
 //!
-//! A subtransaction's number is above its parent's. So the locks of a subtransaction and of everything inside it are those
-//! whose number is at least its own: they are at the end of the list.
+//! A subtransaction's ID is higher than its parent's. So the locks of a subtransaction and its descendants are those
+//! with an ID at least as high as its own, which are at the end of the list.
 
 use std::collections::hash_map::Entry;
 use std::sync::atomic::Ordering;
@@ -14,12 +14,13 @@ use crate::manager::Inner;
 use crate::table::XidState;
 use crate::xid::Xid;
 
-/// The list keeps room for so many transaction numbers from one transaction to the next.
+/// The capacity, in transaction IDs, that the list retains between transactions.
 const KEPT_NUMBERS: usize = 16;
-/// A shard that has room for more tiles than this shrinks when it is mostly empty.
+/// A shard with capacity for more tiles than this is shrunk when it is mostly empty.
 const KEPT_TILES: usize = 64;
 
-/// The tiles in which a backend has locks, by ascending transaction number. A tile is listed once for each of its holders.
+/// The tiles in which a backend has locks, grouped by ascending transaction ID. A tile is listed once for each of its
+/// holders.
 #[derive(Default)]
 pub(crate) struct OwnedTiles(Vec<(Xid, Vec<Tile>)>);
 
@@ -32,7 +33,7 @@ impl OwnedTiles {
         }
     }
 
-    /// Takes the tiles of the highest number, if that is at least `first`.
+    /// Removes and returns the tiles of the highest transaction ID, if that is at least `first`.
     #[inline]
     fn pop_from(&mut self, first: Xid) -> Option<(Xid, Vec<Tile>)> {
         let last = self.0.pop_if(|(xid, _)| *xid >= first)?;
@@ -44,7 +45,8 @@ impl OwnedTiles {
 }
 
 impl RowLocks {
-    /// Releases the locks of a backend's numbers from `first` on. The table of transactions already has their end.
+    /// Releases a backend's locks for transaction IDs from `first` on. The transaction table must already record their
+    /// end.
     pub(crate) fn release_from(&self, backend: &Backend, first: Xid, inner: &Inner) {
         loop {
             let Some((xid, tiles)) = backend.row_locks.lock().pop_from(first) else { return };
@@ -75,7 +77,7 @@ impl RowLocks {
         }
     }
 
-    /// Gives the locks of the subtransactions that have committed into `parent` to that number, so that they share its bitmaps.
+    /// Reassigns the locks of the committed subtransactions of `parent` to `parent`, so that they share its bitmaps.
     pub(crate) fn merge_into(&self, backend: &Backend, parent: Xid) {
         let mut owned = backend.row_locks.lock();
         while let Some((xid, tiles)) = owned.pop_from(Xid::new(parent.get() + 1)) {
@@ -96,7 +98,7 @@ impl RowLocks {
         }
     }
 
-    /// Moves a session's locks to its prepared transaction. Their memory is no longer the session's.
+    /// Moves a session's locks to its prepared transaction. Their memory is no longer charged to the session.
     pub(crate) fn transfer(&self, from: &Backend, to: &Backend) {
         let (mut owned, mut adopted) = (from.row_locks.lock(), to.row_locks.lock());
         for &tile in owned.0.iter().flat_map(|(_, tiles)| tiles) {
@@ -113,7 +115,7 @@ impl RowLocks {
         owned.0.shrink_to(KEPT_NUMBERS);
     }
 
-    /// Adds locks that are known to conflict with none.
+    /// Adds locks that are known not to conflict with any other.
     pub(crate) fn grant(&self, backend: &Backend, xid: Xid, tile: Tile, rows: &Bitmap, mode: RowLockMode) {
         let owner = Owner { xid, backend: backend.id(), mode };
         self.add(&mut backend.row_locks.lock(), owner, tile, rows);
@@ -131,8 +133,8 @@ impl RowLocks {
         }
     }
 
-    /// Copies another backend's lock from a row version to its successor. Returns false if the lock has been released or
-    /// has got another owner since the caller saw it.
+    /// Copies another backend's lock from a row version to its successor. Returns false if the lock has been released
+    /// or has changed owner since the caller saw it.
     pub(super) fn copy_lock(&self, inner: &Inner, owner: Owner, from: RowKey, to: RowKey) -> bool {
         let backend = inner.backends.find(owner.backend);
         // While its list is locked, the backend neither merges nor transfers its locks, nor begins to release them.
@@ -144,13 +146,13 @@ impl RowLocks {
             && let Some(mut owned) = owned
         {
             let (tile, place) = Tile::of(to);
-            // The updater never frees this memory.
+            // Do not charge the updater, which never frees this memory.
             memory::uncharged(|| self.add(&mut owned, owner, tile, &Bitmap::of(place)));
         }
         true
     }
 
-    /// The tiles in which a backend has locks, in the order of the tables' blocks.
+    /// Returns the tiles in which a backend has locks, sorted by table and block.
     pub(crate) fn tiles_of(&self, backend: &Backend) -> Vec<Tile> {
         let mut tiles: Vec<Tile> =
             backend.row_locks.lock().0.iter().flat_map(|(_, tiles)| tiles).copied().collect();
@@ -162,7 +164,7 @@ impl RowLocks {
         tiles
     }
 
-    /// The rows of a tile that a backend has locked in one mode.
+    /// Returns the rows of a tile that a backend has locked in one mode.
     pub(crate) fn rows_of(&self, backend: &Backend, tile: Tile, mode: RowLockMode) -> Bitmap {
         let mut rows = Bitmap::default();
         for holder in self.shard(tile).get(&tile).into_iter().flatten() {

@@ -1,6 +1,6 @@
-//! The unit in which row locks are stored: a bitmap of 4 slots on each of 64 consecutive blocks.
+//! Tiles, the unit in which row locks are stored. A tile is a bitmap of 4 slots on each of 64 consecutive blocks.
 //!
-//! A bitmap of one page would be nearly empty for wide rows. This shape is full whether a page has 4 rows or 200.
+//! A bitmap per page would be nearly empty for wide rows. This shape is fully used whether a page has 4 rows or 200.
 
 use redoubt_buffer::RelNode;
 
@@ -9,7 +9,7 @@ use super::RowKey;
 const BLOCKS: u32 = u64::BITS;
 const SLOTS: u16 = 4;
 
-/// A group of places in a table.
+/// Identifies a group of row positions in a table: 4 slots on each of 64 consecutive blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Tile {
     node: RelNode,
@@ -17,19 +17,19 @@ pub(crate) struct Tile {
     first_slot: u16,
 }
 
-/// One place within its tile.
+/// The position of one row within its tile's bitmap.
 #[derive(Clone, Copy)]
 pub(crate) struct Place {
     word: usize,
     bit: u64,
 }
 
-/// Some places of a tile. There is a word for each slot, with a bit for each block.
+/// A set of rows within a tile. It has one word per slot, with one bit per block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Bitmap([u64; SLOTS as usize]);
 
 impl Tile {
-    /// The tile of a row version, and its place there.
+    /// Returns the tile of a row version, and its position in that tile.
     #[inline]
     pub(crate) fn of(key: RowKey) -> (Self, Place) {
         // Slots count from 1.
@@ -39,7 +39,7 @@ impl Tile {
         (tile, Place { word: word.into(), bit: 1 << bit })
     }
 
-    /// The tile's first place, from which [`Tile::of`] finds the tile again.
+    /// Returns the tile's first row position, from which [`Tile::locate`] yields the tile again.
     pub(crate) fn first_row(self) -> RowKey {
         RowKey { node: self.node, block: self.first_block, slot: self.first_slot }
     }

@@ -1,6 +1,7 @@
-//! Read/write conflicts among serializable transactions, and who has to fail for them.
+//! The graph of read-write conflicts among serializable transactions, which decides which of them must abort.
 //!
-//! Only open transactions have edges. A commit turns its edges into two positions at the other ends.
+//! Only open transactions have edges. When a transaction commits, its edges are summarized as LSNs in the transactions
+//! at their other ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,24 +15,26 @@ use super::reads::{Extent, Reads, TableId, Write};
 use super::{PredicateLock, Serial, failure};
 use crate::xid::Xid;
 
-/// Committed transactions that keep their own locks. Older ones share one lock per table.
+/// The maximum number of committed transactions that retain their own predicate locks. Older ones share one lock per
+/// table.
 const KEPT_READERS: usize = 512;
-/// Committed writers that are told apart. Older ones all count as the worst of them.
+/// The maximum number of committed writers that are tracked individually. Older ones are all treated like the worst
+/// case among them.
 const KEPT_WRITERS: usize = 100_000;
-/// The position of what has not happened.
+/// The LSN that represents an event that has not happened.
 const NEVER: Lsn = Lsn::MAX;
 
 #[derive(Default)]
 pub(crate) struct Graph {
     open: BTreeMap<u64, Member>,
     by_xid: FxHashMap<Xid, u64>,
-    /// Committed transactions by [`Member::position`].
+    /// The committed transactions that still hold predicate locks, ordered by [`OpenTxn::position`].
     readers: BTreeMap<(Lsn, u64), Arc<Serial>>,
-    /// The last position at which each table was read by one that has left `readers` early.
+    /// For each table, the last position at which it was read by a transaction evicted from `readers`.
     old_readers: FxHashMap<TableId, Lsn>,
-    /// Committed writers by their commits, with their first conflicts out.
+    /// Maps the commit LSN of each committed writer to its earliest conflict out.
     writers: BTreeMap<Lsn, Lsn>,
-    /// The last commit and the first conflict out of those that have left `writers` early.
+    /// The last commit and the earliest conflict out among the transactions evicted from `writers`.
     old_writers: Option<(Lsn, Lsn)>,
     last_commit: Lsn,
     last_id: u64,
@@ -40,25 +43,26 @@ pub(crate) struct Graph {
 struct Member {
     serial: Arc<Serial>,
     xids: Vec<Xid>,
-    /// Once it can no longer be made to fail: the earliest position that its commit can have.
+    /// The earliest LSN that its commit can have, set once it can no longer be forced to abort.
     decided: Lsn,
-    /// Open transactions that have read what it has overwritten.
+    /// Conflicts in: the open transactions that have read data that this one has overwritten.
     ins: BTreeSet<u64>,
-    /// Open transactions that have overwritten what it has read.
+    /// Conflicts out: the open transactions that have overwritten data that this one has read.
     outs: BTreeSet<u64>,
-    /// The last position of the committed ones of the first kind.
+    /// The latest position among the committed transactions with a conflict in.
     last_in: Lsn,
-    /// The first commit of those of the second.
+    /// The earliest commit among the committed transactions with a conflict out.
     first_out: Lsn,
 }
 
 impl Member {
-    /// A cycle can lead back to it only from a commit at or before this.
+    /// Returns the transaction's position in the serial order. Only a commit at or before this LSN can complete a cycle
+    /// back to it.
     fn position(&self) -> Lsn {
         if self.serial.options.read_only { self.serial.snapshot } else { NEVER }
     }
 
-    /// Whether it can be the pivot for a read-only transaction with this snapshot.
+    /// Whether this transaction can be the pivot for a read-only transaction with this snapshot.
     fn endangers(&self, snapshot: Lsn) -> bool {
         !self.serial.options.read_only && self.serial.snapshot < snapshot
     }
@@ -93,7 +97,8 @@ impl Graph {
         self.open.insert(serial.id, member);
     }
 
-    /// A prepared transaction whose conflicts were lost with its writer may have had any.
+    /// Assumes the worst conflicts for a prepared transaction, whose actual conflicts were lost with the previous
+    /// writer.
     pub(super) fn assume_worst(&mut self, id: u64) {
         self.change(id, |member| (member.decided, member.first_out) = (Lsn::ZERO.next(), Lsn::ZERO));
     }
@@ -105,8 +110,8 @@ impl Graph {
         }
     }
 
-    /// `reader` does not see a change by `xid`. If that is not open, `commit` gives its commit: zero when that
-    /// is too long ago to be known.
+    /// Records that `reader` does not see a change by `xid`. If `xid` is not open, `commit` returns its commit LSN, or
+    /// zero if that is too old to be known.
     pub(super) fn read_past(
         &mut self,
         reader: &Serial,
@@ -138,7 +143,7 @@ impl Graph {
         Ok(())
     }
 
-    /// The commit and the first conflict out of a writer that may have been serializable.
+    /// Returns the commit LSN and the earliest conflict out of a committed writer, if it may have been serializable.
     fn committed_writer(&self, commit: Lsn, reader: &Serial) -> Option<(Lsn, Lsn)> {
         if commit == Lsn::ZERO {
             return Some((reader.snapshot.next(), Lsn::ZERO));
@@ -174,7 +179,8 @@ impl Graph {
         }
     }
 
-    /// Before a commit or PREPARE: dooms the pivots for which this would be the first commit of three.
+    /// Runs before a commit or PREPARE. Dooms each pivot for which this would be the first of the three transactions to
+    /// commit.
     pub(super) fn decide(&mut self, serial: &Serial, vdl: Lsn) -> PgResult<()> {
         serial.check_not_doomed("commit attempt")?;
         let Some(own) = self.open.get(&serial.id) else { return Ok(()) };
@@ -216,7 +222,8 @@ impl Graph {
         *serial.reads.lock() = Reads::default();
     }
 
-    /// After an end: releases read-only transactions that are safe by now, and forgets or summarizes commits.
+    /// Runs after a transaction ends. Releases the read-only transactions that are now safe, and removes or summarizes
+    /// old commits.
     pub(super) fn clean_up(&mut self, vdl: Lsn) {
         let open = || self.open.values().map(|member| &member.serial);
         let writers = open().filter(|serial| !serial.options.read_only);
@@ -302,7 +309,7 @@ impl Graph {
     }
 }
 
-/// Whether there is such a commit, and it comes in time to close a cycle.
+/// Whether `commit` exists and is early enough to complete a cycle, that is, at or before `position`.
 fn precedes(commit: Lsn, position: Lsn) -> bool {
     commit != NEVER && commit <= position
 }

@@ -8,12 +8,12 @@ use rustc_hash::FxHashMap;
 
 use crate::rowlocks::RowKey;
 
-/// A search with longer bounds or conditions locks its whole index, so that a lock's size has a limit.
+/// A search with larger bounds or conditions locks its whole index, which limits the size of a lock.
 const MAX_SEARCH_BYTES: usize = 4096;
-/// Stands for all slots of a page; rows count from 1.
+/// The slot number that represents a whole page. Row slots start at 1.
 const WHOLE_PAGE: u16 = 0;
 
-/// A table, whatever storage it has at the time.
+/// Identifies a table, independently of its current storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct TableId {
     /// OID of the database.
@@ -22,78 +22,78 @@ pub struct TableId {
     pub relation: u32,
 }
 
-/// Says whether a search would have found an index key.
+/// A predicate that returns whether a search would have found an index key.
 pub type KeyTest = Box<dyn Fn(&[u8]) -> bool + Send>;
 
-/// What is read of a table.
+/// The target of a read, which a predicate lock must cover.
 pub enum Read<'a> {
-    /// All rows, present and future.
+    /// All rows of the table, including those inserted later.
     Table,
-    /// The rows that are in a block now.
+    /// The rows that are currently in a block.
     Page(RelNode, u32),
     /// A row version.
     Row(RowKey),
-    /// Keys, present and future, of the index with this OID and storage.
+    /// A set of keys, present and future, in the index with this OID and relation file.
     Index(u32, RelNode, Keys<'a>),
 }
 
-/// Some keys of an index.
+/// A set of keys in an index.
 pub enum Keys<'a> {
-    /// All of them.
+    /// All keys.
     All,
-    /// From the first bound to before the second, in the order of bytes.
+    /// The keys from the first bound (inclusive) to the second (exclusive), in byte order.
     Range(&'a [u8], Option<&'a [u8]>),
-    /// Those that pass a test, which holds so many bytes.
+    /// The keys that pass a test. The number is the test's memory usage in bytes.
     Passing(KeyTest, usize),
 }
 
-/// What has been written to a table.
+/// The target of a write, which is checked against predicate locks.
 #[derive(Clone, Copy)]
 pub enum Write<'a> {
-    /// All rows are gone.
+    /// All rows were removed.
     Table,
     /// A row was added.
     NewRow,
     /// A row version was deleted or replaced.
     Row(RowKey),
-    /// An index has got an entry.
+    /// An entry with this key was added to an index.
     Key(RelNode, &'a [u8]),
 }
 
-/// How many fine locks a transaction may have before one coarse lock replaces them.
+/// The number of fine-grained predicate locks that a transaction may have before one coarser lock replaces them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Promotion {
-    /// Rows of one page.
+    /// The limit on row locks for one page.
     pub per_page: usize,
-    /// Rows and pages of one table, or searches of one index.
+    /// The limit on row and page locks for one table, or on searches of one index.
     pub per_relation: usize,
 }
 
 /// How much of a table or index a predicate lock covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
-    /// All of it.
+    /// The whole relation.
     Relation,
-    /// A block.
+    /// One block.
     Page(u32),
-    /// A slot of a block.
+    /// One row, by block and slot.
     Tuple(u32, u16),
-    /// Some keys.
+    /// A set of index keys.
     Range,
 }
 
 #[derive(Default)]
 pub(super) struct Reads {
-    /// A table without parts is locked as a whole.
+    /// The locks for each table, by relation file. `None` means that the whole table is locked.
     tables: FxHashMap<TableId, Option<FxHashMap<RelNode, Part>>>,
 }
 
-/// The locks on one storage: places for a heap, keys for an index.
+/// The predicate locks on one relation file: rows and pages for a heap, keys for an index.
 #[derive(Default)]
 struct Part {
     index: u32,
     places: BTreeSet<(u32, u16)>,
-    /// From lower to upper bound, without overlaps.
+    /// Non-overlapping key ranges, mapping each lower bound to its upper bound.
     ranges: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     tests: Vec<KeyTest>,
 }
@@ -128,7 +128,7 @@ impl Reads {
         }
     }
 
-    /// Locks the whole table if a lock is on other storage than `current`.
+    /// Promotes to a lock on the whole table if any lock is on a relation file that is not in `current`.
     pub(super) fn promote_outdated(&mut self, table: TableId, current: &[RelNode]) {
         if let Some(entry) = self.tables.get_mut(&table) {
             entry.take_if(|parts| parts.keys().any(|node| !current.contains(node)));
@@ -139,7 +139,7 @@ impl Reads {
         self.tables.keys().copied()
     }
 
-    /// Each lock with its table or index.
+    /// Lists each lock with its table or index.
     pub(super) fn list(&self) -> Vec<(TableId, Extent)> {
         let mut list = Vec::new();
         for (&table, parts) in &self.tables {

@@ -1,6 +1,7 @@
-//! The summaries of status pages that were cut, in a second fork of their relation.
+//! Stores the summaries of truncated status pages, in a second fork of their relation.
 //!
-//! A page's special area names a status block. Its items are the summaries of that block and the following ones.
+//! Each page's special area holds a status block number. Its items are the summaries of that block and the following
+//! ones.
 
 use std::collections::BTreeMap;
 
@@ -16,23 +17,23 @@ use super::{bits_of, block_of, damaged};
 use crate::manager::TxnManager;
 
 const KEY: RelKey = RelKey { node: TRANSACTION_STATUS_NODE, fork: Fork::Overflow };
-/// Settled status pages that stay, so that a salvage finds the time of the last commit.
+/// The number of completed status pages that are not truncated, so that a salvage can find the time of the last commit.
 const KEPT_BLOCKS: BlockNo = 2;
-/// Status pages that one call cuts.
+/// The maximum number of status pages that one call truncates.
 const BATCH: BlockNo = 256;
 
 #[derive(Default)]
 pub(super) struct History {
-    /// The pages that were asked for, by their first status block.
+    /// The summary pages that have been looked up, keyed by their first status block.
     pages: RwLock<BTreeMap<BlockNo, PageId>>,
     cutting: Mutex<()>,
 }
 
 impl TxnManager {
-    /// Replaces some status pages whose transactions have all ended by summaries. Returns whether more are left.
+    /// Replaces a batch of status pages whose transactions have all ended with summaries. Returns whether more remain.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn cut_status(&self) -> PgResult<bool> {
         let (space, status) = (&*self.inner.space, &self.inner.status);
         let _turn = status.history.cutting.lock();
@@ -43,7 +44,7 @@ impl TxnManager {
             return Ok(false);
         }
         let history = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
-        // A crash may have left summaries of pages that are not cut yet.
+        // A crash may have left summaries of pages that are not truncated yet.
         let blocks = next_block(space, &history)?..end;
         space.read_ahead(&status.relation, blocks.clone(), Access::Once);
         for block in blocks {
@@ -57,16 +58,16 @@ impl TxnManager {
 }
 
 impl History {
-    /// The summary of a block, if its page is in memory. Never blocks.
+    /// Returns the summary of a status block, if its page is in memory. Never blocks.
     pub(super) fn cached(&self, space: &Space, block: BlockNo) -> Option<Summary> {
         let id = *self.pages.read().range(..=block).next_back()?.1;
         summary_on(&space.pool().pin_cached(id, Access::Normal)?.read(), block)
     }
 
-    /// Finds that page by bisection. May block.
+    /// Finds and loads the page with the summary of `block`, by binary search. May block.
     pub(super) fn load(&self, space: &Space, block: BlockNo) -> PgResult<()> {
         let Some(history) = space.relation(KEY)? else {
-            // A reader's directory follows its pages in a moment, and the caller asks again.
+            // A read replica's relation directory briefly lags behind its pages, and the caller will retry.
             return if space.pool().is_replaying() { Ok(()) } else { Err(damaged(block)) };
         };
         space.reload(&history)?;

@@ -1,4 +1,4 @@
-//! A status page in few bytes, and the summaries that are kept in memory.
+//! Compact summaries of status pages, and their in-memory cache.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -9,13 +9,13 @@ use redoubt_buffer::BlockNo;
 use super::{BITS_BYTES, COMMITTED, PAGE_XIDS, is_committed};
 
 const BITMAP_BYTES: usize = BITS_BYTES / 2;
-/// Half a billion transactions: 512 KiB if all have committed, 64 MiB at worst.
+/// The cache covers half a billion transactions. It takes 512 KiB if all have committed, and 64 MiB at worst.
 const CACHE_ENTRIES: usize = 16384;
-/// Making a summary costs as much as many visits of its page, so only one visit in so many makes it.
+/// Building a summary costs as much as many accesses to its page, so it is built on only one in this many accesses.
 const VISITS_PER_SUMMARY: u8 = 32;
 
-/// The ascending places (`u16`) at which a page changes between committed and not, beginning with committed. Where that
-/// would be no shorter, it is one bit for each transaction.
+/// A run-length encoding of a status page: the ascending indexes (`u16`) at which the status switches between committed
+/// and not, starting with committed. If that would not be shorter, it is one bit per transaction instead.
 pub(super) struct Summary(pub(super) Box<[u8]>);
 
 impl Summary {
@@ -47,7 +47,7 @@ impl Summary {
     }
 }
 
-/// Direct-mapped by block.
+/// A cache of summaries, direct-mapped by status block.
 #[derive(Default)]
 pub(super) struct SummaryCache(OnceLock<Box<[Slot]>>);
 
@@ -60,7 +60,7 @@ struct Slot {
 struct Entry {
     block: BlockNo,
     summary: Summary,
-    /// Whether the page was cut. Until then more of its transactions may commit.
+    /// Whether the page has been truncated. Until then, more of its transactions may commit.
     is_final: bool,
 }
 
@@ -71,7 +71,7 @@ impl SummaryCache {
         Some(entry.summary.has_committed(index)).filter(|has_committed| *has_committed || entry.is_final)
     }
 
-    /// Counts a visit of a status page that a summary would have spared.
+    /// Counts an access to a status page that a summary would have avoided, and returns whether to build one now.
     pub(super) fn is_worth_making(&self, block: BlockNo) -> bool {
         self.slot(block).visits.fetch_add(1, Ordering::Relaxed).is_multiple_of(VISITS_PER_SUMMARY)
     }

@@ -1,7 +1,7 @@
-//! Subtransactions and their numbers.
+//! Subtransactions and the assignment of their IDs.
 //!
-//! A transaction's numbers ascend in the order in which its levels get them, and a parent gets its number first. So the
-//! numbers of a subtransaction and of everything inside it are those from its own on.
+//! IDs ascend in the order in which a transaction's levels get them, and a parent gets its ID first. So the IDs of a
+//! subtransaction and its descendants are all those from its own ID on.
 
 use std::sync::atomic::Ordering;
 
@@ -13,7 +13,7 @@ use crate::status::fits_one_commit;
 use crate::xid::Xid;
 
 impl Txn {
-    /// Gives a number to each open level that has none, and returns the innermost.
+    /// Assigns an ID to each open level that has none, and returns the innermost level's ID.
     #[cold]
     pub(super) fn assign(&self, for_writing: bool) -> PgResult<Xid> {
         let mut state = self.state.lock();
@@ -30,7 +30,7 @@ impl Txn {
         Ok(innermost.xid.expect("every level has a number now"))
     }
 
-    /// The lowest spare number, or else a new one.
+    /// Returns the lowest spare ID, or else a newly assigned one.
     fn next_own_xid(&self, state: &mut State) -> PgResult<Xid> {
         if state.spare_xids > 0 {
             state.spare_xids -= 1;
@@ -62,7 +62,7 @@ impl Txn {
     /// Starts a subtransaction inside the innermost one.
     ///
     /// # Errors
-    /// `54000` after 2^32 - 2 of them.
+    /// `54000` after 2^32 - 2 subtransactions.
     pub fn begin_sub(&self) -> PgResult<SubId> {
         let mut state = self.state.lock();
         let parent = state.levels.last().expect("the transaction has not ended").xid;
@@ -75,36 +75,37 @@ impl Txn {
         self.depth.fetch_add(1, Ordering::Relaxed);
         self.current.store(0, Ordering::Relaxed);
         drop(state);
-        // The row locks of earlier subtransactions go to the parent before a spare number can be used again. Doing it here,
-        // and not when they commit, moves each lock only once when many nested savepoints are released together.
+        // The row locks of earlier subtransactions must pass to the parent before a spare ID is reused. Doing so here,
+        // rather than when they commit, moves each lock only once when many nested savepoints are released together.
         if let Some(parent) = parent {
             self.txns.inner.row_locks.merge_into(&self.backend, parent);
         }
         Ok(sub)
     }
 
-    /// Commits the innermost subtransaction: what it did and holds becomes its parent's.
+    /// Commits the innermost subtransaction, passing its changes and locks to its parent.
     ///
     /// # Panics
-    /// When there is none.
+    /// If there is no subtransaction.
     pub fn commit_sub(&self) {
         let mut state = self.state.lock();
         let ended = self.pop_level(&mut state);
-        // A spare number stays running, so those who wait for its row locks go on waiting.
+        // A spare ID remains running, so the waiters for its row locks keep waiting.
         state.spare_xids += usize::from(ended.xid.is_some() && !ended.may_write);
         drop(state);
         self.txns.inner.locks.adopt_by_parent(&self.backend, self.nesting());
     }
 
-    /// Rolls the innermost subtransaction back: what it wrote has failed, and what it locked is free.
+    /// Rolls back the innermost subtransaction, aborting its changes and releasing its locks.
     ///
     /// # Panics
-    /// When there is none.
+    /// If there is no subtransaction.
     pub fn abort_sub(&self) {
         let mut state = self.state.lock();
         let mut failed = Vec::new();
         if let Some(first) = self.pop_level(&mut state).xid {
-            // The spare numbers fail too, since somebody may wait for one because of a lock that is released here.
+            // The spare IDs are aborted too, since a transaction may be waiting for one because of a lock that is
+            // released here.
             let kept = state.xids.partition_point(|&xid| xid < first);
             (failed, state.spare_xids) = (state.xids.split_off(kept), 0);
         }

@@ -1,4 +1,4 @@
-//! Commit status is cut behind a watermark, and every outcome stays known.
+//! Tests that old commit status pages are truncated, and that every outcome can still be looked up.
 
 use redoubt_buffer::{Ceiling, MemVolume, PageId, PageVolume, RelKey, TRANSACTION_STATUS_NODE, pages_in_use};
 use redoubt_txn::{Isolation, TxnManager, Xid, XidState};
@@ -7,7 +7,7 @@ use crate::visibility::{begin, open};
 
 const PAGE_XIDS: u64 = 32_000;
 
-/// Opens the volume with its counter so many status pages further on.
+/// Reopens the volume with its transaction ID counter advanced by `pages` status pages.
 fn skip(volume: &MemVolume, pages: u64) -> TxnManager {
     let txns = open(volume);
     txns.space()
@@ -16,7 +16,7 @@ fn skip(volume: &MemVolume, pages: u64) -> TxnManager {
     open(volume)
 }
 
-/// Runs transactions of which some fail, and returns which have committed.
+/// Runs `count` transactions, some of which abort, and returns whether each committed.
 fn run(txns: &TxnManager, count: usize) -> Vec<(Xid, bool)> {
     let backend = txns.connect(1);
     let one = |_| {
@@ -39,7 +39,7 @@ fn check(txns: &TxnManager, outcomes: &[(Xid, bool)]) {
     }
 }
 
-/// Returns the status pages that are left.
+/// Truncates the status pages, and returns how many remain.
 fn cut(txns: &TxnManager) -> u32 {
     while txns.cut_status().unwrap() {}
     let status = txns.space().existing_relation(RelKey::main(TRANSACTION_STATUS_NODE)).unwrap();

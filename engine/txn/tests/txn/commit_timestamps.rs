@@ -1,4 +1,4 @@
-//! Commit timestamps survive crashes, and are trimmed.
+//! Tests that commit timestamps survive crashes and are trimmed.
 
 use redoubt_buffer::{COMMIT_TIMESTAMPS_NODE, MemVolume, RelKey};
 use redoubt_txn::{CommitOrigin, CommitTimestamp, Isolation, TxnManager, Xid, XidState};
@@ -13,7 +13,7 @@ fn open_tracking(volume: &MemVolume, kept_xids: Option<u64>) -> TxnManager {
     txns
 }
 
-/// Commits transactions whose timestamps are their numbers.
+/// Commits `count` transactions, each with its ID as its timestamp.
 fn commit(txns: &TxnManager, count: u64) -> Vec<Xid> {
     let backend = txns.connect(1);
     let one = |_| {
@@ -34,7 +34,7 @@ fn has_timestamp(txns: &TxnManager, xid: Xid) -> bool {
     found.is_some()
 }
 
-/// Returns the pages that are left.
+/// Trims the timestamp pages, and returns how many remain.
 fn trim(txns: &TxnManager) -> u32 {
     while txns.trim_commit_timestamps().unwrap() {}
     let entries = txns.space().existing_relation(RelKey::main(COMMIT_TIMESTAMPS_NODE)).unwrap();
@@ -88,7 +88,7 @@ fn old_timestamps_are_trimmed_unless_a_transaction_is_still_running() {
     assert_eq!(trim(&txns), 36);
     running.commit().unwrap();
     assert_eq!(trim(&txns), 3);
-    // These get the pages that were trimmed.
+    // These commits reuse the trimmed pages.
     xids.extend(commit(&txns, 15 * PAGE_XIDS));
     let txns = open_tracking(&volume, Some(u64::MAX));
     let oldest = txns.tracked_commits().unwrap().unwrap().oldest;

@@ -1,4 +1,4 @@
-//! Heavyweight locks and row locks: who gets what, who waits, who is told that nobody can.
+//! Tests heavyweight locks and row locks: granting, waiting, and deadlock detection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -114,14 +114,14 @@ fn waiters_are_served_in_order() {
             place
         });
         until_waiting(&txns, strong.backend());
-        // Compatible with the holder, but not with the one who was first.
+        // This mode is compatible with the holder's, but not with the first waiter's.
         let second = scope.spawn(|| {
             lock(&weak, table(1), LockMode::AccessShare).unwrap();
             order.fetch_add(1, Ordering::SeqCst)
         });
         until_waiting(&txns, weak.backend());
         assert_eq!(txns.locks().list().iter().filter(|lock| !lock.granted).count(), 2);
-        // Whoever has a lock already goes ahead of those that wait for it.
+        // A backend that already holds the lock goes ahead of those that wait for it.
         assert!(try_lock(&holder, table(1), LockMode::AccessShare));
         holder.commit().unwrap();
         assert_eq!((first.join().unwrap(), second.join().unwrap()), (0, 1));
@@ -183,7 +183,7 @@ fn a_deadlock_ends_one_of_its_members() {
     });
 }
 
-/// Nobody has to wait to find that out.
+/// This deadlock is detected without waiting for `deadlock_timeout`.
 #[test]
 fn two_that_want_more_of_one_lock_are_told_at_once() {
     let txns = open(&MemVolume::new());
@@ -220,12 +220,12 @@ fn a_deadlock_over_rows_and_tables() {
         )));
         b.abort();
         patient.join().unwrap().unwrap();
-        // A wait for somebody who has ended is no wait.
+        // Waiting for a transaction that has ended returns immediately.
         a.wait_for(redoubt_txn::Xid::new(xid_a.get() + 1)).unwrap();
     });
 }
 
-/// PostgreSQL's isolation test `deadlock-soft`: the queue's order alone makes the cycle.
+/// PostgreSQL's isolation test `deadlock-soft`: the cycle is caused only by the order of the queues.
 #[test]
 fn a_soft_deadlock_is_resolved_by_reordering() {
     let txns = open(&MemVolume::new());
@@ -242,7 +242,8 @@ fn a_soft_deadlock_is_resolved_by_reordering() {
         until_waiting(&txns, e2.backend());
         let d1_waits = scope.spawn(|| lock(&d1, table(2), LockMode::AccessShare));
         until_waiting(&txns, d1.backend());
-        // d2 waits for e1 (ahead of it), e1 for d1, d1 for e2 (ahead of it), e2 for d2: d1 goes first, though d2 looks.
+        // d2 waits for e1 (ahead of it), e1 for d1, d1 for e2 (ahead of it), e2 for d2. d1 goes first, although d2 runs
+        // the check.
         let d2_waits = scope.spawn(|| lock(&d2, table(1), LockMode::AccessShare));
         d1_waits.join().unwrap().unwrap();
         d1.commit().unwrap();
@@ -281,7 +282,7 @@ fn a_soft_deadlock_that_takes_two_reversals() {
     });
 }
 
-/// The last to wait closes two cycles, and only one of them goes away when a queue is reordered.
+/// The last waiter closes two cycles, and reordering a queue breaks only one of them.
 #[test]
 fn a_hard_deadlock_behind_a_soft_one() {
     let txns = open(&MemVolume::new());
@@ -329,7 +330,8 @@ fn a_lock_brings_the_commit_that_released_it() {
     assert_eq!(c.backend().dependency(), lsn, "a strong lock after a weak one");
 }
 
-/// A row may be locked for the sake of others, a parent's for its children's: whoever gets past that lock has to see them.
+/// A row may be locked to protect other rows, such as a parent row for its children. A later locker must see those
+/// rows.
 #[test]
 fn a_row_lock_brings_the_commit_that_released_it() {
     let volume = MemVolume::new();
@@ -378,8 +380,8 @@ fn rows_are_locked_by_mode_and_followed_to_their_successors() {
     assert!(rows.is_empty());
 }
 
-/// Threads that lock tables at random, in any order: at no time do two conflict, and everybody finishes or is told
-/// of a deadlock.
+/// Threads lock tables at random, in any order. No two ever hold conflicting modes, and each one finishes or gets a
+/// deadlock error.
 #[test]
 fn random_locking_never_grants_conflicting_modes() {
     const TABLES: u64 = 4;

@@ -1,4 +1,4 @@
-//! Locks and visibility.
+//! Tests of locks and visibility.
 
 mod age;
 mod commit_timestamps;

@@ -1,4 +1,4 @@
-//! Row locks: their memory, their subtransactions, and how they follow a row.
+//! Tests row locks: their memory usage, their behaviour in subtransactions, and how they follow an updated row.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,7 +48,7 @@ fn a_lock_takes_a_few_bytes_whatever_the_rows_width() {
             }
         }
         let bytes = txns.row_locks().bytes();
-        // A tile that a subtransaction has shared with its parent keeps room for four holders.
+        // A tile that a subtransaction has shared with its parent retains capacity for four holders.
         let most_bytes = if has_subtransactions { 5 } else { 2 } * ROWS as usize;
         assert!(
             bytes < most_bytes,
@@ -61,7 +61,8 @@ fn a_lock_takes_a_few_bytes_whatever_the_rows_width() {
     }
 }
 
-/// The model is a list of locks for each open level. Whoever is told to wait for a number must be woken when the lock goes.
+/// The model is a list of locks for each open level. A waiter for a transaction ID must be woken when the lock is
+/// released.
 #[test]
 fn subtransactions_keep_and_release_exactly_their_locks() {
     let txns = open(&MemVolume::new());
@@ -80,7 +81,7 @@ fn subtransactions_keep_and_release_exactly_their_locks() {
                 txn.begin_sub().unwrap();
                 levels.push(Vec::new());
             }
-            // The second level never commits, or every row would soon be locked for good.
+            // The second level never commits, or every row would soon be locked permanently.
             2 if levels.len() > 2 => {
                 txn.commit_sub();
                 let ended = levels.pop().unwrap();
@@ -131,7 +132,8 @@ fn a_forgotten_version_leaves_its_slot_unlocked() {
     assert_eq!(blockers(&other, key(0, 2), Update), [holder.xid().unwrap()]);
 }
 
-/// The deletion of a parent has to see a child whose commit is not durable yet, also if the parent was updated in between.
+/// The deletion of a parent row must see a child row whose commit is not durable yet, even if the parent was updated in
+/// between.
 #[test]
 fn a_released_key_share_lock_is_remembered_for_the_next_version() {
     let volume = MemVolume::new();
@@ -147,7 +149,7 @@ fn a_released_key_share_lock_is_remembered_for_the_next_version() {
     assert_eq!(parent.backend().dependency(), commit);
 }
 
-/// An updater copies locks while their owner merges, rolls back and commits them. The mutex stands for the page's latch.
+/// An updater copies locks while their owner merges, rolls back and commits them. The mutex simulates the page's latch.
 #[test]
 fn locks_follow_a_row_while_their_subtransactions_end() {
     let txns = open(&MemVolume::new());

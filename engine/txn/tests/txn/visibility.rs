@@ -1,4 +1,4 @@
-//! Snapshots, commits and crashes: visibility order is commit-LSN order.
+//! Tests snapshots, commits and crashes. Commits become visible in the order of their LSNs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ fn a_snapshot_sees_what_is_durable_and_no_more() {
     assert_eq!(view(&txns, &before, xid), View::Invisible);
     volume.hold();
     let lsn = writer.commit().unwrap();
-    // Appended, but a crash could erase it: nobody sees it, and the state says where it is.
+    // The commit is appended, but a crash could erase it. No snapshot sees it, and its state gives its LSN.
     let in_doubt = reader.statement_snapshot().unwrap();
     assert_eq!(view(&txns, &in_doubt, xid), View::Invisible);
     assert_eq!(txns.state(xid), Ok(XidState::Committed(lsn)));
@@ -112,7 +112,7 @@ fn a_connection_waits_for_what_it_has_built_on() {
         volume.release(None);
         assert_eq!(view(&txns, &waiter.join().unwrap(), xid), View::Committed);
     });
-    // A transaction that wrote nothing may be acknowledged when what it saw is durable.
+    // A transaction that wrote nothing may be acknowledged once the commits that it saw are durable.
     assert_eq!(second.commit().unwrap(), lsn);
 }
 
@@ -124,7 +124,7 @@ fn a_dependent_snapshot_waits_for_a_commit_that_is_still_being_appended() {
     let xid = writer.xid().unwrap();
     volume.hold();
     let lsn = writer.commit().unwrap();
-    // From here on, a snapshot that waits fails.
+    // After fencing, any snapshot that has to wait fails.
     volume.fence();
     reader.depend_on(xid);
     assert_eq!(reader.statement_snapshot().unwrap().lsn(), lsn);
@@ -215,7 +215,7 @@ fn repeatable_read_keeps_its_first_snapshot() {
 fn a_crash_at_any_point_aborts_what_had_not_committed_and_reuses_no_number() {
     let volume = MemVolume::new();
     let txns = open(&volume);
-    // Each transaction's number, commit position if any, and the log's end when it got its number.
+    // Each transaction's ID, its commit LSN if any, and the end of the log when the ID was assigned.
     let mut history: Vec<(Xid, Option<Lsn>, Lsn)> = Vec::new();
     let mut open_ones = Vec::new();
     for round in 0..9000u64 {
@@ -245,14 +245,14 @@ fn a_crash_at_any_point_aborts_what_had_not_committed_and_reuses_no_number() {
             let survives = committed.is_some_and(|lsn| lsn <= *cpl);
             let expect = if survives { View::Committed } else { View::Invisible };
             assert_eq!(view(&crashed, &snapshot, xid), expect, "{xid} at {cpl}");
-            // Whatever was written under a number lies above the record that allowed it.
+            // Any record written under an ID comes after the record that reserved the ID.
             assert!(given_out > *cpl || xid < crashed.next_xid(), "{xid} could be given out again at {cpl}");
         }
     }
 }
 
-/// Several writers and readers: every snapshot is a prefix of the commits in LSN order, snapshots of one
-/// connection never go back, and what a horizon allows to remove no snapshot can tell from nothing.
+/// With several writers and readers, every snapshot is a prefix of the commits in LSN order, a connection's snapshots
+/// never move backwards, and no snapshot can see what a horizon allows to be removed.
 #[test]
 fn every_snapshot_is_a_prefix_of_the_commits() {
     let volume = MemVolume::new();
@@ -294,7 +294,7 @@ fn every_snapshot_is_a_prefix_of_the_commits() {
                         .filter(|&xid| view(&txns, &snapshot, xid) == View::Committed)
                         .collect();
                     for &xid in &visible {
-                        // The horizon may be behind, never ahead.
+                        // The horizon may lag behind, but must never treat a committed transaction as aborted.
                         assert!(!horizon.none_sees(xid).unwrap());
                     }
                     let mut seen = seen.lock();

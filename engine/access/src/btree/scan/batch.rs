@@ -12,15 +12,15 @@ use crate::tuple::Tid;
 pub(super) struct Batch {
     pub(super) tids: Vec<Tid>,
     pub(super) bytes: Vec<u8>,
-    /// Where each entry's key and payload are in `bytes`.
+    /// The location of each entry's key and payload in `bytes`.
     pub(super) spans: Vec<Span>,
-    /// Only the first entry needs a span, by which its leaf is found again.
+    /// Whether keys are omitted. Then only the first entry has a span, which is needed to find the leaf again.
     pub(super) omits_keys: bool,
-    /// How often it has been filled.
+    /// The number of times the batch has been refilled.
     pub(super) fills: u64,
-    /// Rows that the reader did not find, and that have not been judged.
+    /// The TIDs for which the caller found no visible row, and which have not yet been checked for being dead.
     pub(super) missing: Vec<Tid>,
-    /// How many have been.
+    /// The number of TIDs in this batch that have been checked for being dead.
     pub(super) judged: usize,
     pub(super) cycle: VacuumCycle,
 }
@@ -31,7 +31,7 @@ pub(super) struct Span {
     pub(super) payload: std::ops::Range<usize>,
 }
 
-/// At or above the first, and below the second.
+/// An inclusive lower bound and an optional exclusive upper bound.
 type Bounds<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl Batch {
@@ -51,8 +51,8 @@ impl Batch {
             + self.spans.capacity() * size_of::<Span>()
     }
 
-    /// Adds the entries of some slots. Single entries there are within the bounds; a list may cross them. Returns the slot
-    /// before which it has stopped, because the batch is full or the key is long.
+    /// Adds the entries in `slots`. Single entries must be within `bounds`, but a posting list may cross them. If it
+    /// stops early, because the batch is full or at a long key, returns the first slot that was not added.
     #[inline]
     pub(super) fn fill(
         &mut self,
@@ -104,7 +104,7 @@ impl Batch {
         self.extend_spans(spans, item.key, item.payload);
     }
 
-    /// Gives one key to those among the first `entries` that have none yet.
+    /// Assigns `key` and `payload` to those of the first `entries` entries that have no span yet.
     pub(super) fn extend_spans(&mut self, entries: usize, key: &[u8], payload: &[u8]) {
         if entries > self.spans.len() {
             let (start, key_end) = (self.bytes.len(), self.bytes.len() + key.len());
@@ -126,7 +126,7 @@ impl Batch {
     }
 }
 
-/// Adds places for as long as the items are single entries, and returns the slots that are left.
+/// Appends the TIDs of consecutive single-entry items, and returns the remaining slots.
 #[inline(never)]
 fn push_places<Slots>(tids: &mut Vec<Tid>, node: Node<'_>, mut slots: Slots, max_entries: usize) -> Slots
 where

@@ -1,4 +1,5 @@
-//! Batches of long keys: all entries with one head, on however many leaves, in the order of their whole keys.
+//! Scanning long keys. One batch holds all entries with the same head, which may span several leaves, sorted by their
+//! complete keys.
 
 use redoubt_error::PgResult;
 use redoubt_functions::memory;
@@ -10,7 +11,7 @@ use crate::heap::Direction;
 use crate::tuple::Tid;
 
 impl KeyRange {
-    /// Widens long bounds to whole heads, and keeps them for the keys with those heads.
+    /// Widens long bounds to whole heads. The original bounds are retained to filter the keys that have those heads.
     #[cold]
     pub(super) fn widened(self) -> Self {
         let high = match &self.high {
@@ -26,7 +27,7 @@ impl KeyRange {
         self.exact.as_deref().unwrap_or(self)
     }
 
-    /// Where scans end: never behind the last key.
+    /// Returns the exclusive upper bound. Without one, scans end before the auxiliary entries.
     #[inline]
     pub(crate) fn end(&self) -> &[u8] {
         self.high.as_deref().unwrap_or(AUXILIARY)
@@ -34,7 +35,8 @@ impl KeyRange {
 }
 
 impl BTreeScan {
-    /// Fills the batch with the range's entries that have this head and lie beyond `position`, a whole key and a place.
+    /// Fills the batch with the entries in the range that have this head and come after `position` (a complete key and
+    /// a TID) in scan order.
     #[cold]
     pub(super) fn load_long(
         &mut self,
@@ -46,7 +48,8 @@ impl BTreeScan {
         self.batch.cycle = self.tree.vacuum_cycle();
         let (range, is_forward) = (self.range.exact(), direction == Direction::Forward);
         if is_forward {
-            // A new entry with an earlier head lies ahead if its leaf has taken over a deleted one's range.
+            // The scan can encounter a new entry with an earlier head, if its leaf has taken over the range of a
+            // deleted leaf.
             if *head <= *self.last_head {
                 return Ok(self.behind_last_head());
             }

@@ -1,8 +1,9 @@
-//! Skip scans: conditions on later columns, behind a column that has no equality.
+//! Skip scans, for conditions on columns that follow a column without an equality condition.
 //!
-//! An entry that fails them tells the nearest key that could pass. The scan goes there within its batch, by the next
-//! leaf if little of the batch is passed over, or else from the root. So a column with many values costs about as many
-//! pages as a plain scan, and one with few costs up to two searches for each.
+//! From an entry that fails the conditions, the scan computes the nearest key that could pass. It moves there within
+//! the batch if possible, by reading the next leaf if only a small part of the batch was skipped, or else by searching
+//! from the root. So a column with many distinct values costs about as many pages as a plain scan, and a column with
+//! few costs up to two searches per value.
 
 use super::{BTreeScan, KeyRange, Next, State, behind};
 use crate::btree::node::NONE;
@@ -10,9 +11,10 @@ use crate::heap::Direction;
 use redoubt_functions::key::Layout;
 use std::ops::Bound;
 
-/// What is asked of one column. A filter has one for each column up to the last that has a condition.
+/// The condition on one index column. A filter has one of these for each column, up to the last column with a
+/// condition.
 pub struct ColumnFilter {
-    /// Of the key from this column on; in order, and disjoint.
+    /// The allowed ranges for the part of the key that starts at this column. They are sorted and disjoint.
     pub ranges: Vec<KeyRange>,
     /// How to find the next column.
     pub end: ColumnEnd,
@@ -20,24 +22,26 @@ pub struct ColumnFilter {
 
 /// How to find where a column ends.
 pub enum ColumnEnd {
-    /// Each range is one value.
+    /// Each range is a single value, so the column is as long as that value.
     OfValue,
-    /// By the layout of its type, and whether it is descending. Without a layout, later columns are not looked at.
+    /// Use the key layout of the column's type, and whether the column is descending. Without a layout, later columns
+    /// are not checked.
     OfType(Option<Layout>, bool),
 }
 
-/// What [`BTreeScan::skip`] has done.
+/// The action taken by [`BTreeScan::skip`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Skip {
-    /// Nothing: the entry passes.
+    /// Nothing was skipped, because the entry passes the filter.
     None,
-    /// It has passed over entries of its batch.
+    /// Entries were skipped within the current batch.
     Near,
     /// The next entry will be searched from the root.
     Search,
 }
 
-/// Why a key fails: where the column begins, and the range of it that comes next in the scan's direction.
+/// Returns `None` if `key` passes the filter. Otherwise returns the offset of the failing column in the key, and that
+/// column's next allowed range in scan direction.
 pub(super) fn mismatch<'f>(
     filter: &'f [ColumnFilter],
     key: &[u8],
@@ -61,13 +65,14 @@ pub(super) fn mismatch<'f>(
 }
 
 impl BTreeScan {
-    /// Tests the current entry. If it fails, the scan passes over those that must fail too, and may not turn round.
+    /// Tests the current entry against `filter`. If it fails, skips the following entries that must also fail; the scan
+    /// cannot change direction after that.
     pub fn skip(&mut self, filter: &[ColumnFilter], direction: Direction) -> Skip {
         let (key, is_forward) = (self.entry().key, direction == Direction::Forward);
         let Some((start, next)) = mismatch(filter, key, is_forward) else { return Skip::None };
         let prefix = &key[..start];
         let within = |bound: &Option<Vec<u8>>| [prefix, bound.as_deref().unwrap_or_default()].concat();
-        // The scan goes on at this key, or backward below it.
+        // The scan resumes at this key, or below it if scanning backward.
         let bound = match next.map(KeyRange::exact) {
             Some(range) => within(if is_forward { &range.low } else { &range.high }),
             None if is_forward => behind(prefix).unwrap_or_else(|| self.range.end().to_vec()),

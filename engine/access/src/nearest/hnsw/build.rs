@@ -1,7 +1,8 @@
-//! Building a graph in memory, and writing it once.
+//! Builds an HNSW graph in memory, and then writes it once.
 //!
-//! Nodes join in batches that are small beside the graph. Workers first search the graph, which does not change
-//! meanwhile, then compute the links back. So there are no locks, and any number of workers builds the same graph.
+//! Nodes are added in batches that are small relative to the graph. Workers first search the graph, which is read-only
+//! during that phase, and then compute the back links. So no locks are needed, and the graph is the same for any number
+//! of workers.
 
 use super::graph::Graph;
 use super::{FINISHED, ROW, VECTOR, entrance_key, hash_of, key, level_of, links_key};
@@ -14,16 +15,17 @@ use redoubt_functions::extension::VectorClass;
 use redoubt_functions::interrupts;
 use std::collections::BTreeMap;
 
-/// A batch is at most this part of the graph, because its nodes do not see each other,
+/// A batch is at most the graph's size divided by this, because the nodes in a batch do not find each other as
+/// neighbours.
 const BATCH_PART: usize = 50;
-/// and at most so many nodes.
+/// The maximum number of nodes in a batch.
 const BATCH_NODES: usize = 1024;
-/// A smaller batch is not worth starting threads.
+/// The minimum batch size that justifies starting threads.
 const SHARED_BATCH_NODES: usize = 16;
-/// What a node takes besides its numbers, links and rows.
+/// The memory overhead of a node, in addition to its coordinates, links and rows.
 const NODE_BYTES: usize = 256;
 
-/// Fills a new HNSW index that nobody else uses.
+/// Bulk-loads a new HNSW index. The index must not be used concurrently.
 pub struct GraphBuilder<'a> {
     index: &'a Nearest,
     m: usize,
@@ -37,12 +39,13 @@ struct Node {
     rows: Vec<Tid>,
 }
 
-/// Nodes are named by their positions here. They ascend by number, so the first has the highest level.
+/// A graph under construction, whose nodes are identified by their indexes in these slices. They are sorted by node
+/// number, so the first has the highest level.
 #[derive(Clone, Copy)]
 struct InMemory<'a> {
     class: &'static VectorClass,
     vectors: &'a [&'a [u8]],
-    /// By node and level.
+    /// The neighbour lists, indexed by node and then level.
     links: &'a [Vec<Vec<u64>>],
 }
 
@@ -68,17 +71,17 @@ impl<'a> Graph for InMemory<'a> {
 }
 
 impl<'a> GraphBuilder<'a> {
-    /// It may use as much memory as the index's cache.
+    /// Creates a builder that may use as much memory as the index's cache.
     pub fn new(index: &'a Nearest, m: usize, ef_construction: usize) -> Self {
         Self { index, m, width: ef_construction, nodes: BTreeMap::new(), bytes: 0 }
     }
 
-    /// Whether further rows have to wait for [`GraphBuilder::finish`], and then be inserted.
+    /// Whether the memory limit is reached. Further rows must be inserted normally, after [`GraphBuilder::finish`].
     pub fn is_full(&self) -> bool {
         self.bytes >= self.index.cache_bytes
     }
 
-    /// Adds a row. Those with equal keys come in the order of their places.
+    /// Adds a row. Rows with equal keys must be added in TID order.
     pub fn add(&mut self, key: &[u8], row: Tid) {
         let mut number = hash_of(key);
         while self.nodes.get(&number).is_some_and(|node| node.vector != key) {
@@ -92,10 +95,10 @@ impl<'a> GraphBuilder<'a> {
         self.bytes += size_of::<Tid>();
     }
 
-    /// Links the nodes and writes them.
+    /// Links the nodes and writes them to the index.
     ///
     /// # Errors
-    /// Those of the distance, an interrupt, or what the volume says.
+    /// An interrupt, or an error from the distance function or the volume.
     pub fn finish(self, workers: Workers) -> PgResult<()> {
         let numbers: Vec<u64> = self.nodes.keys().copied().collect();
         let Some(&entrance) = numbers.first() else { return Ok(()) };

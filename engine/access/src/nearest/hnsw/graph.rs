@@ -1,4 +1,4 @@
-//! Searching a graph and choosing links, the same for one that is stored and one that is being built in memory.
+//! Graph search and neighbour selection, shared by stored graphs and graphs being built in memory.
 
 use crate::nearest::Distance;
 use redoubt_buffer::ColdReads;
@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::Deref;
 
-/// A search over cold pages fetches the links of so many candidates before their turn.
+/// The number of upcoming candidates whose links are prefetched when a search reads uncached pages.
 const LINKS_AHEAD: usize = 7;
 
 pub(super) type Candidate = (Distance, u64);
@@ -21,20 +21,20 @@ pub(super) trait Graph {
 
     fn class(&self) -> &'static VectorClass;
 
-    /// Nothing if vacuum has removed the node.
+    /// Returns a node's vector, or `None` if vacuum has removed the node.
     fn vector(&mut self, node: u64) -> PgResult<Option<Self::Vector>>;
 
     fn links(&self, node: u64, level: u8) -> PgResult<Self::Links>;
 
-    /// The node where searches start, and its level.
+    /// Returns the node at which searches start, and its level.
     fn entrance(&self) -> PgResult<Option<(u64, u8)>>;
 
-    /// Whether searches pass through the node without returning it.
+    /// Whether vacuum is removing the node. Searches pass through such a node but do not return it.
     fn is_doomed(&self, _node: u64) -> bool {
         false
     }
 
-    /// The vectors of some nodes are about to be read, and soon the links of some others.
+    /// Prefetches the vectors of some nodes, which are needed next, and the links of others, which are needed soon.
     fn read_ahead(&self, _vectors: impl Iterator<Item = u64>, _links: impl Iterator<Item = u64>, _level: u8) {
     }
 
@@ -44,7 +44,8 @@ pub(super) trait Graph {
             .transpose()
     }
 
-    /// The `width` nearest nodes of each level from 0 to `top`, as far as the graph has these levels.
+    /// Returns the `width` nearest nodes on each level from 0 to `top`, or to the graph's highest level if that is
+    /// lower.
     fn descend(&mut self, query: &[u8], top: u8, width: usize) -> PgResult<Vec<Vec<Candidate>>> {
         let Some((entrance, highest)) = self.entrance()? else { return Ok(Vec::new()) };
         let (mut nearest, mut levels) = (Vec::from_iter(self.candidate(entrance, query)?), Vec::new());
@@ -74,7 +75,7 @@ pub(super) trait Graph {
             interrupts::check()?;
             let links = self.links(next.1, level)?;
             if std::mem::replace(&mut cold_reads, ColdReads::now()).have_grown() {
-                // The first of a heap are among its best.
+                // The first elements of a binary heap are among its best.
                 let likely_next = open.iter().take(LINKS_AHEAD).map(|candidate| candidate.0.1);
                 self.read_ahead(
                     links.iter().copied().filter(|node| !seen.contains(node)),
@@ -98,8 +99,9 @@ pub(super) trait Graph {
         Ok(best.into_vec())
     }
 
-    /// The nearest candidates that lie in different directions: none is nearer to a chosen one than to the centre.
-    /// The nearest others fill three quarters of the places. That raises recall, and leaves room for links back.
+    /// Selects the nearest candidates that lie in different directions: none is nearer to an already selected one than
+    /// to the node being linked. The list is then filled to three quarters with the nearest other candidates. That
+    /// improves recall, and leaves capacity for back links.
     fn spread(&mut self, mut candidates: Vec<Candidate>, level: u8, m: usize) -> PgResult<Vec<u64>> {
         let most = max_links(level, m);
         candidates.sort_unstable();
@@ -121,7 +123,7 @@ pub(super) trait Graph {
         Ok(chosen.into_iter().map(|(node, _)| node).chain(others).collect())
     }
 
-    /// Those of its links on a level that a node keeps.
+    /// Returns the links that a node keeps on a level, pruning `links` if there are too many.
     fn limited(&mut self, node: u64, level: u8, links: Vec<u64>, m: usize) -> PgResult<Vec<u64>> {
         if links.len() <= max_links(level, m) {
             return Ok(links);

@@ -1,4 +1,4 @@
-//! Removing the nodes that have no rows any more, beside insertions and searches. See rule 4 of the README.
+//! Removes the nodes that no longer have rows, concurrently with insertions and searches. See rule 4 of the README.
 
 use super::graph::Graph;
 use super::{Doomed, FINISHED, LINKS, ROW, VECTOR, entrance_key, key, level_of};
@@ -11,16 +11,16 @@ use rustc_hash::FxHashSet;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Fewer unused nodes than one in so many are not worth reading all links for.
+/// Nodes are removed only if at least one in this many is unused, since removal has to read all links.
 const UNUSED_PART: usize = 20;
-/// Memory for a node that is removed, and for its neighbours.
+/// The memory needed per removed node, including its neighbours.
 const DOOMED_BYTES: usize = 128;
 
 impl Nearest {
-    /// Removes the nodes of a graph whose rows vacuum has removed, and says how many. Only that vacuum calls this.
+    /// Removes the graph nodes whose rows vacuum has removed, and returns how many. Only that vacuum may call this.
     ///
     /// # Errors
-    /// An interrupt, and those of [`Nearest::insert`].
+    /// Same as [`VectorIndex::insert`], or an interrupt.
     pub fn remove_unused_nodes(&mut self) -> PgResult<usize> {
         let NearestMethod::Hnsw { m, ef_construction } = self.method else { return Ok(0) };
         let (most, mut removed) = ((self.cache_bytes / DOOMED_BYTES).max(2), 0);
@@ -43,7 +43,7 @@ impl Nearest {
         Ok(removed)
     }
 
-    /// Up to `most` nodes without rows, if there are enough.
+    /// Returns up to `most` nodes without rows, or none if there are too few to be worth removing.
     fn unused_nodes(&self, most: usize) -> PgResult<Doomed> {
         let (mut scan, mut unused, mut last) = (self.scan(&[VECTOR]), Doomed::default(), None);
         let mut nodes = 0;
@@ -59,7 +59,7 @@ impl Nearest {
     }
 
     fn remove_nodes(&mut self, unused: Doomed, m: usize, width: usize) -> PgResult<usize> {
-        // From here on they get no rows, but some may have got one since they were looked at.
+        // Once marked, these nodes get no new rows, but some may have gained one since they were checked.
         let mut confirmed = Doomed::default();
         for &node in self.doom(unused)?.iter() {
             interrupts::check()?;
@@ -83,7 +83,7 @@ impl Nearest {
         neighbours.sort_unstable();
         neighbours.dedup();
         for node in neighbours {
-            // The doomed nodes may have been the only way to it.
+            // This node may have been reachable only through the removed nodes.
             let Some(vector) = self.vector(node)? else { continue };
             if !self.descend(&vector, 0, m)?.iter().flatten().any(|found| found.1 == node) {
                 self.link(node, &vector, m, width)?;
@@ -102,7 +102,7 @@ impl Nearest {
         Ok(doomed.len())
     }
 
-    /// Waits for the insertions under way, and makes later ones avoid these nodes. The entrance is spared.
+    /// Waits for in-progress insertions, and makes later ones avoid these nodes. The entry point is never marked.
     fn doom(&mut self, mut nodes: Doomed) -> PgResult<Arc<Doomed>> {
         let mut doomed = self.tree.graph_locks.exclusive();
         if let Some((entrance, _)) = self.entrance()? {
@@ -113,7 +113,7 @@ impl Nearest {
         Ok(doomed.clone())
     }
 
-    /// Replaces a node's links to doomed nodes by links to the best of those that they lead to.
+    /// Replaces a node's links to nodes being removed with links to the best nodes reachable through them.
     fn bypass_doomed(&mut self, node: u64, level: u8, m: usize, width: usize) -> PgResult<()> {
         let Some(vector) = self.vector(node)? else { return Ok(()) };
         let (mut open, mut seen, mut candidates) =

@@ -1,4 +1,4 @@
-//! What the heap's tests share: a table of (id, amount, note), and reading it.
+//! Shared helpers for the heap tests: a table of (id, amount, note), and functions to read it.
 #![allow(dead_code)]
 
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use redoubt_txn::{Isolation, Snapshot, Txn, Xid};
 pub const TABLE: TableId = TableId { database: 5, relation: 16_384 };
 pub const NODE: RelNode = RelNode(20_000);
 
-/// An update that leaves keys and indexes alone.
+/// Options for an update that changes no key or indexed column.
 pub const HOT: UpdateOptions = UpdateOptions {
     key_changed: false,
     indexed_changed: false,
     insert: InsertOptions { long_values: None, fillfactor: 100, appends: false },
 };
-/// An update that changes a key.
+/// Options for an update that changes a key.
 pub const KEY: UpdateOptions = UpdateOptions { key_changed: true, indexed_changed: true, ..HOT };
 
 pub fn desc() -> TupleDesc {
@@ -67,14 +67,15 @@ pub fn insert(heap: &Heap, txn: &Txn, id: i64, amount: i64) -> Tid {
     heap.insert(txn, &mut row(id, amount, ""), InsertOptions::default()).unwrap()
 }
 
-/// What the snapshot shows of the row that an index entry for `root` leads to.
+/// Returns the TID and amount of the version visible to `snapshot`, for the row that an index entry for `root` points
+/// to.
 pub fn via_index(heap: &Heap, root: Tid, snapshot: &Snapshot) -> Option<(Tid, i64)> {
     let mut buf = FetchBuf::default();
     let tid = heap.fetch_from_index(root, snapshot, &mut buf).unwrap()?;
     Some((tid, read(buf.tuple()).1))
 }
 
-/// A small generator, so that runs repeat.
+/// A small deterministic random number generator, so that runs are repeatable.
 pub struct Dice(pub u64);
 
 impl Dice {

@@ -1,5 +1,5 @@
-//! Which positions a slot accepts (`docs/decisions/0066-branches.md`). A client names a bare LSN, and after a restore or a
-//! backtrack the same number may stand for commits that this volume does not have.
+//! Decides which start positions a slot accepts (`docs/decisions/0066-branches.md`). A client supplies only an LSN, and
+//! after a restore or a backtrack the same LSN may refer to commits that this volume does not have.
 
 use redoubt_buffer::Lsn;
 use redoubt_error::{PgError, PgResult, code};
@@ -8,24 +8,25 @@ use serde::{Deserialize, Serialize};
 use super::{HeldSlot, Record};
 use crate::TxnManager;
 
-/// What a slot knows of other branches. The names are part of the format.
+/// A slot's information about other branches of the volume. The field names are part of the on-disk format.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct History {
-    /// Commits up to here are shared with another branch, and no client has been admitted since.
+    /// The LSN up to which commits are shared with another branch, if no client has been admitted since the branch.
     branch_lsn: Option<u64>,
-    /// The volume was made from one that had stopped here, and no client has been admitted since.
+    /// The LSN at which the source of this volume had stopped, if no client has been admitted since.
     stop_lsn: Option<u64>,
-    /// An operator vouches for a client that names no position.
+    /// Whether an operator has approved admitting a client that supplies no position.
     is_accepted: bool,
-    /// The last position that was refused. It stays refused when this volume's LSNs have passed it.
+    /// The last position that was rejected. It is still rejected after this volume's LSNs have passed it.
     foreign_lsn: Option<u64>,
 }
 
 impl TxnManager {
-    /// Notes in all slots that their clients may have followed another branch from here on. No session may run.
+    /// Records in all slots that their clients may have followed another branch from the current LSN on. No session may
+    /// be running.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn branch_slots(&self) -> PgResult<()> {
         let end = self.space().pool().vdl();
         self.mark_slots(|history| {
@@ -34,10 +35,11 @@ impl TxnManager {
         })
     }
 
-    /// Notes in all slots that the volume's source stopped at `lsn`. Its clients get further only if it is started again.
+    /// Records in all slots that the volume's source stopped at `lsn`. A client can be past that point only if the
+    /// source was restarted.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn continue_slots(&self, lsn: Lsn) -> PgResult<()> {
         self.mark_slots(|history| history.stop_lsn = history.stop_lsn.or(Some(lsn.get())))
     }
@@ -55,10 +57,11 @@ impl TxnManager {
 }
 
 impl HeldSlot {
-    /// Admits a client that has all commits before `start`. Zero is a client that relies on the slot's position.
+    /// Admits a client that has received all commits before `start`. Zero means that the client relies on the slot's
+    /// position.
     ///
     /// # Errors
-    /// `55000` if it may have commits of another branch; what the volume says.
+    /// `55000` if the client may have commits from another branch, or an error from the volume.
     pub fn admit(&self, start: Lsn) -> PgResult<()> {
         let history = self.slot().history;
         if start == Lsn::ZERO && history.branch_lsn.is_some() && !history.is_accepted {
@@ -76,10 +79,10 @@ impl HeldSlot {
         self.set_history(History { foreign_lsn: history.foreign_lsn, ..History::default() })
     }
 
-    /// Lets a client that names no position read on, whichever branch it has followed.
+    /// Allows a client that supplies no position to continue reading, whichever branch it has followed.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Returns any error from the volume.
     pub fn accept_branch(&self) -> PgResult<()> {
         let history = self.slot().history;
         self.set_history(History { is_accepted: history.branch_lsn.is_some(), ..history })
@@ -95,8 +98,8 @@ impl HeldSlot {
         let Some(branch_lsn) = history.branch_lsn.filter(|_| start > self.confirmed_lsn()) else {
             return Ok(start <= end.lsn.next());
         };
-        // A commit's position is below its record, so one that was cut off may end before the branch. Only the shared
-        // commits tell: all later ones end after them.
+        // A commit's reported LSN is below its record, so a commit that was truncated may appear to end before the
+        // branch point. Only the shared commits are reliable: all later ones end after them.
         let mut reader = self.reader()?;
         while let Some(commit) = reader.next_commit(&end, Lsn::new(branch_lsn))? {
             if start <= commit.end_lsn() {
