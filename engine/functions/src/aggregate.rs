@@ -1,13 +1,12 @@
-//! Aggregates' transition and final functions.
+//! Transition and final functions of aggregates.
 //!
-//! An aggregate is what `pg_aggregate` says: `aggtransfn` folds rows into a state, `aggfinalfn`
-//! turns the state into the result. Functions whose state is an ordinary value (`int4larger`, any
-//! SQL function) are [`crate::builtin`]s and the executor calls them as such; this module finds
-//! those that work on a state of their own, or faster in place.
+//! An aggregate is defined by its `pg_aggregate` row: `aggtransfn` folds rows into a state, and `aggfinalfn` turns the
+//! state into the result. Functions whose state is an ordinary value (`int4larger`, any SQL function) are
+//! [`crate::builtin`]s, and the executor calls them like any other function. This module holds those that use an
+//! internal state, or that are faster when they update the state in place.
 //!
-//! Strictness is the executor's business here too: a strict transition function must not be
-//! called for a row with a NULL argument; while the state is NULL it is skipped in favour of
-//! taking the first argument as the state.
+//! The executor handles strictness here too: a strict transition function must not be called for a row with a NULL
+//! argument, and while the state is NULL, the first argument becomes the state and the function is not called.
 
 pub(crate) mod collect;
 pub(crate) mod float;
@@ -22,9 +21,9 @@ use rustc_hash::FxHashMap;
 use std::any::Any;
 use std::sync::LazyLock;
 
-/// The state of an aggregate whose transition type is `internal`, or that is kept unpacked.
+/// The state of an aggregate whose transition type is `internal`, or whose SQL state is held as a Rust value for speed.
 pub trait InternalState: Any + Send {
-    /// A copy, for window frames and ordered-set functions that go on accumulating.
+    /// Returns a copy of the state, for window frames and ordered-set functions that continue to accumulate.
     fn copy(&self) -> Box<dyn InternalState>;
 
     /// The state as an SQL value, when its declared transition type is one (`float8[]`).
@@ -32,8 +31,8 @@ pub trait InternalState: Any + Send {
         None
     }
 
-    /// Bytes of memory that grow with the rows taken in; 0 for states of a fixed size. Cheap: asked after
-    /// every row.
+    /// The bytes of memory that grow with the number of input rows; 0 for states of a fixed size. Must be cheap,
+    /// because it is called after every row.
     fn grown_bytes(&self) -> usize {
         0
     }
@@ -41,20 +40,20 @@ pub trait InternalState: Any + Send {
 
 /// An aggregate's running state.
 pub enum AggState {
-    /// An SQL value; NULL before the first row unless `agginitval` says otherwise.
+    /// An SQL value. It is NULL before the first row, unless `agginitval` gives an initial value.
     Value(Datum),
-    /// A state of the family's own. It stands for a non-NULL value.
+    /// A state private to the aggregate's own functions. It counts as a non-NULL value.
     Internal(Box<dyn InternalState>),
 }
 
 impl AggState {
-    /// True while the state is SQL NULL, which strictness looks at.
+    /// Whether the state is SQL NULL, which matters for strict transition functions.
     pub fn is_null(&self) -> bool {
         matches!(self, AggState::Value(Datum::Null))
     }
 
-    /// The state as an SQL value, for final functions that are not in this module and for
-    /// aggregates without one. `None` for states that only their own functions understand.
+    /// Returns the state as an SQL value, for final functions outside this module and for aggregates without a final
+    /// function. Returns `None` for an internal state that has no SQL form.
     pub fn to_datum(&self) -> Option<Datum> {
         match self {
             AggState::Value(datum) => Some(datum.clone()),
@@ -62,19 +61,20 @@ impl AggState {
         }
     }
 
-    /// Bytes of memory that the state has besides its own, and that grow with the rows taken in.
+    /// The bytes of heap memory owned by the state that grow with the number of input rows.
     #[inline]
     pub fn grown_bytes(&self) -> usize {
         match self {
             AggState::Internal(state) => state.grown_bytes(),
-            // Arrays that functions of values build up; counting every element would take a look at each.
+            // Ordinary transition functions may build up arrays. Element payloads are not counted, because that would
+            // visit every element.
             AggState::Value(Datum::Array(array)) => array.elems.len() * size_of::<Datum>(),
             AggState::Value(Datum::Text(text)) => text.len(),
             AggState::Value(_) => 0,
         }
     }
 
-    /// The family's own state inside, if it is of this type.
+    /// Returns the internal state, if it has type `T`.
     pub fn get<T: InternalState>(&self) -> Option<&T> {
         match self {
             AggState::Internal(state) => (&**state as &dyn Any).downcast_ref(),
@@ -82,7 +82,7 @@ impl AggState {
         }
     }
 
-    /// The family's own state inside; made from the SQL value by `make` when it is not there yet.
+    /// Returns the internal state, first converting the SQL value with `make` if necessary.
     pub fn get_or_make<T: InternalState>(
         &mut self,
         make: impl FnOnce(&Datum) -> PgResult<T>,
@@ -109,9 +109,9 @@ impl Clone for AggState {
     }
 }
 
-/// Folds one row (the aggregate's arguments, without the state) into the state. The context's
-/// argument types are those of the arguments alone. An inverse transition that cannot undo a row
-/// sets the state to NULL, and the executor starts the frame over.
+/// Folds one row (the aggregate's arguments, without the state) into the state. The context's argument types do not
+/// include the state either. An inverse transition function that cannot remove a row sets the state to NULL, and the
+/// executor then recomputes the frame.
 pub type TransFn = fn(&CallContext<'_>, &mut AggState, &[Datum]) -> PgResult<()>;
 
 /// Turns the state into the result, leaving the state usable. `args` are the direct arguments of
@@ -121,11 +121,11 @@ pub type FinalFn = fn(&CallContext<'_>, &AggState, &[Datum]) -> PgResult<Datum>;
 /// Merges a second state into the first (`aggcombinefn`).
 pub type CombineFn = fn(&CallContext<'_>, &mut AggState, &AggState) -> PgResult<()>;
 
-/// One family's functions by symbol.
+/// The transition functions of one submodule, by `pg_proc.prosrc`.
 pub(crate) type Transitions = &'static [(&'static str, TransFn)];
-/// As [`Transitions`].
+/// The final functions of one submodule, by `pg_proc.prosrc`.
 pub(crate) type Finals = &'static [(&'static str, FinalFn)];
-/// As [`Transitions`].
+/// The combine functions of one submodule, by `pg_proc.prosrc`.
 pub(crate) type Combines = &'static [(&'static str, CombineFn)];
 
 static TRANSITIONS: LazyLock<FxHashMap<&'static str, TransFn>> = LazyLock::new(|| {

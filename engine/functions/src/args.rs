@@ -1,5 +1,5 @@
-//! Conversions between datums and the Rust types that scalar cores take and return, and the
-//! macro that turns plain typed functions into registry entries.
+//! Conversions between datums and the Rust types that scalar function implementations take and return, and the macro
+//! that turns plain typed functions into registry entries.
 
 use crate::limits::claim_copy;
 use crate::memory::reserve_copies_of;
@@ -8,22 +8,22 @@ use crate::{ArrayValue, Datum, Interval, Oid, RecordValue, TimeTz};
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
 
-/// A Rust view of an argument.
+/// A Rust type that can be read from an argument datum.
 pub trait FromDatum<'a>: Sized {
-    /// Whether its values never need [`reserve_copies_of`].
+    /// Whether values of this type are always small enough not to need [`reserve_for_copies_of`].
     const IS_SHORT: bool = false;
 
-    /// `XX000` for a datum of another kind.
+    /// Converts the datum. Fails with `XX000` if it is a different `Datum` variant.
     fn from_datum(datum: &'a Datum) -> PgResult<Self>;
 }
 
-/// A Rust result that becomes a datum.
+/// A Rust type that can be converted to a result datum.
 pub trait IntoDatum {
-    /// Fails for a result that is too large, or an error itself.
+    /// Converts the value. Fails if it is too large or is itself an `Err`.
     fn into_datum(self) -> PgResult<Datum>;
 }
 
-/// `oid` as an argument or result, to tell it from other integers.
+/// An `oid` argument or result. The wrapper distinguishes it from other integers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OidArg(pub Oid);
 /// `"char"`.
@@ -213,7 +213,7 @@ impl<T: IntoDatum> IntoDatum for PgResult<T> {
     }
 }
 
-/// Reads argument `index`, once there is memory for the copies that a function makes of it.
+/// Reads argument `index`, after reserving memory for the copies that a function may make of it.
 #[inline]
 pub fn arg<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
     if let Some(datum) = args.get(index).filter(|_| !T::IS_SHORT) {
@@ -222,7 +222,7 @@ pub fn arg<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T>
     arg_in_place(args, index)
 }
 
-/// Reads an argument of which the function makes no copy that it does not claim.
+/// Reads an argument without reserving memory. The function must reserve memory itself for any copy that it makes.
 #[inline]
 pub(crate) fn arg_in_place<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
     match args.get(index) {
@@ -236,14 +236,14 @@ fn missing(index: usize) -> PgError {
     PgError::internal(format!("function called without argument {}", index + 1))
 }
 
-/// Builds a family's table of [`crate::ScalarFn`]s out of plain typed functions.
+/// Builds a module's table of [`crate::ScalarFn`]s from plain typed functions.
 ///
-/// Each line is `"prosrc" = function(argument count)`, or `= function(ctx, argument count)` when
-/// the core takes the call context first, or `= function` when it is a `ScalarFn` itself.
-/// `(in_place, 0 1)` lists the positions of arguments that are read by [`arg_in_place`].
+/// Each line is `"prosrc" = function(argument count)`, or `= function(ctx, argument count)` when the function takes the
+/// call context first, or `= function` when it is a `ScalarFn` itself. `(in_place, 0 1)` lists the positions of
+/// arguments that are read by [`arg_in_place`].
 macro_rules! builtins {
     ($($name:literal = $function:path $(: $arity:tt)?;)*) => {
-        /// This family's functions by `pg_proc.prosrc`.
+        /// This module's functions by `pg_proc.prosrc`.
         pub(crate) static BUILTINS: &[(&str, crate::ScalarFn)] = &[
             $(($name, builtins!(@wrap $function $(, $arity)?)),)*
         ];

@@ -9,12 +9,12 @@ use crate::{BitString, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
-/// The most bits of a bit string (PostgreSQL's `VARBITMAXLEN`).
+/// The maximum length of a bit string (PostgreSQL's `VARBITMAXLEN`).
 const MAX_BITS: usize = i32::MAX as usize - 8;
-/// A loop over bits looks for interrupts after so many.
+/// Loops over bits check for interrupts once per this many bits.
 const STRIDE_BITS: usize = 1 << 20;
 
-/// `bit`: exactly as long as its modifier says.
+/// I/O functions of `bit`, whose length must equal the type modifier.
 pub(crate) static BIT_IO: TypeIo = TypeIo {
     input: |text, typmod, _| {
         let value = parse(text)?;
@@ -30,7 +30,7 @@ pub(crate) static BIT_IO: TypeIo = TypeIo {
     send,
 };
 
-/// `varbit`: at most as long as its modifier says.
+/// I/O functions of `varbit`, whose length must not exceed the type modifier.
 pub(crate) static VARBIT_IO: TypeIo = TypeIo {
     input: |text, typmod, _| {
         let value = parse(text)?;
@@ -89,7 +89,7 @@ fn too_long() -> PgError {
     PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
-/// Binary digits, with or without a leading `b`, or hexadecimal ones behind an `x`.
+/// Parses binary digits, with or without a leading `b`, or hexadecimal digits after a leading `x`.
 fn parse(text: &str) -> PgResult<BitString> {
     let bad = |digit: char, kind: &str| {
         let message = format!("\"{digit}\" is not a valid {kind} digit");
@@ -135,7 +135,7 @@ fn check_longest(value: &BitString, typmod: i32) -> PgResult<()> {
 }
 
 impl BitString {
-    /// Takes the first `len` bits of the bytes.
+    /// Builds a bit string from the first `len` bits of `bytes`.
     fn from_bytes(mut bytes: Vec<u8>, len: usize) -> Self {
         bytes.resize(len.div_ceil(8), 0);
         if !len.is_multiple_of(8)
@@ -160,7 +160,7 @@ impl BitString {
         self.len_bits as usize
     }
 
-    /// The bit at a position counted from the left, from 0; beyond the end it is 0.
+    /// Returns the bit at a zero-based position counted from the left. Positions past the end read as 0.
     fn get(&self, at: usize) -> bool {
         self.bytes.get(at / 8).is_some_and(|byte| byte & (0x80 >> (at % 8)) != 0)
     }
@@ -198,7 +198,7 @@ fn ge(a: &BitString, b: &BitString) -> bool {
     a.order(b).is_ge()
 }
 
-/// The cast to a length: an explicit one cuts or pads.
+/// The length coercion cast of `bit`. An explicit cast truncates or pads; an implicit one requires the exact length.
 fn to_bit(value: &BitString, typmod: i32, explicit: bool) -> PgResult<BitString> {
     if typmod <= 0 || typmod as usize > MAX_BITS {
         return Ok(value.clone());
@@ -232,7 +232,8 @@ fn concat(a: &BitString, b: &BitString) -> PgResult<BitString> {
     BitString::from_bits(len, |at| if at < a.len() { a.get(at) } else { b.get(at - a.len()) })
 }
 
-/// Bits from `start` on (counted from 1, maybe before the first), to the end when there is no length.
+/// Returns `length` bits from the one-based position `start`, which may be less than 1. Without a length, returns all
+/// bits to the end.
 fn slice(value: &BitString, start: i32, length: Option<i32>) -> PgResult<BitString> {
     if length.is_some_and(|length| length < 0) {
         return Err(negative_length());
@@ -306,7 +307,7 @@ fn not(value: &BitString) -> BitString {
     BitString::from_bytes(value.bytes.iter().map(|byte| !byte).collect(), value.len())
 }
 
-/// Shifts to the left, to the right when negative.
+/// Shifts left by `by` bits, or right if `by` is negative.
 fn shifted(value: &BitString, by: i64) -> PgResult<BitString> {
     BitString::from_bits(value.len(), |at| usize::try_from(at as i64 + by).is_ok_and(|from| value.get(from)))
 }
@@ -319,7 +320,7 @@ fn shift_right(value: &BitString, by: i32) -> PgResult<BitString> {
     shifted(value, -i64::from(by))
 }
 
-/// Where one bit string starts in another, from 1; 0 when nowhere.
+/// Returns the one-based position of the first occurrence of `part` in `value`, or 0 if there is none.
 fn position(value: &BitString, part: &BitString) -> PgResult<i32> {
     if value.len_bits == 0 || part.len() > value.len() {
         return Ok(0);

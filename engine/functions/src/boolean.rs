@@ -44,8 +44,8 @@ pub(crate) static CHAR_IO: TypeIo = TypeIo {
     },
 };
 
-/// Reads a boolean as `boolin` and settings do: surrounding blanks and unique prefixes of
-/// true, false, yes, no, on, off, and 1 and 0 are accepted, whatever the case.
+/// Parses a boolean as `boolin` and configuration parameters do. Accepts 1, 0 and unique prefixes of true, false, yes,
+/// no, on and off, ignoring case and surrounding whitespace.
 pub fn parse_bool(text: &str) -> Option<bool> {
     let word = text.trim_matches(crate::text::is_c_space);
     let is_prefix = |full: &str, least: usize| {
@@ -63,7 +63,7 @@ pub fn parse_bool(text: &str) -> Option<bool> {
     None
 }
 
-/// The first byte counts; an empty string is the zero byte; `\ooo` is octal.
+/// Parses a `"char"`: the first byte of the text, the zero byte for an empty string, or an octal escape `\ooo`.
 fn char_input(text: &str) -> u8 {
     let bytes = text.as_bytes();
     let octal = |byte: u8| (b'0'..=b'7').contains(&byte);
@@ -104,12 +104,12 @@ fn int4_to_char(value: i32) -> PgResult<CharArg> {
         .map_err(|_| PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "\"char\" out of range"))
 }
 
-/// `text::"char"`, unlike the input function, is defined on the text's first byte as well.
+/// The cast `text::"char"`, which follows the same rules as the input function.
 fn text_to_char(value: &str) -> CharArg {
     CharArg(char_input(value))
 }
 
-/// The difference, as PostgreSQL returns it, not just its sign.
+/// Compares two `"char"` values. Like PostgreSQL, returns their difference rather than only its sign.
 fn char_cmp(a: CharArg, b: CharArg) -> i32 {
     i32::from(a.0) - i32::from(b.0)
 }

@@ -1,52 +1,53 @@
-//! What a block range index keeps of the values in a range. `engine/access/src/brin/README.md` has the format.
+//! The summaries that a BRIN index stores for each block range. `engine/access/src/brin/README.md` describes the
+//! format.
 
 use crate::GistClass;
 use md5::{Digest, Md5};
 use redoubt_error::{PgError, PgResult};
 use std::ops::RangeInclusive;
 
-/// A bound is moved beyond a new value by this part of the width.
+/// When a bound has to be widened for a new value, it is extended further by the range's width divided by this number.
 const SLACK_DIVISOR: u128 = 16;
 const BOUND_BYTES: usize = 16;
 const HEAD_BYTES: usize = 1 + 2 * BOUND_BYTES;
-/// The columns share one B-tree entry.
+/// The space for the summaries of all columns, which share one B-tree entry.
 const ENTRY_BYTES: usize = 2600;
 
-/// What is kept of a column beside its least and greatest value.
+/// What a column's summary stores in addition to its minimum and maximum.
 #[derive(Clone, Copy, Debug)]
 pub enum BrinClass {
-    /// Nothing.
+    /// Only the minimum and maximum.
     MinMax,
-    /// At most so many intervals.
+    /// At most this many intervals.
     Intervals(usize),
-    /// A Bloom filter of so many bytes and hash functions.
+    /// A Bloom filter with the given number of bytes and of hash functions.
     Bloom(usize, usize),
-    /// The GiST key that stands for all values, which have no order.
+    /// A GiST key that covers all values, for types that have no ordering.
     Inclusion(&'static dyn GistClass),
 }
 
-/// What is looked for in a column. Keys are memory-comparable.
+/// A scan condition on one column. Keys are memory-comparable.
 pub enum BrinTest {
     /// IS NULL.
     IsNull,
-    /// A value whose [`bound`] lies there.
+    /// Matches values whose [`bound`] lies in this range.
     Between(RangeInclusive<u128>),
-    /// The value with this key.
+    /// Matches the value with this key.
     Equal(Vec<u8>),
-    /// A strategy and a query of an inclusion class.
+    /// A strategy number and a query key, for an inclusion operator class.
     Operator(i16, Vec<u8>),
 }
 
-/// How an index summarizes.
+/// The summary layout of a BRIN index.
 #[derive(Debug)]
 pub struct BrinLayout {
-    /// The blocks of a new range.
+    /// The number of blocks in a new range.
     pub pages_per_range: u32,
-    /// One for each column.
+    /// The summary class of each column.
     pub classes: Vec<BrinClass>,
 }
 
-/// The first bytes of a key.
+/// Returns the first 16 bytes of a key, zero-padded, as a number. Summaries store their bounds in this form.
 pub fn bound(key: &[u8]) -> u128 {
     u128::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)))
 }
@@ -56,7 +57,7 @@ struct Summary<'a> {
     has_nulls: bool,
     min: u128,
     max: u128,
-    /// The class's own. If it is empty, it rules nothing out.
+    /// Data specific to the column's class. If it is empty, it excludes no values.
     detail: &'a [u8],
 }
 
@@ -92,7 +93,7 @@ impl Summary<'_> {
 }
 
 impl BrinLayout {
-    /// The summary of no rows.
+    /// Returns the summary of a range that has no rows.
     pub fn empty(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.classes.iter().for_each(|class| NOTHING.write(*class, &mut out));
@@ -113,15 +114,16 @@ impl BrinLayout {
             }
             BrinClass::Inclusion(_) => (0, key.to_vec()),
         };
-        // A filter that is given up leaves the bounds alone to answer.
+        // If a Bloom filter is dropped, only the bounds remain to decide a match, so they must cover all values.
         let max = if matches!(class, BrinClass::Bloom(..)) { u128::MAX } else { at };
         Summary { has_nulls: false, min: at, max, detail: self.fitting(&detail) }.write(class, out);
     }
 
-    /// A summary of the rows of both. `with_slack` moves the bounds of `one` further than `other` needs.
+    /// Returns the union of two summaries. With `with_slack`, the bounds of `one` are widened further than `other`
+    /// requires.
     ///
     /// # Errors
-    /// `XX002` for a damaged summary.
+    /// `XX002` for a corrupted summary.
     pub fn unite(&self, one: &[u8], other: &[u8], with_slack: bool) -> PgResult<Vec<u8>> {
         let mut out = Vec::with_capacity(one.len());
         for ((a, b), &class) in self.read(one)?.into_iter().zip(self.read(other)?).zip(&self.classes) {
@@ -148,10 +150,10 @@ impl BrinLayout {
         Ok(out)
     }
 
-    /// Whether a summarized row may pass all tests, each of a column.
+    /// Whether a row in the summarized range may pass all tests. Each test is paired with its column's index.
     ///
     /// # Errors
-    /// As [`BrinLayout::unite`].
+    /// `XX002` for a corrupted summary.
     pub fn may_match(&self, summary: &[u8], tests: &[(usize, BrinTest)]) -> PgResult<bool> {
         let columns = self.read(summary)?;
         Ok(tests.iter().all(|(at, test)| columns[*at].may_have(self.classes[*at], test)))
@@ -186,7 +188,7 @@ impl BrinLayout {
     }
 }
 
-/// Byte and bit for each hash function, by double hashing.
+/// Returns the byte index and bit mask for each hash function, computed by double hashing.
 fn bloom_bits(key: &[u8], hashes: usize, bytes: usize) -> impl Iterator<Item = (usize, u8)> + use<> {
     let digest = bound(&Md5::digest(key));
     let bits = (0..hashes as u128)
@@ -198,7 +200,7 @@ fn intervals(detail: &[u8]) -> impl Iterator<Item = [u128; 2]> {
     detail.as_chunks().0.as_chunks().0.iter().map(|ends| ends.map(u128::from_be_bytes))
 }
 
-/// Closes the narrowest gaps until no more than `most` intervals are left.
+/// Merges two lists of intervals, closing the narrowest gaps until at most `max_intervals` are left.
 fn merged(one: &[u8], other: &[u8], most: usize) -> Vec<u8> {
     let mut all = Vec::from_iter(intervals(one).chain(intervals(other)));
     all.sort_unstable();

@@ -1,4 +1,5 @@
-//! For `#[serde(with)]`: what a process knows by its address goes to another process by its name.
+//! Helpers for `#[serde(with)]` that serialize process-local pointers (functions, time zones, encodings, collators) by
+//! name, so that another process can resolve them.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
@@ -7,20 +8,24 @@ fn find<'de, D: Deserializer<'de>, T>(input: D, find: impl Fn(&str) -> Option<T>
     find(&name).ok_or_else(|| de::Error::custom(format!("\"{name}\" is not known")))
 }
 
-/// A built-in function, by `pg_proc.prosrc`.
+/// Serializes a built-in function as its `pg_proc.prosrc`.
 pub mod function {
     use super::*;
     use crate::{ScalarFn, builtin};
 
+    /// Writes the function's name.
+    ///
     /// # Errors
-    /// For a function that is not built in.
+    /// Fails if the function is not built in.
     pub fn serialize<S: Serializer>(function: &ScalarFn, output: S) -> Result<S::Ok, S::Error> {
         let name = crate::registry::name_of(*function);
         name.ok_or_else(|| ser::Error::custom("a function that is not built in"))?.serialize(output)
     }
 
+    /// Looks the function up by name.
+    ///
     /// # Errors
-    /// For an unknown name.
+    /// Fails if the name is unknown.
     pub fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<ScalarFn, D::Error> {
         find(input, builtin)
     }

@@ -50,7 +50,7 @@ fn parse(text: &str) -> PgResult<Vec<u8>> {
     }
 }
 
-/// `\\` is a backslash, `\ooo` an octal byte.
+/// Decodes the escape format: `\\` is a backslash, and `\ooo` is a byte in octal.
 pub(crate) fn unescape(text: &[u8]) -> PgResult<Vec<u8>> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text;
@@ -75,7 +75,7 @@ pub(crate) fn unescape(text: &[u8]) -> PgResult<Vec<u8>> {
     Ok(out)
 }
 
-/// Backslashes doubled, bytes that are not printable ASCII in octal.
+/// Writes the escape format: backslashes are doubled, and bytes that are not printable ASCII are written in octal.
 fn write_escaped(bytes: &[u8], out: &mut Vec<u8>) {
     for &byte in bytes {
         match byte {
@@ -146,7 +146,7 @@ fn trim<'a>(bytes: &'a [u8], set: &[u8]) -> &'a [u8] {
     trim_end(trim_start(bytes, set), set)
 }
 
-/// `2202E` for a position outside the value.
+/// Converts an index to `usize`. Fails with `2202E` if it is outside the value.
 fn check_index(index: i64, len: i64) -> PgResult<usize> {
     if index < 0 || index >= len {
         return Err(PgError::new(
@@ -239,14 +239,14 @@ fn ge(a: &[u8], b: &[u8]) -> bool {
     a >= b
 }
 
-/// An integer in two's complement, the highest byte first, which is its binary form too.
+/// Casts an integer to `bytea`: big-endian two's complement, the same as its binary format.
 fn from_integer<const TYPE: crate::Oid>(ctx: &crate::CallContext<'_>, value: &Datum) -> PgResult<Vec<u8>> {
     let mut bytes = Vec::new();
     crate::io::send(value, TYPE, ctx.env, &mut bytes)?;
     Ok(bytes)
 }
 
-/// Zeros stand for the bytes that are missing on the left.
+/// Pads `bytes` with zeros on the left to `BYTES` bytes. Fails if it is longer.
 fn widened<const BYTES: usize>(bytes: &[u8], type_name: &str) -> PgResult<[u8; BYTES]> {
     let start = BYTES.checked_sub(bytes.len()).ok_or_else(|| crate::integer::ops::out_of_range(type_name))?;
     let mut all = [0; BYTES];

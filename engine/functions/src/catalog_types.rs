@@ -5,7 +5,8 @@ use crate::{Datum, Env, Oid, RegKind};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-/// A type whose values only the server makes; clients see them as text.
+/// Defines the I/O functions of a type whose values only the server creates: input is rejected, and output is the
+/// stored text.
 macro_rules! stored_text {
     ($name:literal) => {
         TypeIo {
@@ -29,8 +30,8 @@ macro_rules! stored_text {
     };
 }
 
-/// An `aclitem`. In a datum it is its text form with role OIDs in the place of names, so that
-/// renaming a role rewrites nothing.
+/// I/O functions of `aclitem`. The datum is the text form with role OIDs instead of names, so that renaming a role
+/// rewrites nothing.
 pub(crate) static ACLITEM_IO: TypeIo = TypeIo {
     input: |text, _, env| acl_item(text, env).map(Datum::text),
     output: |datum, env, out| acl_text(datum.as_str()?, env, out),
@@ -38,7 +39,7 @@ pub(crate) static ACLITEM_IO: TypeIo = TypeIo {
     send: |_, _, _| Err(no_binary("output", "aclitem")),
 };
 
-/// `pg_node_tree`: SQL text here.
+/// I/O functions of `pg_node_tree`, which in Redoubt holds SQL text.
 pub(crate) static NODE_TREE_IO: TypeIo = stored_text!("pg_node_tree");
 /// `pg_ndistinct`
 pub(crate) static NDISTINCT_IO: TypeIo = stored_text!("pg_ndistinct");
@@ -57,9 +58,9 @@ fn no_binary(direction: &str, name: &str) -> PgError {
     PgError::new(code::UNDEFINED_FUNCTION, message)
 }
 
-/// The letters of the privileges.
+/// The privilege letters, in canonical order.
 const LETTERS: &str = "arwdDxtXUCTcsAm";
-/// The role that owns everything at first, and grants where nobody is said to.
+/// The bootstrap superuser, who initially owns all objects and is the default grantor.
 const BOOTSTRAP_SUPERUSER: Oid = 10;
 
 fn syntax_error(message: &str) -> PgError {
@@ -70,7 +71,7 @@ fn syntax_error(message: &str) -> PgError {
 fn acl_item(text: &str, env: &dyn Env) -> PgResult<String> {
     let (mut grantee, mut rest) = identifier(text)?;
     if !rest.starts_with('=') && !grantee.is_empty() {
-        // A key word may stand before the name.
+        // A keyword may precede the name.
         if grantee != "group" && grantee != "user" {
             return Err(syntax_error(&format!("unrecognized key word: \"{grantee}\""))
                 .hint("ACL key word must be \"group\" or \"user\"."));
@@ -110,7 +111,7 @@ fn acl_item(text: &str, env: &dyn Env) -> PgResult<String> {
     Ok(format!("{grantee}={}/{grantor}", in_order(letters)))
 }
 
-/// The privileges, each once, in the order of [`LETTERS`].
+/// Returns the privilege letters without duplicates, in the order of [`PRIVILEGE_LETTERS`].
 fn in_order(letters: &str) -> String {
     let mut out = String::new();
     for letter in LETTERS.chars() {
@@ -124,7 +125,7 @@ fn in_order(letters: &str) -> String {
     out
 }
 
-/// A name, quoted or not, and what follows it.
+/// Parses a quoted or unquoted name. Returns it and the remaining text.
 fn identifier(text: &str) -> PgResult<(String, &str)> {
     const MAX_BYTES: usize = 63;
     let text = text.trim_start();
@@ -162,7 +163,7 @@ fn role(name: &str, env: &dyn Env) -> PgResult<Oid> {
         .ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")))
 }
 
-/// Writes the stored form with names.
+/// Writes a stored `aclitem` as text, replacing role OIDs with names.
 fn acl_text(stored: &str, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let damaged = || PgError::internal(format!("damaged aclitem: {stored}"));
     let (grantee, rest) = stored.split_once('=').ok_or_else(damaged)?;
@@ -176,8 +177,8 @@ fn acl_text(stored: &str, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     put_role(grantor.parse().map_err(|_| damaged())?, env, out)
 }
 
-/// What PostgreSQL's hash of an `aclitem` is made of: the sum of its privileges, a bit each in the order of [`LETTERS`]
-/// with the grant options 16 bits above, its grantee and its grantor.
+/// Returns the input of PostgreSQL's `aclitem` hash: the sum of the privilege bits, the grantee and the grantor. Each
+/// privilege has one bit, in the order of [`PRIVILEGE_LETTERS`], and its grant option is 16 bits higher.
 pub(crate) fn acl_sum(stored: &str) -> PgResult<u32> {
     let damaged = || PgError::internal(format!("damaged aclitem: {stored}"));
     let (grantee, rest) = stored.split_once('=').ok_or_else(damaged)?;
@@ -195,7 +196,7 @@ pub(crate) fn acl_sum(stored: &str) -> PgResult<u32> {
     Ok(privileges.wrapping_add(role(grantee)?).wrapping_add(role(grantor)?))
 }
 
-/// A role's name, quoted when it has characters that a bare name may not have; its OID when it has gone.
+/// Writes a role's name, quoted if necessary, or its OID if the role no longer exists.
 fn put_role(oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let Some(quoted) = env.reg_name(RegKind::Role, oid)? else {
         out.extend_from_slice(oid.to_string().as_bytes());

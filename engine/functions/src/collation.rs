@@ -1,7 +1,8 @@
-//! Collations: the order of strings, their equality, and their case.
+//! Collations: string ordering, equality and case conversion.
 //!
-//! `compare`, `hash` and `key` know code points only. Under a [`Collator`] they are given a *stand-in*: the value with
-//! each string replaced by its sort key. `C` and `C.UTF-8` have no collator and need no stand-ins.
+//! `compare`, `hash` and `key` order by code point only. Under a [`Collator`] they are given the *collated form* of a
+//! value, in which each string is replaced by its sort key. `C` and `C.UTF-8` have no collator and need no such
+//! conversion.
 
 mod case;
 mod collator;
@@ -35,7 +36,7 @@ pub const DEFAULT: Oid = 100;
 pub const C: Oid = 950;
 /// `pg_collation.oid` of the built-in collations of `libc` that have a language: `"en_US.utf8"` and `"en_US"`.
 pub const ENGLISH: [Oid; 2] = [16010, 16011];
-/// Stands for the collation of an expression whose inputs disagree. It is never stored.
+/// A placeholder for the collation of an expression whose inputs have conflicting collations. It is never stored.
 pub const INDETERMINATE: Oid = Oid::MAX;
 
 /// Whether a collation is known without the catalog: none, the database's, `"C"`, `"POSIX"`, `ucs_basic`.
@@ -48,12 +49,13 @@ pub fn may_be_nondeterministic(oid: Oid) -> bool {
     !is_built_in(oid)
 }
 
-/// Whether a B-tree operator family orders by code point under every collation: the two `_pattern_ops`.
+/// Whether a B-tree operator family is one of the two `_pattern_ops` families, which order by code point under every
+/// collation.
 pub fn is_pattern_family(family: Oid) -> bool {
     matches!(family, 2095 | 2097)
 }
 
-/// The error of needing a collation where the inputs disagree.
+/// The error raised when an operation needs a collation but its inputs' collations conflict.
 #[cold]
 pub fn indeterminate(purpose: &str) -> PgError {
     let message = format!("could not determine which collation to use for {purpose}");
@@ -61,19 +63,20 @@ pub fn indeterminate(purpose: &str) -> PgError {
         .hint("Use the COLLATE clause to set the collation explicitly.")
 }
 
-/// What a collation does.
+/// The behavior of a collation: ordering, character classes and case conversion.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Collation {
-    /// Its order; none for that of code points.
+    /// The collator that orders strings, or `None` for code point order.
     #[serde(with = "crate::by_name::collator")]
     pub collator: Option<&'static Collator>,
     /// Which characters are letters.
     pub letters: Letters,
-    /// A change of case may change the length and depend on neighbours: `ß`, final sigma.
+    /// Whether full case mapping applies, which may change the length and depend on neighboring characters (`ß`, final
+    /// sigma).
     full_case: bool,
-    /// `I` goes with `ı`, and `İ` with `i`.
+    /// Whether Turkic case rules apply: `I` pairs with `ı`, and `İ` with `i`.
     turkic: bool,
-    /// Its provider is `builtin`.
+    /// Whether the provider is `builtin`.
     is_builtin: bool,
 }
 
@@ -87,18 +90,18 @@ impl Collation {
         is_builtin: false,
     };
 
-    /// The version of its order; `"C"` and `"C.utf8"` have none.
+    /// Returns the collation's version. `"C"` and `"C.utf8"` have none.
     pub fn version(self) -> Option<std::sync::Arc<str>> {
         let of_language = self.collator.map(|collator| collator.version.name());
         of_language.or(self.is_builtin.then_some(BUILTIN_VERSION)).map(Into::into)
     }
 
-    /// Its collator, if that orders `citext` and `jsonb` too.
+    /// Returns the collator, if it also applies to `citext` and `jsonb`.
     pub fn for_all_types(self) -> Option<&'static Collator> {
         self.collator.filter(|collator| collator.orders_all_types)
     }
 
-    /// One of those that are known without the catalog.
+    /// Returns a collation that is known without a catalog lookup (see [`is_basic`]), and fails for any other.
     pub(crate) fn basic(oid: Oid, of_database: Collation) -> PgResult<Collation> {
         match oid {
             0 | DEFAULT => Ok(of_database),
@@ -115,7 +118,7 @@ impl Collation {
         }
     }
 
-    /// Whether ASCII's rules of case, which are the cheapest, do for this text.
+    /// Whether the ASCII case rules, which are the fastest, give the right result for this text.
     pub(crate) fn is_ascii_for(self, text: &str) -> bool {
         self.letters == Letters::Ascii || !self.turkic && text.is_ascii()
     }
@@ -144,7 +147,7 @@ impl Collation {
         }
     }
 
-    /// One character in upper or lower case.
+    /// Converts one character to upper or lower case.
     pub(crate) fn in_case(self, c: char, upper: bool) -> char {
         match (c, upper) {
             ('i', true) if self.turkic => 'İ',
@@ -155,10 +158,10 @@ impl Collation {
     }
 }
 
-/// The collator by which a collation orders.
+/// Returns the collator that orders strings under a collation, or `None` for code point order.
 ///
 /// # Errors
-/// `42P22` for [`INDETERMINATE`]; those of reading the catalog.
+/// `42P22` for [`INDETERMINATE`]. Also fails if the catalog cannot be read.
 pub fn for_order(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Collator>> {
     match collation {
         0 | C => Ok(None),
@@ -167,7 +170,7 @@ pub fn for_order(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Coll
     }
 }
 
-/// As [`for_order`], for values of a type. `jsonb` has no collation, and follows the database's.
+/// Like [`for_order`], for values of a given type. `jsonb` is not collatable, and uses the database's collation.
 ///
 /// # Errors
 /// As [`for_order`].
@@ -188,7 +191,7 @@ pub(crate) fn for_jsonb(env: &dyn Env) -> PgResult<Option<&'static Collator>> {
     Ok(env.collation(DEFAULT)?.for_all_types())
 }
 
-/// The collator that equality has to ask: that of a nondeterministic collation.
+/// Returns the collator that equality tests must use. Only nondeterministic collations need one.
 ///
 /// # Errors
 /// As [`for_order`].
@@ -200,7 +203,8 @@ pub fn for_equality(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static C
     Ok(for_order(env, collation)?.filter(|collator| !collator.deterministic))
 }
 
-/// For what has no meaning where different strings are equal.
+/// Fails if the call's collation is nondeterministic. Used by operations that are undefined when different strings can
+/// be equal.
 #[inline]
 pub(crate) fn check_deterministic(ctx: &CallContext<'_>, purpose: &str) -> PgResult<()> {
     if for_equality(ctx.env, ctx.collation)?.is_none() {
@@ -210,15 +214,15 @@ pub(crate) fn check_deterministic(ctx: &CallContext<'_>, purpose: &str) -> PgRes
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
 }
 
-/// How values compare: by their type's default operator class, under a collator.
+/// An ordering of values: the type's default operator class, under a collator.
 ///
-/// The methods that take an [`Env`] give each field of a row its own collation. The others use the one collator for
-/// all strings in the value, or those that it has for [each field](Collator::of_fields).
+/// The methods that take an [`Env`] use each row field's own collation. The others use the one collator for all strings
+/// in the value, or its [per-field collators](Collator::for_fields) if it has them.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ValueOrder {
     /// The values' type.
     pub type_oid: Oid,
-    /// None for the order of code points.
+    /// The collator, or `None` for code point order.
     #[serde(with = "crate::by_name::collator")]
     pub collator: Option<&'static Collator>,
 }
@@ -227,12 +231,12 @@ pub struct ValueOrder {
 type OfField<'a> = &'a dyn Fn(Oid) -> PgResult<Option<&'static Collator>>;
 
 impl ValueOrder {
-    /// By code point.
+    /// Returns the ordering of a type that compares strings by code point.
     pub const fn plain(type_oid: Oid) -> ValueOrder {
         ValueOrder { type_oid, collator: None }
     }
 
-    /// As [`compare::cmp`].
+    /// Compares two values like [`compare::cmp`], but under the collator.
     #[inline]
     pub fn compare(self, a: &Datum, b: &Datum) -> Ordering {
         match (self.collator, a, b) {
@@ -253,10 +257,10 @@ impl ValueOrder {
         }
     }
 
-    /// As [`compare::cmp`].
+    /// Compares two values like [`compare::cmp`], using each row field's own collation.
     ///
     /// # Errors
-    /// As [`for_order`]; `42P22` for rows whose fields have different orders.
+    /// As [`for_order`]; `42P22` for rows whose corresponding fields have conflicting collations.
     #[inline]
     pub fn compare_in(self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<Ordering> {
         if !is_nested(a) && !matches!(a, Datum::Jsonb(_)) {
@@ -265,7 +269,7 @@ impl ValueOrder {
         self.compare_nested(env, a, b, &|collation| for_order(env, collation))
     }
 
-    /// As [`compare::eq`].
+    /// Tests two values for equality like [`compare::eq`], using each row field's own collation.
     ///
     /// # Errors
     /// As [`ValueOrder::compare_in`].
@@ -277,7 +281,7 @@ impl ValueOrder {
         self.compare_nested(env, a, b, &|collation| for_equality(env, collation)).map(Ordering::is_eq)
     }
 
-    /// What to hash in the place of a value, so that equal values hash alike.
+    /// Returns the value to hash instead of `value`, so that values equal under the collation have the same hash.
     ///
     /// # Errors
     /// As [`for_order`].
@@ -289,7 +293,8 @@ impl ValueOrder {
         self.replaced(Some(env), value, &|collation| for_equality(env, collation))
     }
 
-    /// A value whose order by code point is this one's order.
+    /// Returns the collated form of a value, with its strings replaced by sort keys. Comparing collated forms without a
+    /// collator gives this ordering.
     #[inline]
     pub fn stand_in(self, value: &Datum) -> Cow<'_, Datum> {
         if self.collator.is_none() {
@@ -298,10 +303,10 @@ impl ValueOrder {
         self.replaced(None, value, &|_| Ok(self.collator)).expect("nothing is looked up")
     }
 
-    /// As [`key::decode`], for the key of a stand-in under a deterministic collator.
+    /// Like [`key::decode`], for the key of a collated form under a deterministic collator.
     ///
     /// # Errors
-    /// `XX002` for bytes that are no such key.
+    /// `XX002` if the bytes are not such a key.
     pub fn decode_key(self, descending: bool, bytes: &mut &[u8]) -> PgResult<Datum> {
         let Some(collator) = self.collator else { return key::decode(self.type_oid, descending, bytes) };
         let Datum::Bytea(sort_key) = key::decode(types::BYTEA, descending, bytes)? else {
@@ -362,7 +367,7 @@ impl ValueOrder {
         }
     }
 
-    /// The stand-in; nothing is copied of a value that is its own.
+    /// Builds the collated form of a value. The value is borrowed, not copied, if nothing in it changes.
     fn replaced<'v>(
         self,
         env: Option<&dyn Env>,
@@ -427,7 +432,7 @@ impl ValueOrder {
     }
 }
 
-/// The collator of two fields that are compared with each other.
+/// Returns the collator for comparing two row fields with each other.
 pub(crate) fn of_fields(
     a: &crate::Attribute,
     b: &crate::Attribute,
@@ -440,7 +445,7 @@ pub(crate) fn of_fields(
     }
 }
 
-/// The error of comparing rows whose fields, counted from 1, are of different types.
+/// The error for comparing rows whose fields have different types. `column` is one-based.
 #[cold]
 pub(crate) fn dissimilar_columns(env: &dyn Env, types: [Oid; 2], column: usize) -> PgError {
     match types.map(|type_oid| env.type_name(type_oid, -1)) {
@@ -462,7 +467,7 @@ fn have_one_form(a: &Datum, b: &Datum) -> bool {
     }
 }
 
-/// The lower case of a `citext`, which is the only extension's type that has a collation.
+/// Returns the lower-case key of a `citext` value. `citext` is the only collatable extension type.
 fn citext_key(value: &Datum) -> Option<&str> {
     let Datum::Extension { key_bytes, bytes } = value else { return None };
     str::from_utf8(bytes.get(..*key_bytes as usize)?).ok()
@@ -472,7 +477,7 @@ fn is_nested(value: &Datum) -> bool {
     matches!(value, Datum::Record(_) | Datum::Array(_))
 }
 
-/// The fields of a row as its type declares them: a stored row does not keep their collations.
+/// Returns a row's fields as its type declares them, because a stored row does not include their collations.
 pub(crate) fn declared<'r>(env: &dyn Env, record: &'r RecordValue) -> Cow<'r, TupleDesc> {
     let of_type =
         (record.type_oid != types::RECORD).then(|| env.composite_desc(record.type_oid).ok()).flatten();
@@ -487,12 +492,12 @@ fn live_fields<'r>(
 }
 
 impl CallContext<'_> {
-    /// How the call orders values of a type.
+    /// Returns the ordering of a type's values under the call's collation.
     pub(crate) fn order(&self, type_oid: Oid) -> PgResult<ValueOrder> {
         ValueOrder { type_oid, collator: for_values(self.env, type_oid, self.collation)? }.of_part(self.env)
     }
 
-    /// As [`CallContext::order`], where only equality is asked.
+    /// Like [`CallContext::order`], for callers that only test equality.
     #[inline]
     pub(crate) fn equality(&self, type_oid: Oid) -> PgResult<ValueOrder> {
         ValueOrder { type_oid, collator: for_equality(self.env, self.collation)? }.of_part(self.env)

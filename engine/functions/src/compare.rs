@@ -6,11 +6,11 @@ use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-/// Compares two values of a type by its default B-tree operator class. NULLs sort last and are
-/// equal to each other here; whoever sorts the other way decides before calling.
+/// Compares two values of a type by its default B-tree operator class. NULLs sort last and are equal to each other; a
+/// caller that wants NULLs first must handle them before calling.
 ///
 /// # Panics
-/// When the values are not of the type or the type has no order: the analyzer has checked both.
+/// If the values are not of the type or the type has no ordering. The analyzer has checked both.
 pub fn cmp(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
     match (a, b) {
         (Datum::Int4(a), Datum::Int4(b)) => a.cmp(b),
@@ -26,7 +26,7 @@ pub fn cmp(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
     }
 }
 
-/// The types that are compared less often.
+/// The slow path of [`cmp`], for the less frequently compared types.
 fn cmp_other(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
     match (a, b) {
         (Datum::Bool(a), Datum::Bool(b)) => a.cmp(b),
@@ -57,7 +57,7 @@ fn cmp_other(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         }
         (Datum::Bit(a), Datum::Bit(b)) => a.bytes.cmp(&b.bytes).then(a.len_bits.cmp(&b.len_bits)),
         (Datum::Jsonb(a), Datum::Jsonb(b)) => a.compare(b),
-        // Without an order in SQL; plans ask whether two constants are the same.
+        // These types have no ordering in SQL, but the planner tests whether two constants are identical.
         (Datum::JsonPath(a), Datum::JsonPath(b)) => a.to_string().cmp(&b.to_string()),
         (Datum::Geometry(a), Datum::Geometry(b)) => a.identity().cmp(&b.identity()),
         (Datum::TsVector(a), Datum::TsVector(b)) => a.order(b),
@@ -121,7 +121,7 @@ pub fn check_ordered(type_oid: Oid, env: &dyn crate::Env) -> PgResult<()> {
     ))
 }
 
-/// Checks that a type's values can be equal, which some types' can that have no order.
+/// Checks that a type's values can be tested for equality. Some types without an ordering support that.
 ///
 /// # Errors
 /// `42883` when the type has neither a default B-tree nor a default hash operator class.
@@ -145,7 +145,8 @@ pub(crate) fn cmp_enum(a: &crate::EnumValue, b: &crate::EnumValue) -> Ordering {
     if a.oid == b.oid { Ordering::Equal } else { a.sort.total_cmp(&b.sort).then(a.oid.cmp(&b.oid)) }
 }
 
-/// Whether the elements of one cannot be compared with those of the other, as in the `anyarray` columns of statistics.
+/// Whether the elements of one array cannot be compared with those of the other, as can happen in the `anyarray`
+/// columns of statistics.
 pub(crate) fn are_unlike(a: &crate::ArrayValue, b: &crate::ArrayValue) -> bool {
     let have_one_form = || match [a, b].map(|array| array.elems.iter().find(|elem| !elem.is_null())) {
         [Some(Datum::Record(_) | Datum::Array(_) | Datum::Range(_) | Datum::Multirange(_)), Some(_)] => false,
@@ -155,7 +156,7 @@ pub(crate) fn are_unlike(a: &crate::ArrayValue, b: &crate::ArrayValue) -> bool {
     a.elem_type != b.elem_type && !have_one_form()
 }
 
-/// What orders arrays of equal elements.
+/// Compares the dimensions of two arrays, which breaks the tie if their elements are equal.
 pub(crate) fn cmp_shapes(a: &crate::ArrayValue, b: &crate::ArrayValue) -> Ordering {
     a.ndim()
         .cmp(&b.ndim())
@@ -173,7 +174,7 @@ fn cmp_elems(elem_type: Oid, a: &[Datum], b: &[Datum]) -> Ordering {
     a.len().cmp(&b.len())
 }
 
-/// Rows compare by their live columns; the executor has checked that their types match.
+/// Compares rows by their non-dropped columns. The executor has checked that the column types match.
 fn cmp_records(a: &crate::RecordValue, b: &crate::RecordValue) -> Ordering {
     let live = |record: &'_ crate::RecordValue| -> Vec<usize> {
         (0..record.fields.len()).filter(|&at| !record.desc.attrs[at].dropped).collect()
@@ -189,7 +190,7 @@ fn cmp_records(a: &crate::RecordValue, b: &crate::RecordValue) -> Ordering {
 }
 
 impl crate::TimeTz {
-    /// Order by the moment in UTC, then by zone.
+    /// Returns a key that orders by UTC time, then by zone.
     pub(crate) fn sort_key(&self) -> (i64, i32) {
         (self.time_us + i64::from(self.zone_s) * 1_000_000, self.zone_s)
     }
@@ -240,7 +241,7 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
         Datum::TsVector(value) => value.key().hash(state),
         Datum::TsQuery(value) => value.key().hash(state),
         Datum::Jsonb(value) => state.write_u64(value.hash(crate::hash::Width::Long(0))),
-        // They have no equality that could be hashed.
+        // These types have no hashable equality.
         Datum::JsonPath(_) | Datum::Geometry(_) => {}
         Datum::Range(value) | Datum::Multirange(value) => crate::range::hash(value, state),
         Datum::Array(array) => {
@@ -258,7 +259,7 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
     }
 }
 
-/// One bit pattern for both zeros and one for every NaN.
+/// Returns a float's bits for hashing, mapping both zeros to one pattern and all NaNs to another.
 #[inline]
 fn float_bits(value: f64) -> u64 {
     if value == 0.0 {
@@ -270,7 +271,7 @@ fn float_bits(value: f64) -> u64 {
     }
 }
 
-/// Comparison cores for Rust types whose order is PostgreSQL's.
+/// Generic comparison functions for Rust types whose ordering matches PostgreSQL's.
 pub(crate) mod generic {
     /// The sign of a comparison, as B-tree support functions return it.
     pub(crate) fn sign(order: std::cmp::Ordering) -> i32 {
@@ -346,7 +347,7 @@ pub(crate) mod generic {
 mod tests {
     use super::*;
 
-    /// Plans compare constants of every type; none may panic.
+    /// The planner compares constants of every type, so no type may panic.
     #[test]
     fn constants_of_types_without_an_order_can_be_compared() {
         let env = crate::PlainEnv::default();

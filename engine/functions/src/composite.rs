@@ -1,4 +1,4 @@
-//! Values made of values: arrays and records.
+//! Container values: arrays and records.
 
 use crate::{Datum, Oid, TupleDesc};
 use redoubt_error::{PgError, PgResult, code};
@@ -12,7 +12,7 @@ pub const MAX_DIMENSIONS: usize = 6;
 /// One dimension of an array.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dimension {
-    /// Number of subscripts.
+    /// The number of subscripts in this dimension.
     pub len: i32,
     /// The first subscript.
     pub lower: i32,
@@ -25,7 +25,7 @@ pub struct ArrayValue {
     pub elem_type: Oid,
     /// Empty for an empty array.
     pub dims: smallvec::SmallVec<[Dimension; 2]>,
-    /// As many as the dimensions' product.
+    /// The elements. Their number is the product of the dimensions' lengths.
     pub elems: Vec<Datum>,
 }
 
@@ -35,7 +35,7 @@ impl ArrayValue {
         ArrayValue { elem_type, dims: Default::default(), elems: Vec::new() }
     }
 
-    /// A one-dimensional array whose first subscript is 1. No elements make the empty array.
+    /// Returns a one-dimensional array whose first subscript is 1, or the empty array if `elems` is empty.
     pub fn from_elems(elem_type: Oid, elems: Vec<Datum>) -> Self {
         Self::with_lower(elem_type, elems, 1)
     }
@@ -103,10 +103,10 @@ impl ArrayValue {
     }
 }
 
-/// The product of the dimensions, checked against PostgreSQL's limits.
+/// Returns the product of the dimensions' lengths, checked against PostgreSQL's limits.
 ///
 /// # Errors
-/// `54000` when a limit is passed.
+/// `54000` if a limit is exceeded.
 pub fn element_count(dims: &[Dimension]) -> PgResult<usize> {
     if dims.len() > MAX_DIMENSIONS {
         return Err(too_many_dimensions(dims.len()));
@@ -153,7 +153,8 @@ pub(crate) fn size_limit() -> PgError {
 const MAX_ROW_NESTING: usize = 1000;
 
 impl Datum {
-    /// For whatever may put a row into itself again and again. Those of named types nest no deeper than their types.
+    /// Checks how deeply anonymous rows are nested. Needed wherever a row can be wrapped in another row repeatedly.
+    /// Rows of named types cannot nest deeper than their type definitions.
     ///
     /// # Errors
     /// `54001` when anonymous rows nest too deeply.

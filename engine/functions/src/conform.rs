@@ -1,15 +1,18 @@
-//! A composite value has the fields that its type had when the value was made. In a variable, a cursor or a stored
-//! definition it may outlive ALTER TYPE, so whoever reads or stores its fields as those of the type converts them first.
+//! Converts composite values to the current definition of their type.
+//!
+//! A composite value has the fields that its type had when the value was created. In a variable, a cursor or a stored
+//! definition it may outlive an ALTER TYPE, so code that reads or stores its fields as those of the type must convert
+//! it first.
 
 use crate::{Attribute, Datum, Env, Oid, RecordValue, TupleDesc, io, types};
 use redoubt_error::PgResult;
 use std::sync::Arc;
 
 impl Datum {
-    /// Gives the composite values within it the fields that their types have now.
+    /// Converts all composite values within this datum to the current definitions of their types.
     ///
     /// # Errors
-    /// Those of converting a field.
+    /// Fails if a field cannot be converted.
     #[inline]
     pub fn conform(&mut self, env: &dyn Env) -> PgResult<()> {
         if matches!(self, Datum::Record(_) | Datum::Array(_) | Datum::Range(_) | Datum::Multirange(_))
@@ -55,7 +58,7 @@ impl Datum {
         parts.iter_mut().try_for_each(|part| part.conform(env))
     }
 
-    /// False if it cannot be a value of this type. It knows the common built-in types.
+    /// Returns false if the datum cannot be a value of this type. Only the common built-in types are checked.
     #[inline]
     pub fn may_be_of(&self, type_oid: Oid) -> bool {
         let fits = match type_oid {
@@ -83,7 +86,7 @@ impl Datum {
 }
 
 impl RecordValue {
-    /// A field, if it is there and of this type and modifier.
+    /// Returns the field at `at`, if it exists and has this type and type modifier.
     #[inline]
     pub fn field_of_type(&self, at: usize, (type_oid, typmod): (Oid, i32)) -> Option<&Datum> {
         let own = self.desc.attrs.get(at)?;
@@ -91,10 +94,11 @@ impl RecordValue {
         self.fields.get(at).filter(|_| own.type_oid == type_oid && has_typmod)
     }
 
-    /// A field as a value of this type and modifier, converted through text if need be. One that was added later is NULL.
+    /// Returns a field as a value of this type and type modifier, converted through text if necessary. A field added
+    /// after the row was created is NULL.
     ///
     /// # Errors
-    /// Those of the type's input function.
+    /// Fails if the type's input function fails.
     #[inline]
     pub fn field_as(&self, at: usize, ty: (Oid, i32), env: &dyn Env) -> PgResult<Datum> {
         if let Some(field) = self.field_of_type(at, ty) {
@@ -108,14 +112,14 @@ impl RecordValue {
         }
     }
 
-    /// Whether its fields have the types of these columns.
+    /// Whether the row's fields have the same types as the columns of `desc`.
     pub fn is_described_by(&self, desc: &TupleDesc) -> bool {
         let ty = |column: &Attribute| (!column.dropped).then_some((column.type_oid, column.typmod));
         Arc::ptr_eq(&self.desc.attrs, &desc.attrs)
             || self.desc.attrs.iter().map(ty).eq(desc.attrs.iter().map(ty))
     }
 
-    /// The same row under another version of its type's columns.
+    /// Converts the row to another version of its type's columns.
     ///
     /// # Errors
     /// As [`RecordValue::field_as`].

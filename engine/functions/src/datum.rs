@@ -7,10 +7,10 @@ use crate::{
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
 
-/// One SQL value. 24 bytes; cloning never copies a long payload.
+/// One SQL value. It is 24 bytes, and cloning it never copies a large payload.
 ///
-/// The variant does not name the SQL type completely: `text`, `varchar`, `bpchar`, `name` and
-/// others share [`Datum::Text`]. Whoever holds a datum knows its type from its plan.
+/// The variant does not fully determine the SQL type: `text`, `varchar`, `bpchar`, `name` and others share
+/// [`Datum::Text`]. The code that holds a datum gets its type from the plan.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Datum {
@@ -92,32 +92,32 @@ pub enum Datum {
     Extension {
         /// How many leading bytes decide order, equality and hash.
         key_bytes: u32,
-        /// The value as its type lays it out.
+        /// The value in its type's own layout.
         bytes: Arc<[u8]>,
     },
-    /// A long value of any type that is still in its table. It is not NULL, and nothing else can be said of it: the executor
-    /// only carries it in its slots, and reads it before any function or client sees it.
+    /// A TOASTed value of any type that has not been fetched from its table yet. All that is known is that it is not
+    /// NULL. The executor only carries it in its slots, and fetches it before any function or client sees it.
     Unread(UnreadValue),
-    /// A trigger's transition table, as the parameter of a query. Only the executor's scan of it looks inside.
+    /// A trigger's transition table, passed as a query parameter. Only the executor's scan node reads its contents.
     Table(Arc<dyn TableValue>),
 }
 
-/// What a [`Datum::Table`] holds.
+/// The contents of a [`Datum::Table`].
 pub trait TableValue: std::any::Any + std::fmt::Debug + Send + Sync {
-    /// How many rows it has.
+    /// Returns the number of rows.
     fn row_count(&self) -> usize;
 }
 
-/// Where a long value is stored.
+/// The location of a TOASTed value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnreadValue {
-    /// The number of its table's storage. A rewrite gives the table another.
+    /// The storage number of the value's table. It changes when the table is rewritten.
     pub storage: u32,
-    /// Its length there, after compression.
+    /// The stored length of the value, after compression.
     pub stored_bytes: u32,
-    /// The block of its first piece.
+    /// The block that holds the value's first chunk.
     pub block: u32,
-    /// That piece's slot.
+    /// The slot of the first chunk within that block.
     pub slot: u16,
 }
 
@@ -142,9 +142,9 @@ pub struct TimeTz {
 /// `interval`: three independent fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Interval {
-    /// Months (years are 12 of them).
+    /// Months; a year is stored as 12 months.
     pub months: i32,
-    /// Days (weeks are 7 of them).
+    /// Days; a week is stored as 7 days.
     pub days: i32,
     /// Microseconds.
     pub usecs: i64,
@@ -175,7 +175,8 @@ impl Datum {
         matches!(self, Datum::Null)
     }
 
-    /// As an assignment, which would call the destructor even of an old value that owns nothing.
+    /// Assigns `value`. Faster than a plain assignment, which calls the destructor even if the old value owns no
+    /// memory.
     #[inline(always)]
     pub fn set(&mut self, value: Datum) {
         if !self.owns_nothing() {
@@ -184,7 +185,7 @@ impl Datum {
         std::mem::forget(std::mem::replace(self, value));
     }
 
-    /// As [`Datum::set`] with a clone.
+    /// Like [`Datum::set`], but assigns a clone of `value`.
     #[inline(always)]
     pub fn set_copy(&mut self, value: &Datum) {
         match (self, value) {
@@ -208,7 +209,8 @@ impl Datum {
         *self = Datum::Null;
     }
 
-    /// These variants come first, so that this is one comparison.
+    /// Whether the datum owns no heap memory. These variants are declared first, so the test compiles to one
+    /// comparison.
     #[inline(always)]
     fn owns_nothing(&self) -> bool {
         matches!(
@@ -250,10 +252,11 @@ impl Datum {
         Datum::Numeric(Arc::new(value))
     }
 
-    /// Bytes of memory besides the datum's own 24, roughly: a payload that several datums share counts with each.
+    /// Returns the approximate heap memory used, in addition to the datum's own 24 bytes. A payload shared by several
+    /// datums is counted for each of them.
     #[inline]
     pub fn payload_bytes(&self) -> usize {
-        /// Reference counts and what the allocator needs.
+        /// The overhead of the reference counts and the allocator.
         const SHARED: usize = 24;
         match self {
             Datum::Numeric(value) => SHARED + size_of::<Numeric>() + value.heap_bytes(),
@@ -320,17 +323,17 @@ impl Datum {
         }
     }
 
-    /// The error for a datum whose variant is not what its type promises.
+    /// Returns the internal error for a datum whose variant does not match its declared type.
     #[cold]
     pub fn mismatch(&self, expected: &'static str) -> PgError {
         PgError::internal(format!("expected a datum of kind {expected}, found {}", self.kind()))
     }
 }
 
-/// About what a node of a `tsquery` or a `jsonpath` takes.
+/// The approximate size of one node of a `tsquery` or a `jsonpath`.
 const TREE_NODE_BYTES: usize = 64;
 
-/// Estimated from its text, in which a node takes about four characters.
+/// Estimates the memory used by a `jsonpath` from its text, assuming one node per four characters.
 #[inline(never)]
 fn path_bytes(value: &JsonPath) -> usize {
     size_of::<JsonPath>() + value.to_string().len() * TREE_NODE_BYTES / 4
@@ -365,7 +368,7 @@ macro_rules! accessors {
                 $(#[$doc])*
                 ///
                 /// # Errors
-                /// `XX000` when the variant is another one, which only a wrong plan can cause.
+                /// `XX000` if the datum is a different variant, which only an incorrect plan can cause.
                 #[inline]
                 pub fn $name(&self) -> PgResult<$type> {
                     match self {
@@ -379,33 +382,33 @@ macro_rules! accessors {
 }
 
 accessors! {
-    /// The boolean inside.
+    /// Returns the value of a `bool` datum.
     as_bool: Bool -> bool;
-    /// The byte inside a `"char"`.
+    /// Returns the byte of a `"char"` datum.
     as_char: Char -> u8;
-    /// The `int2` inside.
+    /// Returns the value of an `int2` datum.
     as_int2: Int2 -> i16;
-    /// The `int4` inside.
+    /// Returns the value of an `int4` datum.
     as_int4: Int4 -> i32;
-    /// The `int8` inside.
+    /// Returns the value of an `int8` datum.
     as_int8: Int8 -> i64;
-    /// The `float4` inside.
+    /// Returns the value of a `float4` datum.
     as_float4: Float4 -> f32;
-    /// The `float8` inside.
+    /// Returns the value of a `float8` datum.
     as_float8: Float8 -> f64;
-    /// The `oid` (or `xid`, `cid`, `reg*`) inside.
+    /// Returns the value of an `oid` (or `xid`, `cid`, `reg*`) datum.
     as_oid: Oid -> Oid;
-    /// The shared array inside.
+    /// Returns a shared reference to the value of an array datum.
     as_array: Array -> Arc<ArrayValue>;
-    /// The shared record inside.
+    /// Returns a shared reference to the value of a record datum.
     as_record: Record -> Arc<RecordValue>;
 }
 
 impl Datum {
-    /// The string inside.
+    /// Returns the string of a text datum.
     ///
     /// # Errors
-    /// `XX000` when the datum is not a string.
+    /// `XX000` if the datum is not a string.
     #[inline]
     pub fn as_str(&self) -> PgResult<&str> {
         match self {
@@ -414,10 +417,10 @@ impl Datum {
         }
     }
 
-    /// The shared range or multirange inside.
+    /// Returns the value of a range or multirange datum.
     ///
     /// # Errors
-    /// `XX000` when the datum is neither.
+    /// `XX000` if the datum is neither.
     #[inline]
     pub fn as_range(&self) -> PgResult<&Arc<RangeValue>> {
         match self {
@@ -426,10 +429,10 @@ impl Datum {
         }
     }
 
-    /// The bytes inside a `bytea`.
+    /// Returns the bytes of a `bytea` datum.
     ///
     /// # Errors
-    /// `XX000` when the datum is not a `bytea`.
+    /// `XX000` if the datum is not a `bytea`.
     #[inline]
     pub fn as_bytes(&self) -> PgResult<&[u8]> {
         match self {
@@ -438,10 +441,10 @@ impl Datum {
         }
     }
 
-    /// The number inside a `numeric`.
+    /// Returns the value of a `numeric` datum.
     ///
     /// # Errors
-    /// `XX000` when the datum is not a `numeric`.
+    /// `XX000` if the datum is not a `numeric`.
     #[inline]
     pub fn as_numeric(&self) -> PgResult<&Numeric> {
         match self {

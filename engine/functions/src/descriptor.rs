@@ -17,17 +17,17 @@ pub struct Attribute {
     pub collation: Oid,
     /// Declared NOT NULL.
     pub not_null: bool,
-    /// Dropped: the slot stays, its value reads as NULL.
+    /// Whether the column was dropped. It keeps its position, and its value reads as NULL.
     pub dropped: bool,
-    /// A default or generation expression exists.
+    /// Whether the column has a default or generation expression.
     pub has_default: bool,
     /// `attidentity`: `a`lways, by `d`efault, or a zero byte.
     pub identity: u8,
     /// `attgenerated`: `s`tored, `v`irtual, or a zero byte.
     pub generated: u8,
-    /// The value that rows older than the column's addition show.
+    /// The column's value in rows that were stored before the column was added (`attmissingval`).
     pub missing: Option<Datum>,
-    /// Set for a table's column whose older rows may hold another type.
+    /// Set for a table column whose older rows may still store a previous type, which is converted on read.
     pub read_as: Option<ReadAs>,
 }
 
@@ -49,12 +49,12 @@ impl Attribute {
         }
     }
 
-    /// Whether it is computed when it is read. Stored rows have NULL in its place.
+    /// Whether this is a virtual generated column, which is computed on read. Stored rows contain NULL for it.
     pub fn is_virtual(&self) -> bool {
         self.generated == b'v'
     }
 
-    /// Gives a value that was read from a row the column's present type.
+    /// Converts a value read from a stored row to the column's current type.
     ///
     /// # Errors
     /// As [`ReadAs::convert`].

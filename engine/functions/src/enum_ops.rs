@@ -43,7 +43,7 @@ fn enum_smaller(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(args[usize::from(order(args)?.is_ge())].clone())
 }
 
-/// The enum type of a call: its arguments may all be NULL.
+/// Returns the enum type of a call from its argument types, because the argument values may all be NULL.
 fn enum_type(ctx: &CallContext<'_>) -> PgResult<Oid> {
     ctx.arg_types
         .first()
@@ -65,7 +65,7 @@ fn as_result(ctx: &CallContext<'_>, enum_type: Oid, member: EnumValue) -> PgResu
     if ctx.env.refuses(Leniency::UncommittedEnumResults)
         && let Some(label) = ctx.env.enum_label(member.oid)?
     {
-        // Input refuses a label that is not committed.
+        // Looking the label up as input does raises the error for a label that is not committed yet.
         ctx.env.enum_by_label(enum_type, &label)?;
     }
     Ok(Datum::Enum(member))
@@ -79,7 +79,7 @@ fn enum_last(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     end(ctx, |members| members.last())
 }
 
-/// The members between two, either of which may be NULL for no limit.
+/// `enum_range(lower, upper)`: the members between two bounds. A NULL bound means no limit.
 fn enum_range_bounds(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let enum_type = enum_type(ctx)?;
     let bound = |at: usize| match args.get(at) {

@@ -1,4 +1,4 @@
-//! What functions may ask of the session and the catalog.
+//! The interface through which functions access the session and the catalog.
 
 use crate::collation::Collation;
 use crate::locale::Locales;
@@ -84,7 +84,7 @@ pub struct Settings {
     pub quote_all_identifiers: bool,
     /// The database's collation.
     pub collation: Collation,
-    /// `client_encoding`, which text has in binary forms too.
+    /// `client_encoding`, which also applies to text in binary formats.
     #[serde(with = "crate::by_name::encoding")]
     pub client_encoding: crate::Encoding,
 }
@@ -135,23 +135,23 @@ pub enum RegKind {
     Collation,
 }
 
-/// The session and catalog as functions see them.
+/// The interface through which functions access the session and the catalog.
 ///
-/// Upper crates implement it; functions of upper crates that need more reach their own session
-/// through [`Env::as_any`].
+/// Higher-level crates implement it. Their own functions can reach the concrete session through [`Env::as_any`] if they
+/// need more.
 pub trait Env {
-    /// The current settings. Cheap: a reference count.
+    /// Returns the current settings. This is cheap: it only increments a reference count.
     fn settings(&self) -> Arc<Settings>;
 
-    /// Whether something is an error under the session's `redoubt.strict`.
+    /// Whether the session's `redoubt.strict` setting turns this leniency into an error.
     fn refuses(&self, leniency: Leniency) -> bool {
         leniency.is_refused(false)
     }
 
-    /// Start of the transaction, microseconds since 2000-01-01 UTC.
+    /// The start time of the transaction, in microseconds since 2000-01-01 UTC.
     fn transaction_timestamp_us(&self) -> i64;
 
-    /// Arrival of the statement, microseconds since 2000-01-01 UTC.
+    /// The time at which the statement was received, in microseconds since 2000-01-01 UTC.
     fn statement_timestamp_us(&self) -> i64;
 
     /// The wall clock now, microseconds since 2000-01-01 UTC.
@@ -159,53 +159,53 @@ pub trait Env {
         crate::datetime::timestamp::now_us()
     }
 
-    /// Describes a type; `None` when no such type exists.
+    /// Looks up a type. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Those of reading the catalog.
+    /// Fails if the catalog cannot be read.
     fn type_info(&self, oid: Oid) -> PgResult<Option<TypeRef>> {
         Ok(crate::builtin_type(oid).map(TypeRef::Builtin))
     }
 
-    /// What a collation does; 0 stands for the database's.
+    /// Looks up a collation. OID 0 means the database's collation.
     ///
     /// # Errors
-    /// Those of reading the catalog; `XX000` where there is none.
+    /// Fails if the catalog cannot be read, and with `XX000` if no catalog is available.
     fn collation(&self, oid: Oid) -> PgResult<Collation> {
         Collation::basic(oid, self.settings().collation)
     }
 
-    /// The columns of a composite type.
+    /// Returns the columns of a composite type.
     ///
     /// # Errors
-    /// Those of reading the catalog; `42809` when the type is not composite.
+    /// `42809` if the type is not composite. Also fails if the catalog cannot be read.
     fn composite_desc(&self, type_oid: Oid) -> PgResult<TupleDesc>;
 
-    /// What `pg_range` says of a range type, asked for by its OID or by that of its multirange type; `None` when
-    /// it is neither.
+    /// Looks up a range type in `pg_range`, by its own OID or that of its multirange type. Returns `None` for any other
+    /// type.
     ///
     /// # Errors
-    /// Those of reading the catalog.
+    /// Fails if the catalog cannot be read.
     fn range_type(&self, oid: Oid) -> PgResult<Option<RangeType>> {
         Ok(crate::builtin_range(oid))
     }
 
-    /// The member of an enum type with this label.
+    /// Returns the member of an enum type that has this label.
     ///
     /// # Errors
-    /// Those of reading the catalog.
+    /// Fails if the catalog cannot be read.
     fn enum_by_label(&self, type_oid: Oid, label: &str) -> PgResult<Option<crate::EnumValue>>;
 
-    /// The label of an enum member (by the OID of its `pg_enum` row).
+    /// Returns the label of an enum member, given the OID of its `pg_enum` row.
     ///
     /// # Errors
-    /// Those of reading the catalog.
+    /// Fails if the catalog cannot be read.
     fn enum_label(&self, member: Oid) -> PgResult<Option<Arc<str>>>;
 
-    /// All members of an enum type in sort order.
+    /// Returns all members of an enum type in sort order.
     ///
     /// # Errors
-    /// Those of reading the catalog.
+    /// Fails if the catalog cannot be read.
     fn enum_members(&self, type_oid: Oid) -> PgResult<Vec<crate::EnumValue>>;
 
     /// Checks a value (already of the base type and typmod) against a domain's constraints.
@@ -214,36 +214,36 @@ pub trait Env {
     /// `23502` or `23514` when one fails.
     fn check_domain(&self, domain: Oid, value: &Datum) -> PgResult<()>;
 
-    /// Resolves the text form of a `reg*` value other than a number or `-`.
-    /// `Ok(None)` means "does not exist" where PostgreSQL's `to_reg*` functions return NULL.
+    /// Resolves the text form of a `reg*` value other than a number or `-`. Returns `Ok(None)` for a missing object, in
+    /// the cases where PostgreSQL's `to_reg*` functions return NULL.
     ///
     /// # Errors
-    /// Syntax errors and ambiguities, with PostgreSQL's texts.
+    /// Fails for invalid syntax or an ambiguous name, with PostgreSQL's messages.
     fn reg_lookup(&self, kind: RegKind, text: &str) -> PgResult<Option<Oid>>;
 
-    /// The error for a name that [`Env::reg_lookup`] found nothing for.
+    /// Returns the error for a name that [`Env::reg_lookup`] did not find.
     fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
         crate::reg_not_found(kind, text)
     }
 
-    /// The text form of a `reg*` value, qualified and quoted as far as the search path needs;
-    /// `None` when the object does not exist.
+    /// Returns the text form of a `reg*` value, quoted and qualified as needed under the search path, or `None` if the
+    /// object does not exist.
     ///
     /// # Errors
-    /// Those of reading the catalog.
+    /// Fails if the catalog cannot be read.
     fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>>;
 
-    /// The SQL name of a type with its modifier, as `format_type` prints it.
+    /// Returns the SQL name of a type with its modifier, as `format_type` prints it.
     ///
     /// # Errors
-    /// Those of reading the catalog.
+    /// Fails if the catalog cannot be read.
     fn type_name(&self, oid: Oid, typmod: i32) -> PgResult<String>;
 
-    /// `format_type(oid, typmod)`: as [`Env::type_name`], but tells a modifier that was not asked
-    /// for (`None`) from one that is absent (`Some(-1)`), which matters for `bpchar` and `bit`.
+    /// `format_type(oid, typmod)`. Like [`Env::type_name`], but distinguishes an unspecified modifier (`None`) from an
+    /// explicitly absent one (`Some(-1)`), which matters for `bpchar` and `bit`.
     ///
     /// # Errors
-    /// Those of reading the catalog.
+    /// Fails if the catalog cannot be read.
     fn format_type(&self, oid: Oid, typmod: Option<i32>) -> PgResult<String> {
         match crate::builtin_type_name(oid, typmod)? {
             Some(name) => Ok(name),
@@ -251,12 +251,12 @@ pub trait Env {
         }
     }
 
-    /// Whether the current role may look up objects in a schema that a statement names. `path` is the slice
-    /// that the text is read along: stored texts (of views, defaults) have one of their own, and what they
-    /// name is not the current role's to look up.
+    /// Checks that the current role may look up objects in a schema that a statement names. `path` is the search path
+    /// slice used to resolve the text. Stored definitions (views, defaults) are resolved with a path of their own, and
+    /// their names are not subject to the current role's privileges.
     ///
     /// # Errors
-    /// `42501` when it may not.
+    /// `42501` if the role lacks the privilege.
     fn check_schema_usage(&self, schema: Oid, path: &[Oid]) -> PgResult<()> {
         let _ = (schema, path);
         Ok(())
@@ -278,30 +278,30 @@ pub trait Env {
         Err(PgError::internal(format!("parameter {name} was read outside a session")))
     }
 
-    /// Runs one SELECT for the function that is being called, and returns its columns' types and its rows.
+    /// Runs one SELECT on behalf of the function being called, and returns its column types and its rows.
     ///
     /// # Errors
-    /// Those of the query; `XX000` where there is no session.
+    /// Fails if the query fails, and with `XX000` if there is no session.
     fn select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
         let _ = (context, text);
         Err(PgError::internal("a query was run outside a session"))
     }
 
-    /// See [`crate::extension::cached`].
+    /// Returns the current statement's cache, if there is one. See [`crate::extension::cached`].
     fn statement_cache(&self) -> Option<&crate::extension::StatementCache> {
         None
     }
 
-    /// The quoted name of an installed extension's schema.
+    /// Returns the quoted name of an installed extension's schema.
     ///
     /// # Errors
-    /// Those of reading the catalog.
+    /// Fails if the catalog cannot be read.
     fn extension_schema(&self, _extension: &str) -> PgResult<Option<String>> {
         Ok(None)
     }
 
-    /// What a type's [`crate::extension::AnalyzeFn`] made of a column, if the user may read all of its values. With
-    /// `inherited`, a summary that covers the table's children is preferred.
+    /// Returns the statistics summary that a type's [`crate::extension::AnalyzeFn`] computed for a column, if the user
+    /// may read all of the column's values. With `inherited`, a summary that covers the table's children is preferred.
     ///
     /// # Errors
     /// `42703` when there is no such column.
@@ -309,8 +309,9 @@ pub trait Env {
         Ok(None)
     }
 
-    /// The key that stands for all of a column's values in a GiST index whose `consistent` has one of these symbols, if the
-    /// user may read them. With `inherited`, a table with children has none.
+    /// Returns the GiST key that covers all of a column's values, if the user may read them. It is taken from an index
+    /// whose `consistent` function has one of `symbols`. With `inherited`, returns `None` for a table that has
+    /// children.
     ///
     /// # Errors
     /// `42703` when there is no such column.
@@ -324,10 +325,10 @@ pub trait Env {
         Ok(None)
     }
 
-    /// The dictionaries that a text search configuration has for each token type.
+    /// Returns a text search configuration's dictionaries for each token type.
     ///
     /// # Errors
-    /// Those of reading the catalog; `XX000` where there is none.
+    /// Fails if the catalog cannot be read, and with `XX000` if no catalog is available.
     fn ts_mapping(&self, config: Oid) -> PgResult<Arc<TsMapping>> {
         Err(PgError::internal(format!("text search configuration {config} was used outside of a session")))
     }
@@ -340,13 +341,13 @@ pub trait Env {
         Err(PgError::internal(format!("text search dictionary {oid} was used outside of a session")))
     }
 
-    /// Runs `draw` over the session's random generator (`random`, `setseed`).
+    /// Calls `draw` with the session's random number generator (`random`, `setseed`).
     fn with_random(&self, draw: &mut dyn FnMut(&mut crate::random::Prng));
 
-    /// Fails when the session was asked to cancel; long loops call it now and then.
+    /// Fails if a cancel is pending for the session. Long loops call it periodically.
     ///
     /// # Errors
-    /// `57014` and the like.
+    /// `57014` or a similar interrupt error.
     fn check_interrupts(&self) -> PgResult<()> {
         Ok(())
     }
@@ -354,32 +355,32 @@ pub trait Env {
     /// Sends a notice or warning to the client.
     fn notice(&self, report: PgError);
 
-    /// Whether an analyzed expression is immutable once its calls of SQL functions are replaced by their bodies. This
-    /// crate cannot name the expression's type.
+    /// Whether an analyzed expression is immutable once its SQL function calls are inlined. The expression is passed as
+    /// `Any` because this crate cannot name its type.
     ///
     /// # Errors
-    /// Those of analyzing the bodies.
+    /// Fails if a function body cannot be analyzed.
     fn is_immutable_when_inlined(&self, _expr: &dyn Any) -> PgResult<bool> {
         Ok(false)
     }
 
-    /// The implementation itself, for functions of the crate that implements it.
+    /// Returns `self` for downcasting, for functions in the crate that implements this trait.
     fn as_any(&self) -> &dyn Any;
 
-    /// Calls a function of the crate that implements this trait, one that needs more of it than
-    /// [`Env::as_any`] can lend: `function` is a pointer type that only that crate knows.
+    /// Calls a function defined in the crate that implements this trait, which needs more access to the session than
+    /// [`Env::as_any`] gives. `function` is a function pointer whose type only that crate can name.
     ///
     /// # Errors
-    /// Those of the function; `XX000` where there is no session.
+    /// Fails if the function fails, and with `XX000` if there is no session.
     fn call_upper(&self, function: &dyn Any, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         let _ = (function, context, args);
         Err(PgError::internal("a function of the session was called outside of one"))
     }
 
-    /// As [`Env::call_upper`], for set-returning functions.
+    /// Like [`Env::call_session_function`], for set-returning functions.
     ///
     /// # Errors
-    /// As [`Env::call_upper`].
+    /// As [`Env::call_session_function`].
     fn call_upper_set(
         &self,
         function: &dyn Any,
@@ -391,15 +392,15 @@ pub trait Env {
     }
 }
 
-/// The circumstances of one function call.
+/// The context of one function call, like PostgreSQL's `FunctionCallInfo`.
 #[derive(Clone, Copy)]
 pub struct CallContext<'a> {
     /// Session and catalog.
     pub env: &'a dyn Env,
     /// The collation the call runs under, 0 for none.
     pub collation: Oid,
-    /// Types of the arguments actually passed; empty when the caller does not know them, which
-    /// is only allowed for functions without polymorphic arguments.
+    /// The types of the actual arguments. It may be empty if the caller does not know them, but only for functions
+    /// without polymorphic arguments.
     pub arg_types: &'a [Oid],
     /// The resolved result type, or 0.
     pub result_type: Oid,

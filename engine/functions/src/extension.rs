@@ -1,7 +1,7 @@
-//! What extensions plug into, and the parts of this crate that they build on.
+//! The plug-in interface for extensions, and the parts of this crate that they build on.
 //!
-//! Their code lies in a higher crate, which hands it over when the server starts. From then on it is found as
-//! built-in code is: by the symbol in `pg_proc.prosrc`.
+//! Extension code lives in a higher-level crate, which registers it when the server starts. It is then looked up like
+//! built-in code, by the symbol in `pg_proc.prosrc`.
 
 mod planning;
 mod statement_cache;
@@ -19,28 +19,28 @@ use crate::{Datum, Env, FinalFn, GinClass, GistClass, ScalarFn, SrfFn, TransFn};
 use redoubt_error::PgResult;
 use std::sync::OnceLock;
 
-/// What a symbol of an extension stands for.
+/// The implementation that an extension's symbol resolves to.
 #[derive(Clone, Copy)]
 pub enum Code {
     /// A scalar function.
     Scalar(ScalarFn),
     /// A set-returning function.
     Set(SrfFn),
-    /// An aggregate's transition function over a state of its own.
+    /// An aggregate's transition function that uses an internal state.
     Transition(TransFn),
-    /// The final function of such an aggregate.
+    /// The final function of an aggregate that uses an internal state.
     Final(FinalFn),
     /// A window function.
     Window(WindowFn),
-    /// A type's input function, and with it the type.
+    /// A type's input function, together with the type's definition.
     Input(ScalarFn, &'static ExtensionType),
-    /// The first support function of a GiST, SP-GiST or BRIN operator class, and with it the class.
+    /// The first support function of a GiST, SP-GiST or BRIN operator class, which represents the whole class.
     Gist(&'static dyn GistClass),
-    /// The second support function of a GIN operator class, and with it the class.
+    /// The second support function of a GIN operator class, which represents the whole class.
     Gin(&'static dyn GinClass),
-    /// The first support function of an HNSW or IVFFlat operator class, and with it the class.
+    /// The first support function of an HNSW or IVFFlat operator class, which represents the whole class.
     Vector(&'static VectorClass),
-    /// A type's function for ANALYZE.
+    /// A type's statistics function for ANALYZE (`typanalyze`).
     Analyze(AnalyzeFn),
     /// An operator's selectivity estimator.
     Selectivity(SelectivityFn),
@@ -48,15 +48,15 @@ pub enum Code {
     Support(SupportFn),
 }
 
-/// From the arguments in each row of a partition to the result for each.
+/// A window function: takes the arguments of every row in a partition, and returns one result per row.
 pub type WindowFn = fn(&[Vec<Datum>]) -> PgResult<Vec<Datum>>;
 
 /// An operator class of nearest-neighbour indexes.
 #[derive(Debug)]
 pub struct VectorClass {
-    /// How an index holds the values.
+    /// How the index encodes the values.
     pub format: &'static VectorFormat,
-    /// Exactly what the class's operator returns, from two encoded values.
+    /// Computes the distance between two encoded values, exactly as the class's operator does.
     pub distance: fn(&[u8], &[u8]) -> PgResult<f64>,
     /// Whether vectors are grouped by their direction alone.
     pub by_direction: bool,
@@ -65,38 +65,38 @@ pub struct VectorClass {
 /// The encoding of a type's values in nearest-neighbour indexes.
 #[derive(Debug)]
 pub struct VectorFormat {
-    /// A value's bytes: at least one.
+    /// Encodes a value. The result is at least one byte long.
     pub encode: fn(&Datum) -> PgResult<Vec<u8>>,
-    /// The most dimensions that an indexed column may be declared with.
+    /// The maximum number of dimensions that an indexed column may be declared with.
     pub max_dimensions: i32,
-    /// Refuses an encoded value that is too large for an index, though its column is not.
+    /// Rejects an encoded value that is too large for an index, even though its column's declared type is allowed.
     pub check_size: fn(&[u8]) -> PgResult<()>,
-    /// What IVFFlat needs to average values.
+    /// Conversions to and from coordinates, which IVFFlat needs in order to average values.
     pub coordinates: Option<Coordinates>,
 }
 
-/// Between encoded values and points.
+/// Conversions between encoded values and points given by their coordinates.
 #[derive(Clone, Copy, Debug)]
 pub struct Coordinates {
-    /// A value's point.
+    /// Returns the coordinates of an encoded value.
     pub decode: fn(&[u8]) -> Vec<f32>,
-    /// The value that is nearest to a point.
+    /// Returns the encoded value nearest to the given coordinates.
     pub encode: fn(&[f32]) -> Vec<u8>,
 }
 
-/// A method of nearest-neighbour indexes, with an index's storage parameters.
+/// A nearest-neighbour index method, with the index's storage parameters.
 #[derive(Clone, Copy, Debug)]
 pub enum NearestMethod {
-    /// A graph.
+    /// HNSW, a layered proximity graph.
     Hnsw {
-        /// Links of a node on each level; twice as many on the lowest.
+        /// The number of links per node on each level. The lowest level has twice as many.
         m: usize,
-        /// Candidates for a new node's links.
+        /// The number of candidates considered for a new node's links.
         ef_construction: usize,
     },
-    /// Lists around centres.
+    /// IVFFlat, which groups vectors into lists around centroids.
     IvfFlat {
-        /// How many.
+        /// The number of lists.
         lists: usize,
     },
 }
@@ -107,21 +107,22 @@ pub struct ExtensionType {
     pub name: &'static str,
     /// Its text and binary formats.
     pub io: TypeIo,
-    /// What `value['key']` means, if anything.
+    /// The implementation of `value['key']`, if the type supports subscripts.
     pub subscript: Option<TextSubscript>,
-    /// What `to_json` makes of it, if not a string.
+    /// The type's conversion for `to_json`. If it is `None`, the value becomes a JSON string.
     pub to_json: Option<ToJson>,
 }
 
 /// Writes a value as JSON text.
 pub type ToJson = fn(&Datum, &dyn Env) -> PgResult<String>;
 
-/// One subscript of type `text`, for a part of type `text`.
+/// Subscripting with a single `text` key that yields a `text` element.
 #[derive(Clone, Copy, Debug)]
 pub struct TextSubscript {
-    /// The part of a value that is not NULL.
+    /// Fetches the element for a key from a non-NULL value.
     pub fetch: fn(&Datum, &str) -> PgResult<Datum>,
-    /// The value with a new part, from the value, the subscript and the part. Each may be NULL.
+    /// Returns the value with an element replaced, given the value, the subscript and the new element. Each may be
+    /// NULL.
     pub assign: fn(&Datum, &Datum, &Datum) -> PgResult<Datum>,
 }
 
@@ -141,31 +142,32 @@ impl Eq for ExtensionType {}
 
 static LOOKUP: OnceLock<fn(&str) -> Option<Code>> = OnceLock::new();
 
-/// Makes the extensions' symbols known to the process. Only the first call counts.
+/// Registers the function that looks up extension symbols. Calls after the first have no effect.
 pub fn register(lookup: fn(&str) -> Option<Code>) {
     LOOKUP.get_or_init(|| lookup);
 }
 
-/// What an extension has under this symbol.
+/// Looks up an extension's implementation by its symbol.
 pub fn code(symbol: &str) -> Option<Code> {
     LOOKUP.get()?(symbol)
 }
 
 impl Datum {
-    /// A value of an extension's type, ordered by `key`. `rest` holds what equal values may differ in.
+    /// Builds a value of an extension type. `key` determines order and equality, and `rest` holds any bytes in which
+    /// equal values may differ.
     ///
     /// # Errors
-    /// When it is larger than a value may be.
+    /// Fails if the value exceeds the maximum size.
     pub fn extension(key: &[u8], rest: &[u8]) -> PgResult<Datum> {
         crate::text::check_allocation(key.len() + rest.len())?;
         let bytes = if rest.is_empty() { key.into() } else { [key, rest].concat().into() };
         Ok(Datum::Extension { key_bytes: key.len() as u32, bytes })
     }
 
-    /// The two parts that [`Datum::extension`] took.
+    /// Returns the `key` and `rest` that were passed to [`Datum::extension`].
     ///
     /// # Errors
-    /// `XX000` when the datum is of another kind.
+    /// `XX000` if the datum is not an extension value.
     pub fn as_extension(&self) -> PgResult<(&[u8], &[u8])> {
         match self {
             Datum::Extension { key_bytes, bytes } => Ok(bytes.split_at(*key_bytes as usize)),

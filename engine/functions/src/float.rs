@@ -47,9 +47,9 @@ pub(crate) static FLOAT8_IO: TypeIo = TypeIo {
     },
 };
 
-/// What a number's text turns out to be.
+/// A scanned floating-point literal, without its sign.
 enum Literal<'a> {
-    /// Decimal digits that Rust's parser takes as they are.
+    /// Decimal digits that can be passed unchanged to Rust's parser.
     Decimal(&'a str),
     /// Hexadecimal: mantissa bits and power of two.
     Hex {
@@ -60,8 +60,7 @@ enum Literal<'a> {
     NaN,
 }
 
-/// Splits a leading number off as C's `strtod` does: what it is, whether it is negative, and how
-/// many bytes it takes.
+/// Scans a leading number as C's `strtod` does. Returns the literal, whether it is negative, and its length in bytes.
 fn scan_number(text: &str) -> Option<(Literal<'_>, bool, usize)> {
     let bytes = text.as_bytes();
     let (negative, start) = match bytes.first()? {
@@ -91,7 +90,7 @@ fn scan_number(text: &str) -> Option<(Literal<'_>, bool, usize)> {
     Some((Literal::Decimal(&body[..len]), negative, start + len))
 }
 
-/// `nan(chars)` may carry a payload, which is ignored.
+/// Returns the length of the optional payload in `nan(chars)`, which is ignored.
 fn nan_payload_len(rest: &[u8]) -> usize {
     if rest.first() != Some(&b'(') {
         return 0;
@@ -100,7 +99,7 @@ fn nan_payload_len(rest: &[u8]) -> usize {
     if rest.get(1 + inner) == Some(&b')') { inner + 2 } else { 0 }
 }
 
-/// Length of digits, point, digits and exponent, with at least one digit.
+/// Returns the length of a leading decimal number (digits, point, digits, exponent), or `None` if it has no digit.
 fn scan_decimal(bytes: &[u8]) -> Option<usize> {
     let digits = |from: usize| bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let whole = digits(0);
@@ -182,7 +181,7 @@ fn hex_value(mantissa: u128, exponent: i64, bits: u32, min_exponent: i64) -> f64
     rounded as f64 * 2f64.powi(power / 2) * 2f64.powi(power - power / 2)
 }
 
-/// `22003`, quoting the number itself.
+/// The `22003` error, which quotes the number.
 #[cold]
 fn out_of_range(number: &str, type_name: &str) -> PgError {
     PgError::new(
@@ -191,7 +190,7 @@ fn out_of_range(number: &str, type_name: &str) -> PgError {
     )
 }
 
-/// Shared by both widths: `decimal` parses Rust-style digits.
+/// The parser shared by `float4` and `float8`. `decimal` converts digits in Rust's syntax.
 fn parse_float<F: Copy + PartialEq + Into<f64>>(
     text: &str,
     type_name: &str,
@@ -239,10 +238,11 @@ pub(crate) fn parse_float8(text: &str, type_name: &str) -> PgResult<f64> {
     parse_float(text, type_name, |digits| digits.parse().ok(), |value| value, (53, -1074))
 }
 
-/// Reads the `float8` at the start of a text, and the blanks around it; answers what follows.
+/// Parses the `float8` at the start of a text, skipping whitespace around it. Returns the value and the remaining text,
+/// or `None` if the text does not start with a number.
 ///
 /// # Errors
-/// `22003` as [`parse_float8`]; `None` when no number starts there.
+/// `22003` as for [`parse_float8`].
 pub(crate) fn parse_float8_prefix(text: &str) -> PgResult<Option<(f64, &str)>> {
     let number = text.trim_start_matches(is_c_space);
     let Some((_, _, len)) = scan_number(number) else { return Ok(None) };
@@ -282,7 +282,7 @@ pub(crate) fn write_float4(value: f32, extra_float_digits: i32, out: &mut Vec<u8
     }
 }
 
-/// NaN, infinities and zeros.
+/// Writes the value if it is NaN, an infinity or zero. Returns whether it wrote anything.
 fn write_special(value: f64, out: &mut Vec<u8>) -> bool {
     let word: &[u8] = if value.is_nan() {
         b"NaN"
@@ -354,7 +354,7 @@ pub(crate) fn write_general(value: f64, precision: i32, out: &mut Vec<u8>) {
     write_scientific(&number, precision, out);
 }
 
-/// The text of a `float8` with shortest output, for messages and conversions.
+/// Formats a `float8` like C's `%.{precision}g`, for messages and conversions.
 pub(crate) fn general_string(value: f64, precision: i32) -> String {
     let mut out = Vec::new();
     if !write_special(value, &mut out) {

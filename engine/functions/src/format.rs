@@ -1,4 +1,5 @@
-//! Format pictures: `to_char`, `to_number`, `to_date` and `to_timestamp`.
+//! Formatting and parsing by format picture (PostgreSQL's template patterns): `to_char`, `to_number`, `to_date` and
+//! `to_timestamp`.
 
 pub(crate) mod datetime;
 pub(crate) mod datetime_scan;

@@ -16,9 +16,9 @@ use redoubt_error::{PgError, PgResult, code};
 /// A point.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Point {
-    /// Abscissa.
+    /// The x coordinate.
     pub x: f64,
-    /// Ordinate.
+    /// The y coordinate.
     pub y: f64,
 }
 
@@ -27,32 +27,32 @@ pub struct Point {
 pub enum Geometry {
     /// `point`
     Point(Point),
-    /// `lseg`: the ends.
+    /// `lseg`: the two endpoints.
     Lseg([Point; 2]),
     /// `line`: `A`, `B` and `C` of `Ax + By + C = 0`.
     Line([f64; 3]),
     /// `box`: the upper right and the lower left corner.
     Box([Point; 2]),
-    /// `path`; never without points.
+    /// `path`, which always has at least one point.
     Path {
         /// The last point is joined to the first.
         closed: bool,
         /// The points in order.
         points: Vec<Point>,
     },
-    /// `polygon`; never without points.
+    /// `polygon`, which always has at least one point.
     Polygon(Vec<Point>),
     /// `circle`: center and radius.
     Circle(Point, f64),
 }
 
 impl Geometry {
-    /// A datum of this value.
+    /// Wraps this value in a datum.
     pub(crate) fn into_datum(self) -> Datum {
         Datum::Geometry(self.into())
     }
 
-    /// The numbers that make the value, for storing it; the kind says how many there are.
+    /// Returns a tag for the value's kind and its coordinates as a flat list, for storage.
     pub fn numbers(&self) -> (u8, Vec<f64>) {
         let flat = |points: &[Point]| points.iter().flat_map(|point| [point.x, point.y]).collect();
         match self {
@@ -67,13 +67,13 @@ impl Geometry {
         }
     }
 
-    /// Tells apart whatever can be told apart, NaN being itself.
+    /// Returns a key that compares values bit for bit, so that a NaN equals itself.
     pub(crate) fn identity(&self) -> (u8, Vec<u64>) {
         let (kind, numbers) = self.numbers();
         (kind, numbers.iter().map(|number| number.to_bits()).collect())
     }
 
-    /// The value of a kind and its numbers; `None` when they do not make one.
+    /// The inverse of [`Geometry::numbers`]. Returns `None` if the numbers do not fit the kind.
     pub fn from_numbers(kind: u8, numbers: &[f64]) -> Option<Self> {
         let (pairs, rest) = numbers.as_chunks::<2>();
         let points: Vec<_> = pairs.iter().map(|[x, y]| Point { x: *x, y: *y }).collect();
@@ -92,7 +92,7 @@ impl Geometry {
     }
 }
 
-/// Reads the parts of a value.
+/// A parser for the text form of geometric values.
 struct Reader<'a> {
     rest: &'a str,
     whole: &'a str,
@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
         Ok(Point { x, y })
     }
 
-    /// So many points in brackets, parentheses or neither; answers whether it was brackets.
+    /// Parses `count` points enclosed in brackets, parentheses or nothing. Also returns whether they were in brackets.
     fn points(&mut self, count: usize, may_be_open: bool) -> PgResult<(bool, Vec<Point>)> {
         self.skip_blanks();
         let mut depth = 0;
@@ -165,7 +165,7 @@ impl<'a> Reader<'a> {
             self.rest = &self.rest[1..];
         } else if let Some(inner) = self.rest.strip_prefix('(') {
             let inner = inner.trim_start_matches(is_c_space);
-            // A parenthesis around everything, unless it belongs to the first of several points.
+            // This parenthesis encloses the whole list, unless it belongs to the first of several points.
             if inner.starts_with('(') || !self.rest[1..].contains('(') {
                 depth += 1;
                 self.rest = inner;
@@ -194,7 +194,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The points that a path or polygon has, by its commas.
+/// Returns the number of points in the text of a path or polygon, by counting its commas.
 fn point_count(text: &str) -> Option<usize> {
     let commas = text.bytes().filter(|byte| *byte == b',').count();
     if commas % 2 == 1 { Some(commas.div_ceil(2)) } else { None }
@@ -247,7 +247,7 @@ fn parse_line(text: &str) -> PgResult<Geometry> {
 fn parse_path(text: &str) -> PgResult<Geometry> {
     let mut reader = Reader::new(text, "path");
     let count = point_count(text).ok_or_else(|| reader.invalid())?;
-    // A single parenthesis at the start is around the whole.
+    // If the only opening parenthesis is at the start, it encloses the whole path.
     let wrapped = reader.rest.starts_with('(') && !reader.rest[1..].contains('(');
     if wrapped {
         reader.rest = &reader.rest[1..];
@@ -276,7 +276,7 @@ fn parse_circle(text: &str) -> PgResult<Geometry> {
     if angle {
         depth += 1;
     } else if let Some(inner) = reader.rest.strip_prefix('(') {
-        // Of two parentheses the first is around the whole.
+        // If there are two opening parentheses, the first encloses the whole circle.
         let inner = inner.trim_start_matches(is_c_space);
         if inner.starts_with('(') {
             depth += 1;
@@ -362,7 +362,7 @@ fn send(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     Ok(())
 }
 
-/// Reads so many numbers and nothing behind them.
+/// Reads exactly `count` floats, and fails if any bytes remain.
 fn numbers(mut reader: BinaryReader<'_>, count: usize) -> PgResult<Vec<f64>> {
     let mut numbers = Vec::with_capacity(count.min(reader.remaining() / 8));
     for _ in 0..count {

@@ -1,7 +1,7 @@
-//! Operator classes of GIN indexes: the keys of a value, and the keys that a value needs to satisfy a condition.
+//! GIN operator classes: how keys are extracted from a value, and which keys a value must have to satisfy a condition.
 //!
-//! Rows are tested again unless a query is exact, so it may let too much through, but never
-//! too little. Keys are stored: what a class makes of a value is part of the format.
+//! Rows are rechecked unless a query is exact, so a query may match too many rows but never too few. Keys are stored in
+//! indexes, so each class's key extraction is part of the on-disk format.
 
 mod array;
 mod jsonb;
@@ -12,7 +12,7 @@ use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult};
 use std::fmt::Debug;
 
-/// An operator class.
+/// A GIN operator class.
 pub trait GinClass: Debug + Send + Sync {
     /// Appends the keys of a value that is not NULL: any bytes, in any order, duplicates allowed.
     ///
@@ -20,11 +20,11 @@ pub trait GinClass: Debug + Send + Sync {
     /// `XX000` for a value of another type.
     fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()>;
 
-    /// What the keys of a row satisfy if `column operator value` is true. The operator is told by its strategy
-    /// number in the operator family; the value is not NULL.
+    /// Returns a condition that a row's keys satisfy whenever `column operator value` is true. The operator is
+    /// identified by its strategy number in the operator family, and `value` is not NULL.
     ///
     /// # Errors
-    /// `XX000` for a value of another type or a strategy that the class lacks.
+    /// `XX000` for a value of another type or a strategy that the class does not support.
     fn query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery>;
 
     /// Whether every row that satisfies the query for this value satisfies the operator too.
@@ -36,33 +36,33 @@ pub trait GinClass: Debug + Send + Sync {
 /// A condition on the keys of a row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GinQuery {
-    /// Any row, even one without keys.
+    /// Matches every row, even one without keys.
     All,
-    /// It has this key.
+    /// The row has this key.
     Key(Vec<u8>),
-    /// It has a key that begins so.
+    /// The row has a key with this prefix.
     Prefix(Vec<u8>),
-    /// It has a key between two inclusive bounds, in the order of bytes.
+    /// The row has a key between two inclusive bounds, in byte order.
     Between(Option<Vec<u8>>, Option<Vec<u8>>),
-    /// At least so many of the parts hold.
+    /// At least this many of the subqueries match.
     AtLeast(usize, Vec<GinQuery>),
 }
 
 impl GinQuery {
-    /// All of the parts hold.
+    /// Returns a query that matches if all of `parts` match.
     pub fn and(parts: impl IntoIterator<Item = GinQuery>) -> GinQuery {
         let mut parts = distinct(parts);
         parts.retain(|part| *part != GinQuery::All);
         if parts.is_empty() { GinQuery::All } else { GinQuery::AtLeast(parts.len(), parts) }
     }
 
-    /// One of the parts holds.
+    /// Returns a query that matches if any of `parts` matches.
     pub fn or(parts: impl IntoIterator<Item = GinQuery>) -> GinQuery {
         let parts = distinct(parts);
         if parts.contains(&GinQuery::All) { GinQuery::All } else { GinQuery::AtLeast(1, parts) }
     }
 
-    /// How many places of the index a search begins at.
+    /// Returns the number of index lookups that the query needs.
     pub fn lookups(&self) -> usize {
         match self {
             GinQuery::All => 0,

@@ -1,9 +1,9 @@
-//! Operator classes of GiST indexes: what a generalized search tree has to know of a type (Hellerstein, Naughton and
-//! Pfeffer, "Generalized Search Trees for Database Systems", 1995).
+//! GiST operator classes: the type-specific operations of a generalized search tree (Hellerstein, Naughton and Pfeffer,
+//! "Generalized Search Trees for Database Systems", 1995).
 //!
-//! A key stands for a value on a leaf, and for all values below it above. Keys are bytes that only their class reads.
-//! Nothing here has to be exact: whoever reads an index tests its conditions again on the rows, so a class may say yes
-//! too often, but never no to what is there.
+//! A leaf key represents one value, and an internal key covers all values in its subtree. Keys are bytes that only
+//! their class interprets. Classes may be lossy: index scans recheck their conditions on the rows, so false positives
+//! are allowed but false negatives are not.
 
 pub mod bounds;
 pub(crate) mod boxes;
@@ -19,16 +19,17 @@ use crate::{Datum, Env};
 use redoubt_error::PgResult;
 use std::fmt::Debug;
 
-/// How bad it would be to put a value under a key: less is better, the second number decides between equals.
+/// The cost of inserting a value under a key. Lower is better, and the second number breaks ties.
 pub type Penalty = (f64, f64);
 
-/// From a key to its position on a curve.
+/// Maps a key to its position on a space-filling curve.
 pub type Curve = fn(&[u8]) -> u64;
 
-/// The strategy of a search for the nearest values. A class with several distances numbers them from here.
+/// The strategy number of a nearest-neighbour search. A class with several distance operators numbers them starting
+/// from this.
 pub const DISTANCE_STRATEGY: i16 = 15;
 
-/// An operator class.
+/// A GiST operator class.
 pub trait GistClass: Debug + Send + Sync {
     /// Appends the key of a value that is not NULL.
     ///
@@ -36,7 +37,8 @@ pub trait GistClass: Debug + Send + Sync {
     /// `XX000` for a value of another type.
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()>;
 
-    /// Appends what [`GistClass::consistent`] needs to know of an operator's right operand: by default its key.
+    /// Appends the encoding of an operator's right operand that [`GistClass::consistent`] takes as its query. By
+    /// default it is the operand's key.
     ///
     /// # Errors
     /// As [`GistClass::compress`].
@@ -45,58 +47,61 @@ pub trait GistClass: Debug + Send + Sync {
         self.compress(value, out)
     }
 
-    /// Whether an entry with this key, or one below it, may satisfy `value operator query`. The operator is told by
-    /// its strategy number in the operator family, the query by [`GistClass::query`].
+    /// Whether the entry with this key, or an entry in its subtree, may satisfy `value operator query`. The operator is
+    /// identified by its strategy number in the operator family, and `query` comes from [`GistClass::query`].
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool;
 
-    /// Widens `key` so that it stands for `other` as well.
+    /// Extends `key` so that it also covers `other`.
     fn unite(&self, key: &mut Vec<u8>, other: &[u8]);
 
-    /// How much worse `key` would become by standing for `added` as well.
+    /// Returns the cost of extending `key` to also cover `added`.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty;
 
-    /// Divides keys into two groups, neither of them empty: true for those of the second.
+    /// Splits keys into two non-empty groups. The result is true for each key in the second group.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool>;
 
-    /// Whether [`GistClass::least_distance`] tells anything.
+    /// Whether the class implements [`GistClass::min_distance`].
     fn has_distance(&self) -> bool {
         false
     }
 
-    /// At most the distance between a query of [`DISTANCE_STRATEGY`] and any value that a key stands for.
+    /// Returns a lower bound on the distance between a [`DISTANCE_STRATEGY`] query and any value that `key` covers.
     fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let _ = (key, query);
         0.0
     }
 
-    /// The strategy of a symmetric distance operator's function, where a type's classes know different distances.
+    /// Returns the strategy number for the function of a symmetric distance operator. Needed for types whose classes
+    /// support different distances.
     fn distance_strategy(&self, _function: &str) -> Option<i16> {
         None
     }
 
-    /// A space-filling curve, along which an index is then built by sorting.
+    /// Returns a space-filling curve, if the class has one. The index is then built by sorting keys along it.
     fn curve(&self) -> Option<Curve> {
         None
     }
 
-    /// The same class with signatures of another length, if its keys are signatures.
+    /// Returns a variant of the class with signatures of the given length, if its keys are signatures.
     fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
         let _ = bytes;
         None
     }
 
-    /// Whether leaves also hold the values of a class for this type, for index-only scans. It is part of the format.
+    /// Whether leaves also store the original values, for index-only scans, when the class is declared for this type.
+    /// This is part of the on-disk format.
     fn keeps_values(&self, class_type: crate::Oid) -> bool {
         let _ = class_type;
         false
     }
 }
 
-/// The class whose first support function has this C symbol: `consistent` of GiST, or `config` of SP-GiST, whose
-/// indexes are such trees here, with the same strategy numbers. None if it is not there yet.
+/// Returns the class whose first support function has this C symbol: `consistent` for GiST, or `config` for SP-GiST.
+/// SP-GiST indexes are implemented as GiST trees with the same strategy numbers. Returns `None` if the class is not
+/// implemented.
 pub fn gist_class(symbol: &str) -> Option<&'static dyn GistClass> {
     match symbol {
-        // All of them are boxes around values.
+        // All of these classes index bounding boxes.
         "gist_point_consistent"
         | "gist_box_consistent"
         | "gist_poly_consistent"

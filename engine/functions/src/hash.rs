@@ -11,10 +11,11 @@ use crate::text::bpchar_key;
 use crate::{ArrayValue, CallContext, Datum, Env, Oid, RangeValue, RecordValue, types};
 use redoubt_error::{PgError, PgResult, code};
 
-/// Elements may share one long value, so even a small array can take long to hash.
+/// Array hashing checks for interrupts once per this many elements. Elements may share one large value, so even a small
+/// array can take long to hash.
 const ELEMENTS_PER_CHECK: usize = 16;
 
-/// How to hash: to 32 bits, or to 64 bits with a seed.
+/// The hash variant: 32 bits, or 64 bits with a seed (PostgreSQL's extended hash).
 #[derive(Clone, Copy)]
 pub(crate) enum Width {
     Short,
@@ -22,7 +23,7 @@ pub(crate) enum Width {
 }
 
 impl Width {
-    /// Also what values without a hash of their own hash to.
+    /// Returns the seed, or 0 for a 32-bit hash. Special values such as a zero float or a NaN numeric hash to this.
     pub(crate) fn seed(self) -> u64 {
         match self {
             Width::Short => 0,
@@ -31,14 +32,14 @@ impl Width {
     }
 }
 
-/// What it takes to hash the parts of a value.
+/// The context needed to hash the components of a value.
 #[derive(Clone, Copy)]
 struct Parts<'a> {
     env: &'a dyn Env,
     jsonb: fn(&Jsonb, Width) -> u64,
 }
 
-/// `lookup3`'s three words.
+/// The three-word internal state of `lookup3`.
 struct Words(u32, u32, u32);
 
 impl Words {
@@ -103,7 +104,7 @@ pub(crate) fn hash_bytes(bytes: &[u8], width: Width) -> u64 {
         words.mix();
     }
     let part = |from: usize, to: usize| word(&tail[from.min(tail.len())..to.min(tail.len())]);
-    // The lowest byte of the third word is the length's.
+    // The lowest byte of the third word is reserved for the length.
     words.add(part(0, 4), part(4, 8), part(8, 12) << 8);
     words.finish(width)
 }
@@ -121,7 +122,7 @@ pub(crate) fn hash_i64(value: i64, width: Width) -> u64 {
     hash_u32(low ^ if value >= 0 { high } else { !high }, width)
 }
 
-/// Hashes words as their bytes: what sampling methods choose places by.
+/// Hashes up to four words as their bytes. Used for example by TABLESAMPLE methods to choose blocks and rows.
 pub fn hash_words(words: &[u32]) -> u32 {
     let mut bytes = [0; 16];
     let length = words.len() * 4;
@@ -186,7 +187,7 @@ fn hash_record(record: &RecordValue, parts: Parts<'_>, width: Width) -> PgResult
     Ok(result)
 }
 
-/// The flags, the lower bound and the upper bound, turned by a bit between the two.
+/// Hashes one range from its flags, lower bound and upper bound, rotating by one bit between the two bounds.
 fn hash_span(span: Option<&Span>, subtype: Oid, parts: Parts<'_>, width: Width) -> PgResult<u64> {
     let Some(span) = span else { return Ok(turned(hash_u32(u32::from(flag::EMPTY), width), width)) };
     let bound = |bound: &Bound| bound.value().map_or(Ok(0), |value| hash_value(subtype, value, parts, width));
@@ -194,7 +195,7 @@ fn hash_span(span: Option<&Span>, subtype: Oid, parts: Parts<'_>, width: Width) 
     Ok(turned(result, width) ^ bound(&span.upper)?)
 }
 
-/// Each half of 32 bits turned left by one.
+/// Rotates each 32-bit half left by one bit.
 fn turned(hash: u64, width: Width) -> u64 {
     let low = u64::from((hash as u32).rotate_left(1));
     match width {
@@ -210,7 +211,7 @@ fn hash_multirange(value: &RangeValue, parts: Parts<'_>, width: Width) -> PgResu
     })
 }
 
-/// 31 times the former result, plus the next.
+/// Combines hashes as `31 * result + hash`.
 fn combine(result: u64, hash: u64, width: Width) -> u64 {
     let sum = result.wrapping_mul(31).wrapping_add(hash);
     if matches!(width, Width::Short) { u64::from(sum as u32) } else { sum }
@@ -246,10 +247,10 @@ fn check_hashable(type_oid: Oid, parts: Parts<'_>, width: Width) -> PgResult<()>
     ))
 }
 
-/// The hash of a value by its type's default hash operator class.
+/// Hashes a value by its type's default hash operator class.
 ///
 /// # Errors
-/// `42883` when the type, or that of a part of it, has none.
+/// `42883` if the type, or the type of a component, has none.
 fn hash_value(type_oid: Oid, datum: &Datum, parts: Parts<'_>, width: Width) -> PgResult<u64> {
     Ok(match datum {
         Datum::Bool(value) => hash_u32(u32::from(*value), width),
@@ -333,7 +334,7 @@ fn seeded(type_oid: Oid, parts: Parts<'_>, ctx: &CallContext<'_>, args: &[Datum]
     hash_value(type_oid, &value, parts, Width::Long(seed as u64)).map(|hash| Datum::Int8(hash as i64))
 }
 
-// The kind of a value tells how to hash it, except where types share a representation.
+// The datum's variant determines the hash function, except where several types share a variant.
 fn hash(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     short(0, ctx, args)
 }

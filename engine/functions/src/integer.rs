@@ -1,6 +1,6 @@
 //! `int2`, `int4`, `int8`, `oid`, `xid`, `cid` and `xid8`: text and binary formats.
 //!
-//! Their operators are in [`crate::integer_ops`].
+//! Their operators are in [`ops`].
 
 pub(crate) mod digits;
 pub(crate) mod notation;
@@ -75,7 +75,7 @@ const fn oid_like(input: fn(&str, i32, &dyn crate::Env) -> PgResult<Datum>) -> T
     }
 }
 
-/// `xid8`, a whole transaction id.
+/// `xid8`, a full 64-bit transaction id.
 pub(crate) static XID8_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_unsigned(text, "xid8").map(Datum::Xid8),
     output: |datum, _, out| match datum {
@@ -100,13 +100,13 @@ pub(crate) static XID8_IO: TypeIo = TypeIo {
     },
 };
 
-/// Too short and too long binary values have errors of their own.
+/// Returns the error for a binary value of the wrong length. Too short and too long are different errors.
 #[cold]
 pub(crate) fn wrong_length(found: usize, expected: usize) -> PgError {
     if found < expected { crate::io::binary::insufficient() } else { crate::io::binary::incorrect() }
 }
 
-/// `22003`, as the input functions say it.
+/// The `22003` error in the wording of the input functions.
 #[cold]
 pub(crate) fn value_out_of_range(text: &str, type_name: &str) -> PgError {
     PgError::new(
@@ -115,7 +115,7 @@ pub(crate) fn value_out_of_range(text: &str, type_name: &str) -> PgError {
     )
 }
 
-/// Parses an optionally signed decimal integer between blanks, wide enough for `int8`.
+/// Parses an optionally signed integer of up to 64 bits, with optional surrounding whitespace.
 ///
 /// # Errors
 /// `22P02` for anything else, `22003` when it does not fit in 64 bits.
@@ -147,7 +147,7 @@ fn parse_any_notation(text: &str, type_name: &str) -> PgResult<i64> {
         }
         return Err(overflow_before_garbage(digits, text, type_name));
     }
-    // Accumulated negatively, because the negative range is the larger one.
+    // Accumulate as a negative number, because the negative range is the larger one.
     let mut value = 0i64;
     for digit in digits {
         value = value
@@ -161,7 +161,8 @@ fn parse_any_notation(text: &str, type_name: &str) -> PgResult<i64> {
     value.checked_neg().ok_or_else(|| value_out_of_range(text, type_name))
 }
 
-/// PostgreSQL reads from the left, so that an overflow is reported before trailing garbage.
+/// Returns the error for digits followed by garbage. PostgreSQL parses from the left, so an overflow in the digits is
+/// reported in preference to the syntax error.
 #[cold]
 fn overflow_before_garbage(digits: &[u8], text: &str, type_name: &str) -> PgError {
     let limit_digits: u128 = match type_name {
@@ -179,10 +180,10 @@ fn overflow_before_garbage(digits: &[u8], text: &str, type_name: &str) -> PgErro
     invalid_syntax(type_name, text)
 }
 
-/// Parses an `oid`: like C's `strtoul`, so that negative numbers wrap around.
+/// Parses an `oid` like C's `strtoul`, so negative numbers wrap around.
 ///
 /// # Errors
-/// `22P02` for anything but an integer between blanks, `22003` when it does not fit in 32 bits.
+/// `22P02` for anything but an integer with optional surrounding whitespace, `22003` when it does not fit in 32 bits.
 pub(crate) fn parse_oid(text: &str) -> PgResult<Oid> {
     if Behavior::StrictUnsignedInput.is_on() {
         return parse_unsigned32(text, "oid");
@@ -208,7 +209,7 @@ pub(crate) fn parse_oid(text: &str) -> PgResult<Oid> {
     narrowed(if negative { magnitude.wrapping_neg() } else { magnitude }).ok_or_else(out_of_range)
 }
 
-/// A value is fine when it is the same number as a signed or as an unsigned 32-bit integer.
+/// Narrows a value to 32 bits, if it fits in either a signed or an unsigned 32-bit integer.
 fn narrowed(wide: u64) -> Option<u32> {
     (u32::try_from(wide).is_ok() || i32::try_from(wide as i64).is_ok()).then_some(wide as u32)
 }
@@ -220,8 +221,8 @@ fn parse_unsigned32(text: &str, type_name: &str) -> PgResult<u32> {
         .ok_or_else(|| value_out_of_range(text, type_name))
 }
 
-/// Parses an identifier as C's `strtoul` with base 0 does: leading blanks, a sign, decimal, `0x` or octal digits.
-/// Without [`Behavior::StrictUnsignedInput`] nothing is an error.
+/// Parses an unsigned ID as C's `strtoul` with base 0 does: leading whitespace, a sign, and decimal, `0x` or octal
+/// digits. Never fails unless [`Behavior::StrictUnsignedInput`] is on.
 fn parse_unsigned(text: &str, type_name: &str) -> PgResult<u64> {
     let trimmed = text.trim_start_matches(is_c_space);
     let (negative, body) = match trimmed.as_bytes() {

@@ -14,20 +14,20 @@ use crate::{
 use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use std::borrow::Cow;
 
-/// The four I/O functions of a base type. A typmod of -1 asks for no length coercion.
+/// The four I/O functions of a base type. A typmod of -1 means no length coercion.
 pub struct TypeIo {
-    /// Text to value.
+    /// Parses the text format.
     pub input: fn(&str, i32, &dyn Env) -> PgResult<Datum>,
-    /// Value to text, appended.
+    /// Appends the text format of a value.
     pub output: fn(&Datum, &dyn Env, &mut Vec<u8>) -> PgResult<()>,
-    /// Binary to value.
+    /// Parses the binary format.
     pub recv: fn(&[u8], i32, &dyn Env) -> PgResult<Datum>,
-    /// Value to binary, appended.
+    /// Appends the binary format of a value.
     pub send: fn(&Datum, &dyn Env, &mut Vec<u8>) -> PgResult<()>,
 }
 
-/// The I/O functions of a built-in base type; `None` for arrays, composites and user types,
-/// which are handled generically, and for types that are not built yet.
+/// Returns the I/O functions of a built-in base type. Returns `None` for arrays, composites and user-defined types,
+/// which are handled generically, and for unimplemented types.
 #[inline(always)]
 pub(crate) fn base_io(type_oid: Oid) -> Option<&'static TypeIo> {
     Some(match type_oid {
@@ -103,7 +103,7 @@ pub(crate) fn base_io(type_oid: Oid) -> Option<&'static TypeIo> {
 /// Parses a value's text form, applying the type modifier as an assignment would.
 ///
 /// # Errors
-/// `22P02` and the type's own errors, with PostgreSQL's texts; `0A000` for types not built yet.
+/// `22P02` and the type's own errors, with PostgreSQL's messages; `0A000` for unimplemented types.
 pub fn input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgResult<Datum> {
     make_room_for_input(type_oid, text.len())?;
     match base_io(type_oid) {
@@ -115,7 +115,7 @@ pub fn input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgResult<
 /// Appends a value's text form. `datum` must not be NULL.
 ///
 /// # Errors
-/// `0A000` for types not built yet; errors of catalog look-ups.
+/// `0A000` for unimplemented types. Also fails if a catalog lookup fails.
 pub fn output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     match base_io(type_oid) {
         Some(io) => (io.output)(datum, env, out),
@@ -156,7 +156,8 @@ pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> P
     Ok(())
 }
 
-/// A string is copied once. Other types take a multiple of their input.
+/// Reserves memory for parsing an input. A string type needs one copy of the input, and other types need a multiple of
+/// it.
 #[inline]
 fn make_room_for_input(type_oid: Oid, bytes: usize) -> PgResult<()> {
     match type_oid {
@@ -168,7 +169,7 @@ fn make_room_for_input(type_oid: Oid, bytes: usize) -> PgResult<()> {
     }
 }
 
-/// Whether a type's binary form is text in the client's encoding, at most behind a version byte.
+/// Whether a type's binary form is text in the client's encoding, optionally preceded by a version byte.
 fn is_sent_as_text(type_oid: Oid) -> bool {
     use types::{BPCHAR, CSTRING, JSON, JSONB, JSONPATH, NAME, REFCURSOR, TEXT, UNKNOWN, VARCHAR};
     matches!(
@@ -177,7 +178,8 @@ fn is_sent_as_text(type_oid: Oid) -> bool {
     )
 }
 
-/// Refuses binary forms that have words between numbers where the words would have to be converted.
+/// Rejects the binary forms of `tsvector` and `tsquery` if the client encoding needs conversion, because they mix text
+/// with binary numbers.
 #[inline]
 fn check_convertible(type_oid: Oid, env: &dyn Env) -> PgResult<()> {
     if matches!(type_oid, types::TSVECTOR | types::TSQUERY) && env.settings().client_encoding.is_converted() {
@@ -196,7 +198,7 @@ pub fn output_string(datum: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<St
     into_string(out)
 }
 
-/// As [`output_string`], for a text that is not kept. A string is not copied.
+/// Like [`output_string`], but borrows the text of a string value instead of copying it.
 ///
 /// # Errors
 /// As [`output`].
@@ -215,15 +217,16 @@ pub fn is_verbatim(type_oid: Oid) -> bool {
     matches!(type_oid, types::TEXT | types::VARCHAR | types::BPCHAR | types::NAME | types::JSON)
 }
 
-/// Output functions write valid UTF-8; anything else is a broken invariant reported softly.
+/// Converts an output function's bytes to a string. Invalid UTF-8 is a bug, and is reported as an internal error rather
+/// than a panic.
 pub(crate) fn into_string(bytes: Vec<u8>) -> PgResult<String> {
     String::from_utf8(bytes).map_err(|_| PgError::internal("output function produced invalid UTF-8"))
 }
 
-/// How a type that is no built-in base type is handled.
+/// The I/O category of a type that is not a built-in base type.
 enum Generic {
     Array(ElementType),
-    /// A user's base type.
+    /// A user-defined base type.
     Base(TypeRef),
     Extension(&'static TypeIo),
     Domain(TypeRef),
@@ -256,7 +259,7 @@ fn classify(type_oid: Oid, env: &dyn Env) -> PgResult<Generic> {
     }
 }
 
-/// Pseudo-types whose values have the type that they carry themselves.
+/// Whether a type is a polymorphic pseudo-type, whose values carry their own actual type.
 fn is_any(type_oid: Oid) -> bool {
     matches!(
         type_oid,
@@ -275,13 +278,13 @@ fn is_any(type_oid: Oid) -> bool {
     )
 }
 
-/// What NULL becomes in a column of a type: NULL, if the type is no domain that refuses it.
+/// Returns NULL as a value of a type, after checking the constraints if the type is a domain.
 ///
 /// # Errors
-/// `23502` and `23514`: those of the domain's constraints.
+/// `23502` or `23514` if a domain constraint rejects NULL.
 #[inline]
 pub fn null_input(type_oid: Oid, env: &dyn Env) -> PgResult<Datum> {
-    // Built-in types are no domains that refuse anything.
+    // No built-in type is a domain with constraints.
     if crate::builtin_type(type_oid).is_none()
         && env.type_info(type_oid)?.is_some_and(|info| info.typtype == 'd')
     {
@@ -424,7 +427,7 @@ fn no_binary(type_oid: Oid, direction: &str, env: &dyn Env) -> PgResult<PgError>
     Ok(PgError::new(code::UNDEFINED_FUNCTION, message))
 }
 
-/// `22P02` in the words most input functions use.
+/// The `22P02` error in the wording that most input functions use.
 pub(crate) fn invalid_syntax(type_name: &str, text: &str) -> PgError {
     PgError::new(
         code::INVALID_TEXT_REPRESENTATION,
@@ -432,7 +435,8 @@ pub(crate) fn invalid_syntax(type_name: &str, text: &str) -> PgError {
     )
 }
 
-/// Whether an error of [`input`] says only that the text is no value of the type, so that the caller may go on.
+/// Whether an error from [`input`] is a soft error, meaning only that the text is not a valid value of the type, so
+/// that the caller may continue.
 pub fn is_soft(error: &PgError) -> bool {
     let is_about_value = match error.class() {
         ErrorClass::DataException

@@ -28,13 +28,14 @@ pub enum Jsonb {
     String(Box<str>),
     /// An array.
     Array(Vec<Jsonb>),
-    /// An object: members by ascending length of the key, then by the key's bytes; no key twice.
+    /// An object. Members are sorted by key length and then by key bytes, and keys are unique.
     Object(Vec<(Box<str>, Jsonb)>),
 }
 
-/// The greatest length or offset of a part in the stored form, and so of a string (PostgreSQL's `JENTRY_OFFLENMASK`).
+/// The maximum length or offset of an element in the stored form, and therefore of a string (PostgreSQL's
+/// `JENTRY_OFFLENMASK`).
 const MAX_PART_BYTES: usize = 0x0FFF_FFFF;
-/// The most elements or members (PostgreSQL's `JB_CMASK`).
+/// The maximum number of elements or members (PostgreSQL's `JB_CMASK`).
 const MAX_PARTS: usize = 0x0FFF_FFFF;
 
 /// Order of keys in an object.
@@ -47,15 +48,15 @@ fn limit(message: &str) -> PgError {
 }
 
 impl Jsonb {
-    /// Reads JSON text.
+    /// Parses JSON text.
     ///
     /// # Errors
-    /// `22P02` and `22P05` for malformed text, `54000` for what is too large.
+    /// `22P02` and `22P05` for malformed text, `54000` for a value that is too large.
     pub(crate) fn from_text(text: &str) -> PgResult<Self> {
         Self::from_node(parse(text, Escapes::Decode)?, text)
     }
 
-    /// The value of a parsed text.
+    /// Converts a parse tree to a `jsonb` value.
     pub(crate) fn from_node(node: Node, text: &str) -> PgResult<Self> {
         Ok(match node.kind {
             NodeKind::Null => Jsonb::Null,
@@ -100,7 +101,7 @@ impl Jsonb {
         Ok(Jsonb::Array(items))
     }
 
-    /// An object out of members in any order; of equal keys the last one counts.
+    /// Builds an object from members in any order. If keys are duplicated, the last one wins.
     ///
     /// # Errors
     /// `54000` for too many members.
@@ -109,21 +110,22 @@ impl Jsonb {
             let message = format!("number of jsonb object pairs exceeds the maximum allowed ({MAX_PARTS})");
             return Err(limit(&message));
         }
-        // The sort is stable, so that after turning the list round the first of equals is the last given.
+        // The sort is stable, so after reversing the list, the first of several equal keys is the one that was given
+        // last.
         members.reverse();
         members.sort_by(|a, b| key_order(&a.0, &b.0));
         members.dedup_by(|later, first| later.0 == first.0);
         Ok(Jsonb::Object(members))
     }
 
-    /// A datum of this value.
+    /// Wraps this value in a datum.
     pub fn into_datum(self) -> Datum {
         Datum::Jsonb(JsonbValue::from(self).into())
     }
 
-    /// Bytes of memory, roughly.
+    /// Returns the approximate memory used, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
-        /// What the allocator needs.
+        /// The allocator's overhead per allocation.
         const ALLOCATION: usize = 16;
         size_of::<Jsonb>()
             + match self {
@@ -136,13 +138,13 @@ impl Jsonb {
             }
     }
 
-    /// Refuses a value that is too deep or too large.
+    /// Rejects a value that is nested too deeply or is too large.
     pub(crate) fn check_limits(&self) -> PgResult<()> {
         check_depth(self)?;
         crate::limits::check_jsonb(self.memory_bytes())
     }
 
-    /// Neither array nor object.
+    /// Whether the value is neither an array nor an object.
     pub(crate) fn is_scalar(&self) -> bool {
         !matches!(self, Jsonb::Array(_) | Jsonb::Object(_))
     }
@@ -161,7 +163,7 @@ impl Jsonb {
         items.get(usize::try_from(at).ok()?)
     }
 
-    /// The name that `jsonb_typeof` answers.
+    /// The name that `jsonb_typeof` returns.
     pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Jsonb::Null => "null",
@@ -173,7 +175,7 @@ impl Jsonb {
         }
     }
 
-    /// The text inside a string, the text form of anything else, nothing for `null`.
+    /// Returns the contents of a string, `None` for `null`, and the text form of any other value.
     pub(crate) fn as_text(&self) -> Option<String> {
         match self {
             Jsonb::Null => None,
@@ -189,7 +191,7 @@ impl Jsonb {
         String::from_utf8(out).expect("JSON is made of text")
     }
 
-    /// Where a kind of value stands in the order.
+    /// Returns the rank of the value's kind in the sort order.
     fn rank(&self) -> u8 {
         match self {
             Jsonb::Null => 0,
@@ -201,8 +203,8 @@ impl Jsonb {
         }
     }
 
-    /// PostgreSQL's order of whole values. A scalar that is the whole value counts as an array of
-    /// one element that precedes real arrays of one element, so that the empty array comes first.
+    /// Compares top-level values as PostgreSQL does. A top-level scalar counts as a one-element array that sorts before
+    /// real one-element arrays, so the empty array sorts first.
     pub fn compare(&self, other: &Self) -> Ordering {
         self.compare_under(other, None)
     }
@@ -249,7 +251,7 @@ impl Jsonb {
         }
     }
 
-    /// Appends bytes whose order is [`Jsonb::compare_under`]'s.
+    /// Appends a memory-comparable key that sorts like [`Jsonb::compare_collated`].
     pub(crate) fn encode_key(&self, collator: Option<&Collator>, out: &mut Vec<u8>) {
         if self.is_scalar() {
             // An array of one element, marked as smaller than a real one.
@@ -298,7 +300,7 @@ impl Jsonb {
         }
     }
 
-    /// The hash that placed rows in partitions up to format 4.
+    /// The hash that assigned rows to partitions up to storage format 4.
     pub(crate) fn hash_of_format_4(&self, width: Width) -> u64 {
         self.hash_from(width.seed(), width)
     }
@@ -377,7 +379,7 @@ const ENTRY_CONTAINER: u32 = 0x5000_0000;
 const ENTRY_KIND: u32 = 0x7000_0000;
 const ENTRY_HAS_OFFSET: u32 = 0x8000_0000;
 const COUNT_MASK: u32 = 0x0FFF_FFFF;
-/// Every so many entries hold an offset in place of a length.
+/// One entry in this many stores an offset instead of a length.
 const OFFSET_STRIDE: usize = 32;
 
 impl Jsonb {
@@ -400,7 +402,7 @@ impl Jsonb {
     }
 }
 
-/// A part of a container as it is written.
+/// A key or value of a container that is being serialized.
 enum Part<'a> {
     Key(&'a str),
     Value(&'a Jsonb),
@@ -471,7 +473,7 @@ fn write_part(part: &Part<'_>, out: &mut Vec<u8>) -> PgResult<u32> {
     })
 }
 
-/// Refuses values that nest more deeply than input may, since reading them back would be refused.
+/// Rejects values that are nested more deeply than input allows, because they could not be read back.
 fn check_depth(value: &Jsonb) -> PgResult<()> {
     fn fits(value: &Jsonb, left: usize) -> bool {
         match value {
@@ -547,7 +549,7 @@ mod tests {
             for at in 0..stored.len() {
                 let mut bent = stored.clone();
                 bent[at] ^= 0x55;
-                // Anything but a panic.
+                // Any result is acceptable, as long as it does not panic.
                 let _ = JsonbValue::from_bytes(&bent)
                     .map(|value| (value.part(&["a"]).is_some(), value.to_text()));
             }

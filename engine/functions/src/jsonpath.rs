@@ -19,15 +19,15 @@ use crate::numeric::Numeric;
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult};
 
-/// A path.
+/// A parsed `jsonpath` expression.
 #[derive(Clone, Debug)]
 pub struct JsonPath {
-    /// Arrays are unwrapped and structural errors ignored.
+    /// Whether the path is in lax mode, where arrays are unwrapped and structural errors are ignored.
     pub(crate) lax: bool,
     pub(crate) expr: Chain,
 }
 
-/// An operand and the accessors behind it; never empty.
+/// An operand followed by its accessors. It is never empty.
 #[derive(Clone, Debug)]
 pub(crate) struct Chain(pub(crate) Vec<Step>);
 
@@ -191,7 +191,7 @@ impl Method {
     }
 }
 
-/// Operands that bind no tighter than their operator get parentheses.
+/// Returns a step's precedence for printing. Operands that bind no tighter than their operator are parenthesized.
 fn priority(step: &Step) -> u8 {
     match step {
         Step::Binary(operator, ..) => operator.priority(),
@@ -201,7 +201,7 @@ fn priority(step: &Step) -> u8 {
 }
 
 impl JsonPath {
-    /// `$."key"`
+    /// Returns the path `$."key"`.
     pub fn of_member(key: &str) -> Self {
         JsonPath { lax: true, expr: Chain(vec![Step::Root, Step::Key(key.into())]) }
     }
@@ -226,7 +226,7 @@ impl std::fmt::Display for JsonPath {
     }
 }
 
-/// Writes an operand; parentheses are put around an operator if asked for.
+/// Writes an operand. With `parentheses`, an operator expression is parenthesized.
 #[recursive::recursive]
 fn write_chain(chain: &Chain, parentheses: bool, out: &mut String) {
     for (at, step) in chain.0.iter().enumerate() {

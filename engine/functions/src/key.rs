@@ -1,9 +1,8 @@
 //! Memory-comparable keys: byte strings whose order is the values' B-tree order.
 //!
-//! A key starts with a marker that places NULLs, followed by the value. Each value's encoding is
-//! self-delimiting, so that the keys of several columns are simply concatenated, and a descending
-//! column stores the complement of every byte of its value. Indexes compare keys with `memcmp`
-//! and never see types.
+//! A key starts with a marker byte that sorts NULLs first or last, followed by the value. Each value's encoding is
+//! self-delimiting, so the keys of several columns are simply concatenated. A descending column stores the complement
+//! of every byte of its value. Indexes compare keys with `memcmp` and never see types.
 
 mod layout;
 mod prefix;
@@ -118,7 +117,7 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
     Ok(())
 }
 
-/// Whether the values of a type can be had back from their keys as they were: [`decode`] does it.
+/// Whether [`decode`] can recover the exact values of a type from their keys.
 pub fn is_reversible(type_oid: Oid) -> bool {
     matches!(
         type_oid,
@@ -143,7 +142,7 @@ pub fn is_reversible(type_oid: Oid) -> bool {
 /// Reads one column of a key that [`encode`] wrote, of a [reversible](is_reversible) type.
 ///
 /// # Errors
-/// `XX002` for bytes that are no such key.
+/// `XX002` if the bytes are not a valid key.
 pub fn decode(type_oid: Oid, descending: bool, key: &mut &[u8]) -> PgResult<Datum> {
     let [marker] = take(key)?;
     if marker != NOT_NULL {
@@ -211,8 +210,8 @@ fn flip64(value: i64) -> u64 {
     value as u64 ^ (1 << 63)
 }
 
-/// IEEE order made unsigned: negatives complemented, positives with the sign bit set. Both zeros
-/// share a key; every NaN has the greatest.
+/// Encodes a float so that it sorts as an unsigned number: negatives are complemented, and positives get the sign bit
+/// set. Both zeros share a key, and every NaN gets the greatest key.
 fn encode_float(value: f64, out: &mut Vec<u8>) {
     let bits = if value.is_nan() {
         u64::MAX
@@ -223,7 +222,7 @@ fn encode_float(value: f64, out: &mut Vec<u8>) {
     out.extend_from_slice(&bits.to_be_bytes());
 }
 
-/// Text holds no zero bytes, so one ends it.
+/// Encodes text with a terminating zero byte, which text cannot contain.
 fn encode_text(type_oid: Oid, value: &str, out: &mut Vec<u8>) -> PgResult<()> {
     if matches!(type_oid, types::JSON | types::XML) {
         return Err(no_order(type_oid));
@@ -234,7 +233,7 @@ fn encode_text(type_oid: Oid, value: &str, out: &mut Vec<u8>) -> PgResult<()> {
     Ok(())
 }
 
-/// Zero bytes are followed by 0xFF; a zero followed by a zero ends the value.
+/// Encodes arbitrary bytes. Each zero byte is followed by 0xFF, and two zero bytes terminate the value.
 pub(crate) fn encode_bytes(mut value: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = memchr::memchr(0, value) {
         out.extend_from_slice(&value[..=at]);
@@ -245,8 +244,8 @@ pub(crate) fn encode_bytes(mut value: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&[0, 0]);
 }
 
-/// Arrays: elements, then number of dimensions, lengths and lower bounds, as `array_cmp`.
-/// An `oidvector` compares its length first, and not its dimensions.
+/// Encodes an array in the order of `array_cmp`: elements, then the number of dimensions, their lengths and their lower
+/// bounds. An `oidvector` compares its length first, and ignores its dimensions.
 fn encode_array(type_oid: Oid, array: &crate::ArrayValue, out: &mut Vec<u8>) -> PgResult<()> {
     if type_oid == types::OIDVECTOR {
         out.extend_from_slice(&(array.elems.len() as u32).to_be_bytes());

@@ -1,9 +1,8 @@
-//! PostgreSQL types and functions: values, descriptors, formats, comparison, keys, and the table
-//! of built-in functions by `pg_proc.prosrc`.
+//! PostgreSQL types and functions: values, descriptors, formats, comparison, keys, and the table of built-in functions
+//! by `pg_proc.prosrc`.
 //!
-//! Everything here is a scalar core without knowledge of plans, pages or sessions; what a
-//! function needs of the session or the catalog it asks through [`Env`]. Two drivers call it: the
-//! row executor one row at a time, and kernels over columns.
+//! This crate has no dependency on plans, pages or sessions. Functions access the session and the catalog through
+//! [`Env`]. They have two callers: the row executor, one row at a time, and the columnar kernels.
 
 pub mod aggregate;
 mod args;

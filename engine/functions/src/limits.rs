@@ -1,4 +1,4 @@
-//! How large a value may be. Whatever makes a value grow asks here before it allocates (`docs/limits.md`).
+//! Size limits for values. Code that makes a value grow calls these checks before it allocates (`docs/limits.md`).
 
 use crate::Datum;
 use crate::composite::{MAX_ARRAY_SIZE, size_limit};
@@ -6,7 +6,7 @@ use crate::memory::{claim, claim_growth};
 use crate::text::check_allocation;
 use redoubt_error::{PgError, PgResult, code};
 
-/// The length word that PostgreSQL counts with every string.
+/// The size of the length word that PostgreSQL includes in every string's size.
 const HEADER_BYTES: usize = 4;
 /// The most memory that a decoded `jsonb` value may take.
 const MAX_JSONB_BYTES: usize = 1 << 30;
@@ -15,10 +15,10 @@ fn out_of_memory(bytes: usize) -> PgError {
     PgError::new(code::OUT_OF_MEMORY, "out of memory").detail(format!("Failed on request of size {bytes}."))
 }
 
-/// Makes room for more elements of an array.
+/// Reserves capacity for more elements of an array.
 ///
 /// # Errors
-/// `54000` for too many elements, `53200` when the system has no memory for them.
+/// `54000` for too many elements, `53200` if there is not enough memory for them.
 pub fn reserve_elements(elements: &mut Vec<Datum>, more: usize) -> PgResult<()> {
     let count = elements.len().saturating_add(more);
     if count > MAX_ARRAY_SIZE {
@@ -28,7 +28,7 @@ pub fn reserve_elements(elements: &mut Vec<Datum>, more: usize) -> PgResult<()> 
     elements.try_reserve(more).map_err(|_| out_of_memory(count * size_of::<Datum>()))
 }
 
-/// The elements of both lists; errors as [`reserve_elements`].
+/// Concatenates two lists of elements. Fails like [`reserve_elements`].
 pub(crate) fn joined_elements(first: &[Datum], second: &[Datum]) -> PgResult<Vec<Datum>> {
     let mut elements = Vec::new();
     reserve_elements(&mut elements, first.len() + second.len())?;
@@ -37,27 +37,27 @@ pub(crate) fn joined_elements(first: &[Datum], second: &[Datum]) -> PgResult<Vec
     Ok(elements)
 }
 
-/// Before a string of this length is made, and then copied into its value.
+/// Checks the size limit and reserves memory for building a string of this length and then copying it into a datum.
 pub(crate) fn claim_string(bytes: usize) -> PgResult<()> {
     check_allocation(bytes)?;
     claim(2 * bytes)
 }
 
-/// Before a finished string is copied into its value.
+/// Checks the size limit and reserves memory for copying a finished string into a datum.
 #[inline]
 pub(crate) fn claim_copy(bytes: usize) -> PgResult<()> {
     check_allocation(bytes)?;
     claim(bytes)
 }
 
-/// After a part was added to a string that may grow further, and then be moved.
+/// Checks the size limit and reserves memory for reallocating a growing string. Called after each append.
 #[inline]
 pub(crate) fn check_growing(bytes: usize) -> PgResult<()> {
     check_allocation(bytes)?;
     crate::memory::reserve_move(bytes)
 }
 
-/// Appends to a string that is to become a value.
+/// Appends to a string that will become a value, checking the size and memory limits.
 pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
     let bytes = text.len() + more.len();
     check_allocation(bytes + HEADER_BYTES)?;
@@ -67,7 +67,7 @@ pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
     Ok(())
 }
 
-/// As [`push_text`].
+/// Like [`push_text`], for bytes.
 pub(crate) fn push_bytes(value: &mut Vec<u8>, more: &[u8]) -> PgResult<()> {
     let bytes = value.len() + more.len();
     check_allocation(bytes + HEADER_BYTES)?;
@@ -77,7 +77,7 @@ pub(crate) fn push_bytes(value: &mut Vec<u8>, more: &[u8]) -> PgResult<()> {
     Ok(())
 }
 
-/// Refuses a `jsonb` value that would take this much memory.
+/// Rejects a `jsonb` value if its size in memory, `bytes`, exceeds the limit.
 pub(crate) fn check_jsonb(bytes: usize) -> PgResult<()> {
     if bytes <= MAX_JSONB_BYTES {
         return Ok(());

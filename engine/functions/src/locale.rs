@@ -1,4 +1,5 @@
-//! What `lc_time`, `lc_numeric` and `lc_monetary` stand for. The data are built in, so all members of a cluster format alike.
+//! Locale data for `lc_time`, `lc_numeric` and `lc_monetary`. The data is compiled in, so all members of a cluster
+//! format values identically.
 
 use pure_rust_locales::locale_match;
 use redoubt_error::{PgError, PgResult};
@@ -19,12 +20,12 @@ pub struct Locales {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Locale(pure_rust_locales::Locale);
 
-/// A list of names in dates.
+/// Selects a list of localized month or day names.
 #[derive(Clone, Copy)]
 pub(crate) enum DateNames {
     Months,
     ShortMonths,
-    /// From Sunday on.
+    /// Day names, starting with Sunday.
     Days,
     ShortDays,
 }
@@ -37,7 +38,7 @@ pub(crate) struct MoneyFormat {
     pub symbol: &'static str,
 }
 
-/// Where the sign and the currency symbol of an amount go. The numbers are those of C's `localeconv`.
+/// The positions of the sign and the currency symbol in an amount. The values are those of C's `localeconv`.
 pub(crate) struct MoneyLayout {
     pub symbol_precedes: bool,
     pub sep_by_space: i64,
@@ -83,7 +84,7 @@ impl Locale {
         or(locale_match!(self.0 => LC_NUMERIC::DECIMAL_POINT), ".")
     }
 
-    /// What separates thousands in a number that is written with this decimal point.
+    /// Returns the thousands separator for a number that is written with this decimal point.
     pub(crate) fn group_separator(self, point: &str) -> &'static str {
         or(locale_match!(self.0 => LC_NUMERIC::THOUSANDS_SEP), if point == "," { "." } else { "," })
     }
@@ -93,13 +94,14 @@ impl Locale {
         or(locale_match!(self.0 => LC_MONETARY::CURRENCY_SYMBOL), otherwise)
     }
 
-    /// How many digits of an amount of money stand behind the decimal point.
+    /// Returns the number of digits after the decimal point in an amount of money.
     pub(crate) fn money_scale(self) -> u32 {
         let digits: i64 = locale_match!(self.0 => LC_MONETARY::FRAC_DIGITS);
         if (0..=10).contains(&digits) { digits as u32 } else { 2 }
     }
 
-    /// As in PostgreSQL, all groups have the size of the first, and a decimal point has one byte.
+    /// Returns the format of amounts of money. As in PostgreSQL, all digit groups have the size of the first, and the
+    /// decimal point must be a single byte.
     pub(crate) fn money_format(self) -> MoneyFormat {
         let point: &str = locale_match!(self.0 => LC_MONETARY::MON_DECIMAL_POINT);
         let point = if let [byte] = point.as_bytes() { char::from(*byte) } else { '.' };

@@ -5,10 +5,11 @@ pub use redoubt_interrupts::memory::*;
 use crate::Datum;
 use redoubt_error::PgResult;
 
-/// [`reserve_copies`] of a value. What handles the elements of an array or the fields of a row checks after each.
+/// Reserves memory for the copies that a function may make of a value. The payloads of array elements and row fields
+/// are not included: code that processes them checks memory after each one.
 ///
 /// # Errors
-/// As [`reserve_copies`].
+/// Fails if the memory limit does not allow it.
 #[inline]
 pub fn reserve_copies_of(value: &Datum) -> PgResult<()> {
     reserve_copies(match value {
@@ -20,10 +21,10 @@ pub fn reserve_copies_of(value: &Datum) -> PgResult<()> {
     })
 }
 
-/// Adds a row to those that are kept in memory.
+/// Appends a row to an in-memory list, checking the memory limit.
 ///
 /// # Errors
-/// As [`claim`].
+/// Fails if the memory limit does not allow it.
 pub fn keep_row(rows: &mut Vec<Vec<Datum>>, row: &[Datum]) -> PgResult<()> {
     check()?;
     claim_growth(rows, rows.capacity(), 1)?;
@@ -31,10 +32,10 @@ pub fn keep_row(rows: &mut Vec<Vec<Datum>>, row: &[Datum]) -> PgResult<()> {
     Ok(())
 }
 
-/// The same for a value.
+/// Appends a value to an in-memory list, checking the memory limit.
 ///
 /// # Errors
-/// As [`claim`].
+/// Fails if the memory limit does not allow it.
 pub fn keep_value(values: &mut Vec<Datum>, value: Datum) -> PgResult<()> {
     check()?;
     claim_growth(values, values.capacity(), 1)?;
@@ -42,10 +43,10 @@ pub fn keep_value(values: &mut Vec<Datum>, value: Datum) -> PgResult<()> {
     Ok(())
 }
 
-/// Claims `more` items of a vector, and a copy of the others if it has to move.
+/// Reserves memory for `more` items of a vector, plus a copy of the existing items if it has to be reallocated.
 ///
 /// # Errors
-/// As [`claim`].
+/// Fails if the memory limit does not allow it.
 #[inline]
 pub fn claim_growth<T>(items: &[T], capacity: usize, more: usize) -> PgResult<()> {
     let moved = if items.len() + more > capacity { items.len() } else { 0 };

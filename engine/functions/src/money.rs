@@ -1,4 +1,4 @@
-//! `money`: a number of a currency's smallest units in 64 bits. `lc_monetary` gives the currency and the notation.
+//! `money`: a 64-bit count of a currency's smallest unit. `lc_monetary` determines the currency and the format.
 
 use crate::args::{FromDatum, IntoDatum, builtins};
 use crate::compare::generic as op;
@@ -13,7 +13,7 @@ use crate::text::is_c_space;
 use crate::{CallContext, Env};
 use redoubt_error::PgResult;
 
-/// `money`; its values are those of `int8`.
+/// I/O functions of `money`, whose values are stored as `int8`.
 pub(crate) static MONEY_IO: TypeIo = TypeIo {
     input: |text, _, env| parse(text, locale_of(env))?.into_datum(),
     output: |datum, env, out| {
@@ -72,14 +72,14 @@ fn without_symbol<'t>(text: &'t str, symbol: &str) -> &'t str {
     rest.strip_prefix(symbol).unwrap_or(rest).trim_start_matches(is_c_space)
 }
 
-/// `[$][-]###[,]###[.##]`; parentheses and a sign behind the digits mean a negative amount too.
+/// Parses `[$][-]###[,]###[.##]`. Parentheses or a minus sign after the digits also mean a negative amount.
 fn parse(text: &str, locale: Locale) -> PgResult<i64> {
     let (MoneyFormat { point, separator, symbol, .. }, scale) = (locale.money_format(), locale.money_scale());
     let overflow = || value_out_of_range(text, "money");
     let mut rest = without_symbol(text, symbol);
     let mut negative = rest.starts_with(['-', '(']);
     rest = without_symbol(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest), symbol);
-    // The value is built as a negative number, of which there is one more.
+    // Accumulate as a negative number, because the negative range is larger by one.
     let mut value = 0_i64;
     let mut decimals: Option<u32> = None;
     while let Some(next) = rest.chars().next() {
@@ -121,7 +121,7 @@ fn subtract(a: i64, b: i64) -> PgResult<i64> {
     a.checked_sub(b).ok_or_else(|| out_of_range("money"))
 }
 
-/// A product or quotient, rounded to the even neighbour.
+/// Rounds a floating-point product or quotient to an amount, with ties to even.
 fn rounded(value: f64) -> PgResult<i64> {
     let value = value.round_ties_even();
     // The upper bound is the power of two just beyond the greatest integer.
@@ -175,7 +175,7 @@ fn ratio(a: i64, b: i64) -> PgResult<f64> {
     if b == 0 { Err(division_by_zero()) } else { Ok(a as f64 / b as f64) }
 }
 
-/// How many of the smallest units make a whole one.
+/// Returns the number of smallest units in one whole currency unit, such as 100 cents.
 fn units(ctx: &CallContext<'_>) -> i64 {
     10_i64.pow(locale_of(ctx.env).money_scale())
 }

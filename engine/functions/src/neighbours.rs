@@ -1,4 +1,5 @@
-//! A value as bounds of another type of its B-tree operator family, for searching an index of that type.
+//! Converts a value to search bounds of another type in the same B-tree operator family, for scanning an index of that
+//! type.
 
 use crate::datetime::calendar::USECS_PER_DAY;
 use crate::datetime::compare::date_as_timestamp;
@@ -8,15 +9,16 @@ use crate::timezone::Zone;
 use crate::types::{DATE, FLOAT4, FLOAT8, TIMESTAMP, TIMESTAMPTZ};
 use crate::{Datum, Env, Oid};
 
-/// Whether [`neighbours`] converts between two types.
+/// Whether [`cross_type_bounds`] converts between two types.
 pub fn has_neighbours(types: [Oid; 2]) -> bool {
     [&[FLOAT4, FLOAT8][..], &[DATE, TIMESTAMP, TIMESTAMPTZ]]
         .iter()
         .any(|family| types.iter().all(|type_oid| family.contains(type_oid)))
 }
 
-/// One or more values of a type, ascending, that include all which equal `value`. None that is greater than `value` lies
-/// before the first, and none that is less behind the last. `None` if the value needs no conversion.
+/// Returns one or more values of `type_oid`, in ascending order, that include all values equal to `value`. No value
+/// before the first is greater than `value`, and no value after the last is less. Returns `None` if the value needs no
+/// conversion.
 pub fn neighbours(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<Vec<Datum>> {
     let locals_us = match (type_oid, value) {
         (FLOAT4, Datum::Float8(wide)) => return Some(vec![Datum::Float4(*wide as f32)]),
@@ -40,7 +42,8 @@ pub fn neighbours(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<Vec<Dat
     Some(converted.collect())
 }
 
-/// A moment under each offset that the zone has around it. Near a change of clocks, local times are out of order.
+/// Returns the local time of a `timestamptz` under each offset that the zone has near it. Around a clock change, local
+/// times are not monotonic.
 fn local_times(moment_us: i64, zone: &Zone) -> Vec<i64> {
     const SECONDS_PER_DAY: i64 = 86_400;
     if is_infinite(moment_us) {

@@ -1,8 +1,7 @@
 //! `numeric`: arbitrary precision decimals with a display scale, NaN and infinities.
 //!
-//! This module holds the value and its order; formats are in `numeric_io`, the rules of
-//! arithmetic in `numeric_arith`, roots and logarithms in `numeric_math`, SQL functions in
-//! `numeric_ops`.
+//! This module holds the value and its order. Formats are in `io`, arithmetic in `arith`, roots and logarithms in
+//! `math`, and SQL functions in `ops`.
 
 pub(crate) mod arith;
 pub(crate) mod io;
@@ -18,7 +17,7 @@ use std::hash::{Hash, Hasher};
 /// Base of the digits.
 pub(crate) const BASE: i32 = 10_000;
 
-/// Decimal digits in one digit.
+/// The number of decimal digits in one base-10000 digit.
 pub(crate) const DEC_DIGITS: i32 = 4;
 
 /// The greatest number of decimals that a result keeps (`NUMERIC_DSCALE_MAX`).
@@ -27,17 +26,17 @@ pub(crate) const MAX_STORED_SCALE: i32 = 16_383;
 /// The greatest weight of a first digit (`NUMERIC_WEIGHT_MAX`).
 pub(crate) const MAX_WEIGHT: i32 = 32_767;
 
-/// The greatest precision and scale that can be declared, and the greatest scale that division
-/// and other inexact functions choose by themselves.
+/// The greatest precision and scale that can be declared. It is also the greatest scale that division and other inexact
+/// functions choose for their results.
 pub(crate) const MAX_PRECISION: i32 = 1000;
 
-/// Inexact functions give at least that many significant digits.
+/// Inexact functions return at least this many significant digits.
 pub(crate) const MIN_SIGNIFICANT_DIGITS: i32 = 16;
 
 /// Base-10000 digits, most significant first, each 0 to 9999.
 pub(crate) type Digits = SmallVec<[i16; 8]>;
 
-/// What kind of number it is, in PostgreSQL's order.
+/// The sign or special class of a number, declared in PostgreSQL's sort order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Kind {
     NegInf,
@@ -71,7 +70,7 @@ pub(crate) fn format_overflow() -> PgError {
 }
 
 impl Numeric {
-    /// Bytes of its digits, if they are too many to lie within it.
+    /// Returns the heap memory used by the digits, which is 0 if they fit inline.
     #[inline]
     pub(crate) fn heap_bytes(&self) -> usize {
         if self.digits.spilled() { size_of_val(&self.digits[..]) } else { 0 }
@@ -107,17 +106,17 @@ impl Numeric {
         self.digits.is_empty() && self.is_finite()
     }
 
-    /// Neither NaN nor infinite.
+    /// Whether the value is neither NaN nor infinite.
     pub fn is_finite(&self) -> bool {
         matches!(self.kind, Kind::Negative | Kind::Positive)
     }
 
-    /// Not a number.
+    /// Whether the value is NaN.
     pub fn is_nan(&self) -> bool {
         self.kind == Kind::NaN
     }
 
-    /// Infinite, positive or negative.
+    /// Whether the value is a positive or negative infinity.
     pub fn is_infinite(&self) -> bool {
         matches!(self.kind, Kind::NegInf | Kind::PosInf)
     }
@@ -132,12 +131,12 @@ impl Numeric {
         }
     }
 
-    /// Without fractional digits other than zeros.
+    /// Whether the value is finite and has no nonzero fractional digits.
     pub(crate) fn is_integral(&self) -> bool {
         self.is_finite() && self.digits.len() as i32 <= self.weight + 1
     }
 
-    /// An odd integer; only meaningful when [`Numeric::is_integral`].
+    /// Whether the value is odd. Only meaningful if [`Numeric::is_integral`] is true.
     pub(crate) fn is_odd(&self) -> bool {
         self.digits.len() as i32 == self.weight + 1 && self.digits.last().is_some_and(|digit| digit & 1 == 1)
     }
@@ -159,13 +158,13 @@ impl Numeric {
         if matches!(self.kind, Kind::NegInf | Kind::Negative) { self.negated() } else { self }
     }
 
-    /// The same value showing another number of decimals; digits are not touched.
+    /// Returns the same value with a different display scale. The digits are unchanged.
     pub(crate) fn with_dscale(mut self, dscale: i32) -> Self {
         self.dscale = dscale;
         self
     }
 
-    /// A finite number out of raw digits, which may have zeros at both ends.
+    /// Builds a finite number from raw digits, which may have leading and trailing zeros.
     pub(crate) fn from_parts(negative: bool, weight: i32, dscale: i32, digits: Digits) -> Self {
         let mut value = Numeric { kind: Kind::Positive, dscale, weight, digits };
         value.strip();
@@ -175,14 +174,14 @@ impl Numeric {
         value
     }
 
-    /// Removes zeros at both ends and brings zero into its one form.
+    /// Removes leading and trailing zero digits, and normalizes zero.
     pub(crate) fn strip(&mut self) {
         while self.digits.last() == Some(&0) {
             self.digits.pop();
         }
         let leading = self.digits.iter().take_while(|digit| **digit == 0).count();
         if leading > 0 {
-            // Most products have one. `drain` costs more than multiplying them did.
+            // Most products have a leading zero, and `drain` would cost more than the multiplication did.
             self.digits.copy_within(leading.., 0);
             self.digits.truncate(self.digits.len() - leading);
             self.weight -= leading as i32;
@@ -243,7 +242,7 @@ impl Numeric {
             if carries {
                 last += unit;
             }
-            // May be 10000; the carry loop below mends it.
+            // `last` may be 10000, which the carry below corrects.
             self.digits.push(last as i16);
             if last == BASE {
                 self.digits.pop();
@@ -296,8 +295,8 @@ impl Numeric {
         }
     }
 
-    /// Appends the memory-comparable key: class, weight, digits one higher, and a zero to end
-    /// them; all of it complemented for negative numbers.
+    /// Appends the memory-comparable key: a class byte, the weight, each digit plus one, and a terminating zero.
+    /// Everything after the class byte is complemented for negative numbers.
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
         let class = match self.kind {
             Kind::NegInf => 1,
@@ -423,7 +422,8 @@ impl Hash for Numeric {
 }
 
 impl Numeric {
-    /// The number as a count of `10^-scale` with `scale` its display scale, when both are small.
+    /// Returns the number as an integer count of `10^-scale`, together with `scale`, its display scale. Returns `None`
+    /// if either is too large.
     pub(crate) fn to_units(&self) -> Option<(i128, i32)> {
         let last_weight = self.weight - self.digits.len() as i32 + 1;
         if !(0..=24).contains(&self.dscale) || self.digits.len() > 6 || self.weight > 5 || last_weight < -6 {
@@ -433,7 +433,7 @@ impl Numeric {
             || self.digits.iter().fold(0i128, |value, digit| value * BASE as i128 + i128::from(*digit));
         let shift = last_weight * DEC_DIGITS + self.dscale;
         let units = if self.digits.len() <= 4 && (-3..=2).contains(&shift) {
-            // At most 18 decimal digits fit a word, and constant divisors need no division.
+            // Up to 18 decimal digits fit in a machine word, and division by a constant compiles to a multiplication.
             let word =
                 self.digits.iter().fold(0i64, |value, digit| value * i64::from(BASE) + i64::from(*digit));
             i128::from(match shift {

@@ -8,11 +8,11 @@ use redoubt_error::{PgError, PgResult, code};
 use std::any::Any;
 use std::sync::Arc;
 
-/// Fixed settings, built-in types only; notices are collected.
+/// An [`Env`] with fixed settings and only the built-in types. It collects notices in a list.
 pub struct PlainEnv {
     /// The settings in force.
     pub settings: Arc<Settings>,
-    /// What transaction and statement timestamps answer, microseconds since 2000-01-01 UTC.
+    /// The value of the transaction and statement timestamps, in microseconds since 2000-01-01 UTC.
     pub now_us: i64,
     notices: Mutex<Vec<PgError>>,
     random: Mutex<Prng>,

@@ -36,7 +36,7 @@ impl Prng {
         prng
     }
 
-    /// The all-zero state would stay zero for ever.
+    /// Replaces an all-zero state, which would stay zero forever.
     fn repair(&mut self) {
         if self.s0 == 0 && self.s1 == 0 {
             self.s0 = 0x5851_F42D_4C95_7F2D;
@@ -53,7 +53,7 @@ impl Prng {
         value
     }
 
-    /// An integer from 0 to `most`, each as likely.
+    /// Returns a uniformly distributed integer from 0 to `max`, inclusive.
     pub(crate) fn up_to(&mut self, most: u64) -> u64 {
         if most == 0 {
             return 0;

@@ -1,7 +1,7 @@
-//! Ranges and multiranges: spans between two bounds, in order and apart from each other.
+//! Ranges and multiranges, represented as sorted lists of disjoint spans between two bounds.
 //!
-//! A range is one span or, when it is empty, none; a multirange is any number of them. So whatever compares positions
-//! is written once, for lists of spans, and serves both.
+//! A range has one span, or none if it is empty, and a multirange has any number. So the comparison logic is written
+//! once, for lists of spans, and serves both.
 
 pub(crate) mod io;
 pub(crate) mod ops;
@@ -12,18 +12,18 @@ use redoubt_error::{PgError, PgResult, code};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 
-/// What `pg_range` says of a range type.
+/// A range type's entry in `pg_range`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RangeType {
     /// The range type.
     pub oid: Oid,
-    /// The multirange type over it.
+    /// The corresponding multirange type.
     pub multirange: Oid,
     /// The type of the bounds, as declared.
     pub subtype: Oid,
     /// `rngcanonical`: the function that gives equal ranges equal bounds, or 0.
     pub canonical: Oid,
-    /// The order of its bounds, unless it is that of code points.
+    /// The collator that orders the bounds, or `None` for code point order.
     pub collator: Option<&'static Collator>,
 }
 
@@ -40,7 +40,7 @@ const BUILTIN_RANGES: [RangeType; 6] = [
     RangeType { oid: types::INT8RANGE, multirange: types::INT8MULTIRANGE, subtype: types::INT8, canonical: 3928, collator: None },
 ];
 
-/// The built-in range type with this OID, or that the built-in multirange type with this OID is over.
+/// Returns the built-in range type that has this OID, or whose multirange type has it.
 pub fn builtin_range(oid: Oid) -> Option<RangeType> {
     BUILTIN_RANGES.into_iter().find(|range| range.oid == oid || range.multirange == oid)
 }
@@ -48,7 +48,7 @@ pub fn builtin_range(oid: Oid) -> Option<RangeType> {
 /// One end of a span.
 #[derive(Clone, Debug)]
 pub enum Bound {
-    /// There is none.
+    /// The span is unbounded on this side.
     Infinite,
     /// The value belongs to the span.
     Inclusive(Datum),
@@ -65,7 +65,7 @@ impl Bound {
         }
     }
 
-    /// Where what this bound cuts off begins or ends: the bound of a neighbour.
+    /// Returns the bound of the adjacent span on the other side: the same value with inclusive and exclusive swapped.
     fn opposite(&self) -> Bound {
         match self {
             Bound::Infinite => Bound::Infinite,
@@ -78,9 +78,9 @@ impl Bound {
 /// All values between two bounds; never empty.
 #[derive(Clone, Debug)]
 pub struct Span {
-    /// Where it begins.
+    /// The lower bound.
     pub lower: Bound,
-    /// Where it ends.
+    /// The upper bound.
     pub upper: Bound,
 }
 
@@ -89,11 +89,12 @@ pub struct Span {
 pub struct RangeValue {
     /// The range or multirange type.
     pub type_oid: Oid,
-    /// The type by which bounds compare: that of the bounds, or what is under it if that is a domain.
+    /// The type used to compare the bounds: the subtype, or its base type if it is a domain.
     pub subtype: Oid,
-    /// That of its type. The value keeps it, because keys and comparisons are made without the catalog.
+    /// The collator of the range type. It is stored in the value because keys and comparisons are computed without the
+    /// catalog.
     pub collator: Option<&'static Collator>,
-    /// In order, no two of which touch. A range has one at most.
+    /// The spans in ascending order, with no two overlapping or adjacent. A range has at most one.
     pub spans: SmallVec<[Span; 1]>,
 }
 
@@ -103,13 +104,13 @@ impl RangeValue {
         RangeValue { type_oid, subtype: order.type_oid, collator: order.collator, spans }
     }
 
-    /// How its bounds compare.
+    /// Returns the ordering of the bounds.
     #[inline]
     pub fn order(&self) -> ValueOrder {
         ValueOrder { type_oid: self.subtype, collator: self.collator }
     }
 
-    /// The values of its finite bounds.
+    /// Returns mutable references to the values of the finite bounds.
     pub fn bounds_mut(&mut self) -> impl Iterator<Item = &mut Datum> {
         let bounds = self.spans.iter_mut().flat_map(|span| [&mut span.lower, &mut span.upper]);
         bounds.filter_map(|bound| match bound {
@@ -119,13 +120,13 @@ impl RangeValue {
     }
 }
 
-/// A place among the values of a type: at one, or just before or after it, or beyond all.
+/// A position in the ordering of a type: at a value, just before or after a value, or at an infinity.
 #[derive(Clone, Copy)]
 pub(crate) struct Place<'a> {
-    /// -1 before all values, 1 after them.
+    /// -1 for minus infinity, 1 for plus infinity, and 0 for a position relative to `value`.
     beyond: i8,
     value: Option<&'a Datum>,
-    /// -1 just before the value, 1 just after it.
+    /// -1 for just before the value, 1 for just after it, and 0 for exactly at it.
     shift: i8,
 }
 
@@ -134,7 +135,7 @@ impl<'a> Place<'a> {
         Place { beyond: 0, value: Some(value), shift: 0 }
     }
 
-    /// `side` is -1 for a lower bound and 1 for an upper one.
+    /// Returns the position of a bound. `side` is -1 for a lower bound and 1 for an upper one.
     fn new(bound: &'a Bound, side: i8) -> Self {
         match bound {
             Bound::Infinite => Place { beyond: side, value: None, shift: 0 },
@@ -160,7 +161,7 @@ impl Span {
         Place::new(&self.upper, 1)
     }
 
-    /// Whether another span, which does not begin before this one, begins where this one ends.
+    /// Whether `next`, which does not begin before this span, begins exactly where this span ends.
     pub(crate) fn meets(&self, next: &Span, order: ValueOrder) -> bool {
         match (&self.upper, &next.lower) {
             (Bound::Inclusive(a), Bound::Exclusive(b)) | (Bound::Exclusive(a), Bound::Inclusive(b)) => {
@@ -170,12 +171,12 @@ impl Span {
         }
     }
 
-    /// Which begins first.
+    /// Compares the lower bounds of two spans.
     pub fn cmp_lower(&self, other: &Span, order: ValueOrder) -> Ordering {
         self.start().cmp(other.start(), order)
     }
 
-    /// Which ends first.
+    /// Compares the upper bounds of two spans.
     pub fn cmp_upper(&self, other: &Span, order: ValueOrder) -> Ordering {
         self.end().cmp(other.end(), order)
     }
@@ -185,20 +186,21 @@ impl Span {
     }
 }
 
-/// The order of ranges and multiranges: span by span, what ends first is less.
+/// Compares ranges or multiranges span by span. If one list is a prefix of the other, the shorter is less.
 pub(crate) fn cmp_spans(a: &[Span], b: &[Span], order: ValueOrder) -> Ordering {
     let unequal = a.iter().zip(b).map(|(a, b)| a.cmp(b, order)).find(|order| order.is_ne());
     unequal.unwrap_or_else(|| a.len().cmp(&b.len()))
 }
 
-/// The smallest span with all of both. Of equal bounds, which may be written in several ways, the second's is taken.
+/// Returns the smallest span that contains both. If two bounds are equal, the second span's is used, which matters
+/// because equal values can have different text.
 pub(crate) fn cover(a: &Span, b: &Span, order: ValueOrder) -> Span {
     let lower = if a.start().cmp(b.start(), order).is_lt() { a } else { b };
     let upper = if a.end().cmp(b.end(), order).is_gt() { a } else { b };
     Span { lower: lower.lower.clone(), upper: upper.upper.clone() }
 }
 
-/// Brings spans in order, and makes one of those that touch or overlap.
+/// Sorts spans and merges those that overlap or are adjacent.
 pub(crate) fn join(mut spans: Vec<Span>, order: ValueOrder) -> SmallVec<[Span; 1]> {
     spans.sort_by(|a, b| a.cmp(b, order));
     let mut joined: SmallVec<[Span; 1]> = SmallVec::new();
@@ -213,7 +215,7 @@ pub(crate) fn join(mut spans: Vec<Span>, order: ValueOrder) -> SmallVec<[Span; 1
     joined
 }
 
-/// What two lists of spans have in common.
+/// Returns the intersection of two lists of spans.
 pub(crate) fn intersection(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<[Span; 1]> {
     let mut common = SmallVec::new();
     let (mut i, mut j) = (0, 0);
@@ -229,7 +231,7 @@ pub(crate) fn intersection(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVe
     common
 }
 
-/// What is in the first list of spans and not in the second.
+/// Returns the parts of the first list of spans that are not in the second.
 pub(crate) fn difference(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<[Span; 1]> {
     let mut left = SmallVec::new();
     for span in a {
@@ -254,10 +256,10 @@ pub(crate) fn difference(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<
     left
 }
 
-/// Puts the bounds of a range in the form that its type has for them; nothing if no value is between them.
+/// Builds a span, converting the bounds to the type's canonical form. Returns `None` if the range is empty.
 ///
 /// # Errors
-/// `22000` for a lower bound above the upper one; `22003` or `22008` when the type has no next value.
+/// `22000` for a lower bound above the upper one; `22003` or `22008` if canonicalizing a bound overflows.
 pub(crate) fn span(
     range: &RangeType,
     order: ValueOrder,
@@ -298,7 +300,7 @@ pub(crate) fn span(
     Ok((!is_empty).then_some(Span { lower, upper }))
 }
 
-/// The next value of a type whose values can be counted; false with the same value if that is an infinity.
+/// Returns the successor of a value of a discrete type, and true. An infinity is returned unchanged, with false.
 fn following(value: Datum) -> PgResult<(Datum, bool)> {
     Ok(match value {
         Datum::Int4(value) => {
@@ -320,7 +322,7 @@ fn following(value: Datum) -> PgResult<(Datum, bool)> {
     })
 }
 
-/// The type by which bounds compare.
+/// Returns the type used to compare bounds: the subtype, or its base type if it is a domain.
 fn compared_type(mut subtype: Oid, env: &dyn Env) -> PgResult<Oid> {
     while let Some(info) = env.type_info(subtype)?.filter(|info| info.typtype == 'd') {
         subtype = info.basetype;
@@ -329,10 +331,10 @@ fn compared_type(mut subtype: Oid, env: &dyn Env) -> PgResult<Oid> {
 }
 
 impl RangeValue {
-    /// The range type behind the type of a range or multirange, and how its bounds compare.
+    /// Returns the range type for a range or multirange type, and the ordering of its bounds.
     ///
     /// # Errors
-    /// `XX000` when it is no such type; those of reading the catalog.
+    /// `XX000` if it is neither kind of type. Also fails if the catalog cannot be read.
     pub(crate) fn types(type_oid: Oid, env: &dyn Env) -> PgResult<(RangeType, ValueOrder)> {
         let range = env.range_type(type_oid)?;
         let range = range.ok_or_else(|| PgError::internal(format!("type {type_oid} is not a range type")))?;
@@ -344,14 +346,14 @@ impl RangeValue {
         RangeValue::new(self.type_oid, self.order(), spans)
     }
 
-    /// Bytes of memory behind the value.
+    /// Returns the heap memory used by the value, in bytes.
     pub(crate) fn payload_bytes(&self) -> usize {
         let bound = |bound: &Bound| bound.value().map_or(0, Datum::payload_bytes);
         let spans = self.spans.iter();
         spans.map(|span| size_of::<Span>() + bound(&span.lower) + bound(&span.upper)).sum()
     }
 
-    /// Appends bytes whose order is that of the values: each span behind a mark, and a lesser mark at the end.
+    /// Appends a memory-comparable key: each span after a marker byte, and a lower marker byte at the end.
     ///
     /// # Errors
     /// `42883` when the bounds' type has no order.
@@ -366,7 +368,7 @@ impl RangeValue {
     }
 }
 
-/// Appends a place as bytes in its order.
+/// Appends the memory-comparable encoding of a bound position.
 pub(crate) fn encode_place(place: Place<'_>, order: ValueOrder, out: &mut Vec<u8>) -> PgResult<()> {
     out.push((place.beyond + 1) as u8);
     if let Some(value) = place.value {

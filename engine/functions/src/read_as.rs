@@ -1,23 +1,24 @@
-//! Values that are older than their column's type. ALTER COLUMN TYPE leaves some as they are stored, with the tag of
-//! the old type, so whoever makes datums of a table's row converts them.
+//! Conversion of stored values that predate their column's type. For some type changes, ALTER COLUMN TYPE does not
+//! rewrite the table, so values keep the tag of the old type. Code that builds datums from a table's row must convert
+//! them.
 
 use crate::Datum;
 use crate::extension::Letters;
 use redoubt_error::PgResult;
 
-/// The type of a column that may hold values of another.
+/// The current type of a column whose stored values may still have an earlier type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadAs {
-    /// It may hold `timestamptz`.
+    /// A `timestamp` column that may contain stored `timestamptz` values.
     Timestamp,
-    /// It may hold `timestamp`, in UTC.
+    /// A `timestamptz` column that may contain stored `timestamp` values, which are taken as UTC.
     TimestampTz,
-    /// It may hold `text`.
+    /// A `citext` column that may contain stored `text` values.
     Citext(Letters),
 }
 
 impl ReadAs {
-    /// Makes a stored value one of this type.
+    /// Converts a stored value to this type.
     ///
     /// # Errors
     /// As [`Datum::citext`].
@@ -34,10 +35,10 @@ impl ReadAs {
 }
 
 impl Datum {
-    /// A `citext`: its lower case is the key, and its spelling follows if that differs.
+    /// Builds a `citext`. Its key is the lower-cased text, followed by the original text if that differs.
     ///
     /// # Errors
-    /// When it is larger than a value may be.
+    /// Fails if the value exceeds the maximum size.
     pub fn citext(text: &str, letters: Letters) -> PgResult<Datum> {
         let key = letters.lower_text(text);
         Datum::extension(key.as_bytes(), if key == text { &[] } else { text.as_bytes() })

@@ -43,7 +43,7 @@ reg_io! {
     REGCOLLATION_IO = Collation;
 }
 
-/// What operator types print for the zero OID, and read as it; the others use a hyphen.
+/// Returns the text form of OID zero: `0` for the operator types, and a hyphen for the others.
 fn zero_name(kind: RegKind) -> &'static str {
     match kind {
         RegKind::Oper | RegKind::Operator => "0",
@@ -51,7 +51,7 @@ fn zero_name(kind: RegKind) -> &'static str {
     }
 }
 
-/// A number stands for itself, anything else is looked up.
+/// Parses a `reg*` value. A number is taken as the OID itself, and anything else is looked up in the catalog.
 fn input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<u32> {
     if text == zero_name(kind) {
         return Ok(0);
@@ -67,7 +67,8 @@ fn input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<u32> {
 }
 
 fn look_up(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
-    /// A name is copied for the parser, and into an error, its line of the log and its message to the client.
+    /// The number of copies of a name to reserve memory for: it is copied for the parser, and into an error, the log
+    /// and the message to the client.
     const COPIES: usize = 8;
     crate::memory::claim(COPIES * text.len())?;
     env.reg_lookup(kind, text)
@@ -83,7 +84,7 @@ fn soft_input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>>
     }
 }
 
-/// The error of a name that stands for nothing.
+/// The error for a name that refers to no existing object.
 #[cold]
 pub fn reg_not_found(kind: RegKind, text: &str) -> PgError {
     let (state, message): (SqlState, String) = match kind {
@@ -130,7 +131,7 @@ fn text_regclass(ctx: &CallContext<'_>, text: &str) -> PgResult<OidArg> {
 
 macro_rules! soft_lookups {
     ($($name:ident = $kind:ident;)*) => {$(
-        /// NULL instead of an error when there is no such object.
+        /// Looks up an object by name, and returns NULL instead of an error if it does not exist.
         fn $name(ctx: &CallContext<'_>, text: &str) -> PgResult<Option<OidArg>> {
             soft_input(RegKind::$kind, text, ctx.env).map(|found| found.map(OidArg))
         }

@@ -1,12 +1,11 @@
-//! Matching PostgreSQL's regular expressions: the leftmost match, of the length that the whole
-//! expression prefers, with groups dissected from the left.
+//! Matching of PostgreSQL's regular expressions: the leftmost match, of the length that the whole expression prefers,
+//! with groups assigned from the left.
 //!
-//! An expression is compiled to automata (crate `regex-automata`), one for the whole and, as far
-//! as they are needed, one for each part. The search finds where the leftmost match starts; an
-//! automaton that runs from there tells all its possible ends; and groups are found by dividing
-//! the matched text among the parts, each of which takes as much (or as little) as it prefers and
-//! the others leave it, earlier parts first. Lookaround and back references are no matter for
-//! automata: those treat them as always satisfied, and the division of the text checks them.
+//! An expression is compiled to automata (crate `regex-automata`): one for the whole and, on demand, one for each
+//! subexpression. A search finds where the leftmost match starts, and an automaton run from there finds all its
+//! possible ends. Groups are found by *dissecting* the matched text among the subexpressions: each takes as much (or as
+//! little) as it prefers while still allowing the rest to match, earlier ones first. Automata cannot evaluate
+//! lookaround and back references, so they treat them as always satisfied, and dissection checks them.
 
 pub(crate) mod basic;
 pub(crate) mod bracket;
@@ -34,26 +33,27 @@ use std::cell::{OnceCell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
 
-/// Automata larger than this are refused.
+/// Automata larger than this are rejected.
 const MAX_AUTOMATON_BYTES: usize = 20 << 20;
 
-/// Compiled expressions kept per thread.
+/// The maximum number of compiled expressions cached per thread.
 const MAX_CACHED: usize = 64;
 
-/// They take at most so much together. A thread outlives its statements, so no limit could take this back.
+/// The maximum total size of a thread's cached expressions. A thread outlives its statements, so no statement's memory
+/// limit could reclaim this memory.
 const MAX_CACHED_BYTES: usize = 8 << 20;
 
-/// About what compiling takes for each byte of a pattern.
+/// The approximate memory needed to compile one byte of a pattern.
 const COMPILING_BYTES: usize = 200;
 
-/// Attempts at dividing one text before giving up.
+/// The maximum number of attempts at dissecting one text. Beyond it the expression is reported as too complex.
 const MAX_ATTEMPTS: usize = 5_000_000;
 
-/// The library searches by itself while the text's bytes times those of the automata stay below this: some tens of
-/// milliseconds at worst.
+/// The library's own search, which cannot be interrupted, is used while the text's size times the automata's size stays
+/// below this. That takes some tens of milliseconds at worst.
 const MAX_UNCHECKED_WORK: usize = 1 << 28;
 
-/// A match: the whole, and each group that took part.
+/// A match: the range of the whole match, and of each group that participated.
 #[derive(Clone, Debug)]
 pub(crate) struct Match {
     pub(crate) whole: Range<usize>,
@@ -63,23 +63,24 @@ pub(crate) struct Match {
 /// A compiled expression. It belongs to one thread.
 pub(crate) struct Regex {
     tree: Tree,
-    /// About what it takes with its pattern, before any search.
+    /// The approximate memory used by the expression and its pattern, before any search.
     bytes: usize,
     /// Finds whether and where a match starts; treats lookaround as satisfied.
     search: meta::Regex,
-    /// The longest text that `search` is given.
+    /// The maximum length of a text that is passed to `search`.
     max_unchecked_bytes: usize,
-    /// Does the same for longer ones. There is none for a list of words too long for an automaton, which `search` finds in one pass.
+    /// The interruptible search used for longer texts. It is `None` for a word list too large for an automaton, which
+    /// `search` matches in one pass.
     stepping: OnceCell<Option<RefCell<SteppingSearch>>>,
     is_regular: bool,
-    /// Every match ends where the text does.
+    /// Whether every match ends at the end of the text.
     is_anchored_at_end: bool,
-    /// Tried first for the groups of a plain sequence.
+    /// A fast path that is tried first for finding the groups of a simple sequence.
     greedy: Option<Greedy>,
     automata: RefCell<FxHashMap<(NodeId, usize), Rc<Automaton>>>,
 }
 
-/// An automaton that tells where matches from a given start may end.
+/// An automaton that finds all possible ends of a match from a given start.
 struct Automaton {
     dfa: DFA,
     cache: RefCell<Cache>,
@@ -89,10 +90,10 @@ pub(crate) fn too_complex() -> redoubt_error::PgError {
     invalid("regular expression is too complex")
 }
 
-/// As the operator `~`, under the collation `C`.
+/// Evaluates the operator `~` under the collation `C`.
 ///
 /// # Errors
-/// Those of a malformed or too complex expression.
+/// Fails if the expression is malformed or too complex.
 pub fn regex_is_match(pattern: &str, text: &str) -> PgResult<bool> {
     compile(pattern, Flags::DEFAULT, None)?.is_match(text)
 }
@@ -115,7 +116,8 @@ pub(crate) fn compile(pattern: &str, flags: Flags, env: Option<&dyn crate::Env>)
             Some(env) => long_patterns::compile(pattern, flags, env)?,
             None => Rc::new(Regex::new(pattern, flags)?),
         };
-        // DataFusion's threads have no statement to keep a larger one, and would compile it for every row.
+        // DataFusion's threads have no statement cache to hold a larger expression, and would recompile it for every
+        // row.
         if regex.bytes <= MAX_CACHED_BYTES || env.is_some_and(|env| env.statement_cache().is_none()) {
             let mut bytes = regex.bytes;
             cache.truncate(MAX_CACHED - 1);
@@ -135,7 +137,7 @@ impl Regex {
         let tree = parse(pattern, flags)?;
         let hir = to_hir(&tree, tree.root, false);
         crate::interrupts::check_if_large()?;
-        // The library makes an automaton for each direction, without a check.
+        // The library builds an automaton for each direction without checking memory, so reserve for both now.
         crate::memory::claim(2 * (tree.nodes.len() * COMPILING_BYTES).min(2 * MAX_AUTOMATON_BYTES))?;
         let config = meta::Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES));
         let search =
@@ -188,13 +190,13 @@ impl Regex {
         Ok(self.find(text, 0, false)?.is_some())
     }
 
-    /// The leftmost match at or after a byte offset. Groups are only found when asked for.
+    /// Finds the leftmost match at or after a byte offset. Groups are found only if `with_groups` is set.
     ///
     /// # Errors
     /// `2201B` when the expression is too complex.
     pub(crate) fn find(&self, text: &str, from: usize, with_groups: bool) -> PgResult<Option<Match>> {
         let greedily = |whole| self.greedy.as_ref().filter(|_| with_groups)?.divide(text, whole);
-        // No match starts earlier or is longer.
+        // Try matching the whole remaining text: no match could start earlier or be longer.
         if self.is_anchored_at_end
             && from <= text.len()
             && let Some(found) = greedily(from..text.len())
@@ -239,7 +241,7 @@ impl Regex {
         Ok(None)
     }
 
-    /// The automaton of a node, or of the parts of a sequence from an index on.
+    /// Returns the automaton for a node, or for the parts of a sequence starting at index `skip`.
     fn automaton(&self, id: NodeId, skip: usize) -> PgResult<Rc<Automaton>> {
         if let Some(known) = self.automata.borrow().get(&(id, skip)) {
             return Ok(known.clone());
@@ -271,7 +273,7 @@ impl Automaton {
         Ok(Automaton { dfa, cache })
     }
 
-    /// All places up to a limit where a match from `start` may end, ascending.
+    /// Returns all offsets up to `limit` at which a match from `start` may end, in ascending order.
     fn ends(&self, text: &str, start: usize, limit: usize) -> PgResult<Vec<usize>> {
         let cache = &mut *self.cache.borrow_mut();
         let input = Input::new(text).span(start..text.len()).anchored(Anchored::Yes);
@@ -281,7 +283,7 @@ impl Automaton {
             if (at - start).is_multiple_of(BYTES_PER_CHECK) {
                 crate::interrupts::check()?;
             }
-            // A match shows one byte late, so that conditions on what follows can be checked.
+            // The DFA reports a match one byte late, so that it can check assertions about the following character.
             state = self.dfa.next_state(cache, state, byte).map_err(|_| too_complex())?;
             if !state.is_tagged() && at < limit {
                 continue;
@@ -311,9 +313,9 @@ impl Automaton {
     }
 }
 
-/// Translates a node. Where an automaton cannot follow, the result accepts more: lookaround is
-/// always satisfied, a back reference matches whatever its group could. Inside a reference
-/// (`relaxed`) conditions on the surroundings do not count either, because they held elsewhere.
+/// Translates a node to the library's syntax tree. Constructs that an automaton cannot evaluate are over-approximated:
+/// lookaround is always satisfied, and a back reference matches anything that its group could. Inside a back reference
+/// (`relaxed`), anchors are dropped too, because they applied at the group's position.
 fn to_hir(tree: &Tree, id: NodeId, relaxed: bool) -> Hir {
     match &tree.nodes[id] {
         Node::Empty | Node::Boundary(_) | Node::Around { .. } => Hir::empty(),
@@ -321,7 +323,7 @@ fn to_hir(tree: &Tree, id: NodeId, relaxed: bool) -> Hir {
         Node::Look(_) if relaxed => Hir::empty(),
         Node::Look(look) => Hir::look(*look),
         Node::BackReference(group) => {
-            // A group that did not take part matches nothing, but may be referred to all the same.
+            // A group that did not participate matches nothing, but may still be referred to.
             to_hir(tree, tree.groups[group - 1], true)
         }
         Node::Group { node, .. } => to_hir(tree, *node, relaxed),
@@ -338,7 +340,7 @@ fn to_hir(tree: &Tree, id: NodeId, relaxed: bool) -> Hir {
     }
 }
 
-/// The division of a matched text among the parts of an expression.
+/// The state of dissecting a matched text among the subexpressions, to find the groups.
 struct Division<'a> {
     regex: &'a Regex,
     text: &'a str,
@@ -347,7 +349,7 @@ struct Division<'a> {
 }
 
 impl Division<'_> {
-    /// Divides a part's text; false when it cannot be matched so. Groups found on the way stay
+    /// Dissects the text matched by one node. Returns false if the node cannot match exactly that text. Groups remain
     /// set only on success.
     fn divide(&mut self, id: NodeId, start: usize, end: usize) -> PgResult<bool> {
         self.attempts += 1;
@@ -408,7 +410,8 @@ impl Division<'_> {
         }
     }
 
-    /// A reference to a group that took no part matches nothing, even when repeated zero times.
+    /// Whether a node is a back reference to a group that did not participate. Such a reference fails even when
+    /// repeated zero times.
     fn refers_to_nothing(&self, id: NodeId) -> bool {
         matches!(self.regex.tree.nodes[id], Node::BackReference(group) if self.groups[group - 1].is_none())
     }
@@ -419,7 +422,7 @@ impl Division<'_> {
         lower(a).eq(lower(b))
     }
 
-    /// True when the expression matches at a place, ahead of it or behind it.
+    /// Evaluates a lookahead or lookbehind: whether the node matches starting or ending at `at`.
     fn look_around(&mut self, node: NodeId, behind: bool, at: usize) -> PgResult<bool> {
         let automaton = self.regex.automaton(node, 0)?;
         let regular = self.regex.tree.is_regular(node);
@@ -439,8 +442,9 @@ impl Division<'_> {
         Ok(false)
     }
 
-    /// What [`Self::divide_sequence`] tries first, for a sequence that its automaton has matched exactly. The rest is sure to
-    /// follow a part that can end in one place only, and parts behind the last group do not matter.
+    /// A fast path tried before [`Self::dissect_sequence`], for a sequence that its automaton matches exactly. If a
+    /// part has only one possible end, the rest is known to match from there, and parts after the last group are
+    /// skipped.
     fn divide_regular_sequence(
         &mut self,
         id: NodeId,
@@ -482,8 +486,8 @@ impl Division<'_> {
         Ok(true)
     }
 
-    /// A sequence from its part `first` on: that part takes what it prefers and the rest can
-    /// leave it.
+    /// Dissects a sequence starting at part `first`. That part takes its preferred length among those that let the rest
+    /// match.
     #[recursive::recursive]
     fn divide_sequence(&mut self, id: NodeId, first: usize, start: usize, end: usize) -> PgResult<bool> {
         let regex = self.regex;
@@ -510,9 +514,9 @@ impl Division<'_> {
         Ok(false)
     }
 
-    /// A repetition: each round takes what the repeated part prefers; groups keep what the last
-    /// one matched. Rounds that match nothing are only made where the least number asks for them,
-    /// but one is tried even if none is needed, so that groups are set.
+    /// Dissects a repetition. Each iteration takes the length that the repeated part prefers, and groups keep what the
+    /// last iteration matched. Empty iterations are made only if the minimum count requires them, but one iteration is
+    /// tried even if none is required, so that groups are set.
     fn divide_repetition(
         &mut self,
         node: NodeId,
@@ -538,7 +542,7 @@ impl Division<'_> {
         end: usize,
     ) -> PgResult<bool> {
         let (tree, text, automaton) = (&self.regex.tree, self.text, self.regex.automaton(node, 0)?);
-        // Where a round begins, and its ends that have not been tried, the preferred one last.
+        // Returns an iteration's start and its untried ends, with the preferred end last.
         let begin = |start| {
             let mut ends = automaton.ends(text, start, end)?;
             if tree.preference(node) == Preference::Short {
@@ -560,7 +564,7 @@ impl Division<'_> {
             if !fits || is_needless {
                 continue;
             }
-            // Groups of earlier rounds do not show.
+            // Clear the groups set by earlier iterations.
             tree.groups_in(node, &mut |group| self.groups[group - 1] = None);
             match self.divide(node, start, round_end)? {
                 true if is_last => return Ok(true),

@@ -6,14 +6,14 @@ use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
 use std::sync::LazyLock;
 
-/// A scalar function. Strictness is the caller's business: a strict function (`proisstrict`) must
-/// not be called with NULL arguments, and reports `XX000` if it is.
+/// A scalar function. The caller handles strictness: a strict function (`proisstrict`) must not be called with NULL
+/// arguments, and reports `XX000` if it is.
 pub type ScalarFn = fn(&CallContext<'_>, &[Datum]) -> PgResult<Datum>;
 
-/// One family's functions.
+/// One module's functions, by symbol.
 type Family = &'static [(&'static str, ScalarFn)];
 
-/// Every family. A symbol appears once in all of them together; a test holds that.
+/// The function tables of all modules. Each symbol appears only once across them, which a test checks.
 #[rustfmt::skip]
 static FAMILIES: &[Family] = &[
     crate::aggregate::float::BUILTINS,
@@ -89,9 +89,9 @@ static FAMILIES: &[Family] = &[
 static BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =
     LazyLock::new(|| FAMILIES.iter().copied().flatten().copied().collect());
 
-/// Looks a built-in up by `pg_proc.prosrc`, PostgreSQL's C symbol name (`int4pl`).
+/// Looks up a built-in function by `pg_proc.prosrc`, PostgreSQL's C symbol name (`int4pl`).
 ///
-/// `None` means that it is not built; the caller reports `0A000`.
+/// `None` means that it is not implemented; the caller reports `0A000`.
 pub fn builtin(prosrc: &str) -> Option<ScalarFn> {
     BY_NAME.get(prosrc).copied().or_else(|| match extension::code(prosrc)? {
         Code::Scalar(function) | Code::Input(function, _) => Some(function),
@@ -99,7 +99,7 @@ pub fn builtin(prosrc: &str) -> Option<ScalarFn> {
     })
 }
 
-/// A symbol of a built-in. It may have several, since the compiler merges functions that do the same.
+/// Returns a symbol for a built-in function. There may be several, because the compiler merges identical functions.
 pub(crate) fn name_of(function: ScalarFn) -> Option<&'static str> {
     let mut all = FAMILIES.iter().copied().flatten();
     all.find(|(_, known)| std::ptr::fn_addr_eq(*known, function)).map(|(name, _)| *name)

@@ -16,7 +16,7 @@ pub(crate) fn zero_step() -> PgError {
     invalid("step size cannot equal zero".to_owned())
 }
 
-/// Integers from `start` to `stop`; a series that would leave the type's range just ends.
+/// The integers from `start` to `stop`. A series that would overflow its type ends without an error.
 struct IntSeries {
     next: Option<i64>,
     stop: i64,

@@ -10,11 +10,11 @@ use std::sync::LazyLock;
 /// [`Datum::Record`].
 pub type Rows = Box<dyn Iterator<Item = PgResult<Datum>> + Send>;
 
-/// A set-returning function. As with [`crate::ScalarFn`], strictness is the caller's business:
-/// a strict one with a NULL argument returns no rows.
+/// A set-returning function. As with [`crate::ScalarFn`], the caller handles strictness: a strict function with a NULL
+/// argument returns no rows.
 pub type SrfFn = fn(&CallContext<'_>, &[Datum]) -> PgResult<Rows>;
 
-/// One family's set-returning functions.
+/// One module's set-returning functions, by symbol.
 pub(crate) type Family = &'static [(&'static str, SrfFn)];
 
 #[rustfmt::skip]
@@ -36,7 +36,7 @@ static FAMILIES: &[Family] = &[
 static BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
     LazyLock::new(|| FAMILIES.iter().copied().flatten().copied().collect());
 
-/// Looks a set-returning function up by `pg_proc.prosrc`. `None` means that it is not built.
+/// Looks up a set-returning function by `pg_proc.prosrc`. `None` means that it is not implemented.
 pub fn set_returning(prosrc: &str) -> Option<SrfFn> {
     BY_NAME.get(prosrc).copied().or_else(|| match extension::code(prosrc)? {
         Code::Set(function) => Some(function),

@@ -1,5 +1,5 @@
-//! `pg_snapshot` and its old name `txid_snapshot`: which transactions a snapshot sees, as a value
-//! (PostgreSQL's src/backend/utils/adt/xid8funcs.c). In a datum it is its text, `xmin:xmax:xip,xip,...`.
+//! The type `pg_snapshot` and its older name `txid_snapshot`, which describe the transactions visible to a snapshot
+//! (PostgreSQL's src/backend/utils/adt/xid8funcs.c). The datum is the text form, `xmin:xmax:xip,xip,...`.
 
 use crate::args::arg;
 use crate::io::TypeIo;
@@ -39,23 +39,24 @@ pub(crate) const BUILTINS: &[(&str, ScalarFn)] =
 
 pub(crate) const SET_RETURNING: &[(&str, SrfFn)] = &[("pg_snapshot_xip", in_progress)];
 
-/// Which transactions were over when a snapshot was taken.
+/// A parsed `pg_snapshot`: which transactions had finished when a snapshot was taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotValue {
-    /// All below were over.
+    /// All transactions with a lower ID had finished when the snapshot was taken.
     pub xmin: u64,
-    /// None from here on had begun.
+    /// Transactions with this ID or a higher one had not started when the snapshot was taken.
     pub xmax: u64,
-    /// Those between that were not over, in order, each once.
+    /// The IDs between `xmin` and `xmax` of transactions that were still in progress, sorted and without duplicates.
     pub in_progress: Vec<u64>,
 }
 
 impl SnapshotValue {
-    /// Checks what every value must fulfil, and drops repetitions.
+    /// Validates the fields and removes duplicate IDs. Returns `None` if they are invalid.
     fn checked(xmin: u64, xmax: u64, mut in_progress: Vec<u64>) -> Option<Self> {
         let in_order = in_progress.is_sorted() && in_progress.iter().all(|xid| (xmin..xmax).contains(xid));
         in_progress.dedup();
-        // PostgreSQL has no id whose low half is zero. Here only those that no counter reaches are refused.
+        // In PostgreSQL no ID has a low half of zero. Here such an ID is rejected only if it is zero or larger than any
+        // counter can reach.
         let is_id = |xid: u64| xid != 0 && (xid as u32 != 0 || i64::try_from(xid).is_ok());
         (is_id(xmin) && is_id(xmax) && xmax >= xmin && in_order).then_some(SnapshotValue {
             xmin,
@@ -90,7 +91,7 @@ impl SnapshotValue {
         Self::checked(xmin, xmax, in_progress)
     }
 
-    /// The text form, which is the stored one.
+    /// Returns the text form, which is also the stored form.
     pub fn to_text(&self) -> String {
         let mut out = format!("{}:{}:", self.xmin, self.xmax);
         for (at, xid) in self.in_progress.iter().enumerate() {
@@ -106,7 +107,7 @@ fn stored(datum: &Datum) -> PgResult<SnapshotValue> {
     SnapshotValue::parse(text).ok_or_else(|| PgError::internal(format!("damaged pg_snapshot: {text}")))
 }
 
-/// A transaction's number as the function declares it: the functions with `txid` in their names have `bigint`.
+/// Converts a transaction ID to the function's result type: `bigint` for the `txid` functions, and otherwise `xid8`.
 fn number(result_type: Oid, xid: u64) -> Datum {
     if result_type == types::INT8 { Datum::Int8(xid as i64) } else { Datum::Xid8(xid) }
 }

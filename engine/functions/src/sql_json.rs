@@ -1,7 +1,7 @@
-//! The forms of SQL/JSON, as functions that no catalog has.
+//! SQL/JSON syntax, implemented as internal functions that have no catalog entries.
 //!
-//! Their clauses are constants among the arguments. Definitions store such calls, so the names of the functions, the
-//! order of the arguments and the words in them are a format on disk.
+//! Clauses are passed as constant arguments. Stored definitions contain such calls, so the function names, the argument
+//! order and the keywords in the arguments are part of the on-disk format.
 
 pub(crate) mod construct;
 pub(crate) mod query;
@@ -9,25 +9,26 @@ pub(crate) mod table;
 
 pub use query::fallback_needed;
 
-/// `(value, text of its FORMAT clause)`: the value read as JSON.
+/// `(value, text of its FORMAT clause)`: parses the value as JSON.
 pub const FORMAT: &str = "sql_json_format";
-/// `(value)`: a constructor or an aggregate, cast to the type of its RETURNING clause.
+/// `(value)`: casts the result of a constructor or an aggregate to the type of its RETURNING clause.
 pub const RETURNING: &str = "sql_json_returning";
-/// `(ABSENT ON NULL, WITH UNIQUE KEYS, key, value, ...)`
+/// `(ABSENT ON NULL, WITH UNIQUE KEYS, key, value, ...)`: JSON_OBJECT().
 pub const OBJECT: &str = "sql_json_object";
-/// `(ABSENT ON NULL, value, ...)`
+/// `(ABSENT ON NULL, value, ...)`: JSON_ARRAY().
 pub const ARRAY: &str = "sql_json_array";
 /// `(value, WITH UNIQUE KEYS)`: JSON().
 pub const PARSE: &str = "sql_json_parse";
-/// `(value)`
+/// `(value)`: JSON_SCALAR().
 pub const SCALAR: &str = "sql_json_scalar";
-/// `(value)`
+/// `(value)`: JSON_SERIALIZE().
 pub const SERIALIZE: &str = "sql_json_serialize";
 /// `(value, "value" | "scalar" | "array" | "object", WITH UNIQUE KEYS)`: IS JSON.
 pub const PREDICATE: &str = "sql_json_predicate";
 /// [`Arguments`] with one clause: JSON_EXISTS, JSON_QUERY and JSON_VALUE.
 pub const QUERY: &str = "sql_json_query";
-/// [`Arguments`] with a clause for each path of rows, followed by its columns and then its nested paths.
+/// JSON_TABLE. Its [`Arguments`] have one clause for each row path, followed by that path's columns and then its nested
+/// paths.
 pub const TABLE: &str = "json_table";
 
 /// The values of [`Clause::kind`].
@@ -40,52 +41,52 @@ pub mod kind {
     pub const VALUE: &str = "JSON_VALUE";
     /// FOR ORDINALITY.
     pub const ORDINALITY: &str = "ORDINALITY";
-    /// A path whose items are rows.
+    /// A row path, whose items become rows.
     pub const ROWS: &str = "ROWS";
 }
 
-/// How many arguments a [`Clause`] takes.
+/// The number of arguments that one [`Clause`] occupies.
 const CLAUSE_ARGS: usize = 12;
 
-/// Where the DEFAULT expressions of ON EMPTY and ON ERROR are in a call of [`QUERY`].
+/// The argument positions of the DEFAULT expressions of ON EMPTY and ON ERROR in a call of [`QUERY`].
 pub const DEFAULT_ARGS: [usize; 2] = [11, 13];
 
-/// A path, and what becomes of its items.
+/// A path expression, with the options that determine how its items become a result.
 pub struct Clause<T> {
     /// One of [`kind`].
     pub kind: T,
     /// The name of the column or path; NULL outside of JSON_TABLE.
     pub name: T,
-    /// How many paths of rows it is within.
+    /// The number of row paths that the clause is nested in.
     pub depth: T,
     /// A `jsonpath`.
     pub path: T,
-    /// A NULL of the result's type.
+    /// A NULL constant that carries the result's type.
     pub typed: T,
-    /// That type's modifier.
+    /// The result's type modifier.
     pub typmod: T,
     /// Whether the wrapper is unconditional; NULL for none.
     pub wrapper: T,
     /// OMIT QUOTES.
     pub omits_quotes: T,
-    /// The key words before ON EMPTY, in capitals, and the value behind DEFAULT.
+    /// The ON EMPTY behavior: its keywords in upper case, and the value of its DEFAULT expression.
     pub on_empty: [T; 2],
-    /// The same for ON ERROR.
+    /// The ON ERROR behavior, in the same form as `on_empty`.
     pub on_error: [T; 2],
 }
 
-/// The arguments of a query function or of JSON_TABLE: as expressions, their types or their values.
+/// The arguments of a query function or of JSON_TABLE. `T` is an expression, a type or a value.
 pub struct Arguments<T> {
-    /// A `jsonb`.
+    /// The input document, a `jsonb`.
     pub document: T,
-    /// At least one.
+    /// The clauses. There is at least one.
     pub clauses: Vec<Clause<T>>,
     /// The names and values of the variables.
     pub passing: Vec<[T; 2]>,
 }
 
 impl<T> Arguments<T> {
-    /// In the order of a call. `count` is the number of clauses, and comes first.
+    /// Flattens the arguments into call order. `count`, the number of clauses, comes first.
     pub fn into_list(self, count: T) -> Vec<T> {
         let mut list = vec![count, self.document];
         for clause in self.clauses {

@@ -100,7 +100,7 @@ fn lsn_number(lsn: LsnArg) -> Numeric {
     Numeric::from(i128::from(lsn.0))
 }
 
-/// The number of bytes between two positions.
+/// `pg_lsn - pg_lsn`: the number of bytes between two LSNs.
 fn lsn_minus(a: LsnArg, b: LsnArg) -> Numeric {
     Numeric::from(i128::from(a.0) - i128::from(b.0))
 }

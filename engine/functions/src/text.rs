@@ -15,7 +15,7 @@ use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Bytes in a `name` besides PostgreSQL's terminating zero.
+/// The maximum length of a `name` in bytes, excluding PostgreSQL's terminating zero.
 pub const NAME_MAX_BYTES: usize = 63;
 
 /// A typmod of these types is the declared length plus this header size.
@@ -70,7 +70,7 @@ pub(crate) static NAME_IO: TypeIo = TypeIo {
     send: output_text,
 };
 
-/// The first 63 bytes at most, never cutting a character in two.
+/// Truncates a name to at most 63 bytes, at a character boundary.
 pub fn truncate_name(text: &str) -> &str {
     &text[..text.floor_char_boundary(NAME_MAX_BYTES)]
 }
@@ -91,11 +91,11 @@ fn too_long(type_name: &str, limit: usize) -> PgError {
     PgError::new(code::STRING_DATA_RIGHT_TRUNCATION, format!("value too long for type {type_name}({limit})"))
 }
 
-/// Applies `varchar(n)`: blanks beyond the limit are dropped, anything else is an error unless
-/// the cast is explicit.
+/// Coerces to `varchar(n)`. Spaces beyond the limit are dropped, and any other excess is an error unless the cast is
+/// explicit.
 ///
 /// # Errors
-/// `22001`.
+/// `22001` if the value is too long.
 pub(crate) fn coerce_varchar(text: &str, typmod: i32, explicit: bool) -> PgResult<&str> {
     if typmod < TYPMOD_HEADER {
         return Ok(text);
@@ -110,11 +110,10 @@ pub(crate) fn coerce_varchar(text: &str, typmod: i32, explicit: bool) -> PgResul
     }
 }
 
-/// Applies `char(n)`: shorter values are padded with blanks, longer ones treated as by
-/// [`coerce_varchar`].
+/// Coerces to `char(n)`. Shorter values are padded with spaces, and longer ones are treated as by [`coerce_varchar`].
 ///
 /// # Errors
-/// `22001`.
+/// `22001` if the value is too long.
 pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult<Cow<'_, str>> {
     if typmod < TYPMOD_HEADER {
         return Ok(Cow::Borrowed(text));
@@ -139,10 +138,11 @@ pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult
     Ok(Cow::Owned(padded))
 }
 
-/// Values are limited to a gigabyte, as in PostgreSQL. `bytes` includes the length word.
+/// Checks that a value does not exceed one gigabyte, as in PostgreSQL. `bytes` includes the length word.
 ///
 /// # Errors
-/// `XX000`, in the words of PostgreSQL's allocator; those of a large statement's interrupts.
+/// `XX000`, with the message of PostgreSQL's allocator. Also fails if the statement uses much memory and has a pending
+/// interrupt.
 pub fn check_allocation(bytes: usize) -> PgResult<()> {
     const MAX_ALLOCATION: usize = 0x3FFF_FFFF;
     if bytes > MAX_ALLOCATION {
@@ -151,7 +151,7 @@ pub fn check_allocation(bytes: usize) -> PgResult<()> {
     crate::interrupts::check_if_large()
 }
 
-/// The value of a `bpchar` for comparison: without trailing blanks.
+/// Returns the part of a `bpchar` that is compared: the text without trailing spaces.
 #[inline]
 pub fn bpchar_key(text: &str) -> &str {
     let mut rest = text.as_bytes();

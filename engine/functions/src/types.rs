@@ -1,4 +1,4 @@
-//! OIDs of the built-in types, as in PostgreSQL 15's `pg_type` (facts; one constant per type).
+//! OIDs of the built-in types, one constant per type, with the values from PostgreSQL 15's `pg_type`.
 
 pub(crate) mod info;
 pub(crate) mod modifiers;

@@ -1,4 +1,4 @@
-//! UUIDs that hold a time (RFC 9562).
+//! UUIDs that contain a timestamp (RFC 9562).
 
 use crate::args::{TimestampTzArg, UuidArg, builtins};
 use crate::datetime::interval_ops::timestamptz_plus;
@@ -9,12 +9,13 @@ use redoubt_error::{PgError, PgResult, code};
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 const UNIX_EPOCH_US: i64 = -UNIX_TO_POSTGRES_EPOCH_S * 1_000_000;
-/// 1582-10-15, from which version 1 counts.
+/// 1582-10-15, the epoch of version 1 UUIDs.
 const GREGORIAN_EPOCH_US: i64 = UNIX_EPOCH_US - 12_219_292_800_000_000;
-/// Version 7 has 4096 steps in a millisecond, so it tells quarters of microseconds apart.
+/// Version 7 divides a millisecond into 4096 steps, so it can distinguish quarters of a microsecond.
 const TICKS_PER_US: i64 = 4;
 
-/// The clock, but later at each call: the UUIDs of one instance ascend even if the clock is set back.
+/// Returns the current time in ticks, strictly increasing with each call, so that one instance's UUIDs ascend even if
+/// the clock is set back.
 fn next_tick(now_us: i64) -> i64 {
     static NEXT: AtomicI64 = AtomicI64::new(i64::MIN);
     NEXT.fetch_max(now_us * TICKS_PER_US, Relaxed);
@@ -46,7 +47,7 @@ fn shifted_version_7(ctx: &CallContext<'_>, shift: Interval) -> PgResult<UuidArg
     Ok(uuid)
 }
 
-/// Only the RFC's variant has versions.
+/// `uuid_extract_version`: NULL unless the UUID has the RFC's variant, the only one with versions.
 fn version(uuid: UuidArg) -> Option<i16> {
     (uuid.0[8] >> 6 == 0b10).then_some(i16::from(uuid.0[6] >> 4))
 }

@@ -1,4 +1,5 @@
-//! `xml`: the text itself, once it has been found well-formed. Nothing outside the text is ever read.
+//! The type `xml`, which stores its input text after checking that it is well-formed. External entities and other
+//! outside resources are never read.
 
 pub(crate) mod forms;
 mod indent;
@@ -57,7 +58,8 @@ fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     Ok(())
 }
 
-/// What is kept of `<?xml ...?>`: the encoding is the connection's.
+/// The retained parts of an XML declaration, `<?xml ...?>`. Its encoding is dropped, because the connection determines
+/// that.
 #[derive(Default)]
 struct Declaration {
     version: Option<String>,
@@ -76,7 +78,7 @@ impl Declaration {
         (Declaration { version, standalone }, body)
     }
 
-    /// Nothing, if it says only what is assumed.
+    /// Formats the declaration, or returns an empty string if it has only default values.
     fn written(&self) -> String {
         let version = self.version.as_deref().unwrap_or("1.0");
         match self.standalone {
@@ -108,7 +110,7 @@ fn comment(text: &str) -> PgResult<String> {
     Ok(format!("<!--{text}-->"))
 }
 
-/// The declaration of the result says what all parts say.
+/// `xmlconcat`. The result's declaration contains only what the declarations of all parts agree on.
 fn concat(_: &CallContext<'_>, parts: &[Datum]) -> PgResult<Datum> {
     let (mut common, mut all) = (None::<Declaration>, String::new());
     for part in parts.iter().filter(|part| !part.is_null()) {

@@ -1,7 +1,7 @@
-//! Aggregates that keep their input: `array_agg`, `string_agg` and the ordered-set aggregates.
+//! Aggregates that collect all their input: `array_agg`, `string_agg` and the ordered-set aggregates.
 //!
-//! Ordered-set aggregates are fed in the order of their WITHIN GROUP clause: the executor sorts
-//! the rows, as it does for an ORDER BY inside any aggregate call.
+//! Ordered-set aggregates receive rows in the order of their WITHIN GROUP clause: the executor sorts the rows, as it
+//! does for an ORDER BY inside any aggregate call.
 
 use crate::aggregate::{AggState, Finals, InternalState, Transitions};
 
@@ -10,12 +10,12 @@ use crate::limits::{joined_elements, push_bytes, reserve_elements};
 use crate::{ArrayValue, CallContext, Datum, Oid};
 use redoubt_error::{PgError, PgResult, code};
 
-/// Values in order of arrival, NULLs included.
+/// The state of `array_agg` and the ordered-set aggregates: the values in input order, including NULLs.
 #[derive(Clone)]
 struct Values {
     elem_type: Oid,
     values: Vec<Datum>,
-    /// Bytes behind the values.
+    /// The total size of the values' heap payloads.
     payload_bytes: usize,
 }
 
@@ -50,7 +50,7 @@ fn array_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResu
     Ok(Datum::Array(array.into()))
 }
 
-/// `array_agg` over arrays: all inputs must have the same shape.
+/// The state of `array_agg` over arrays. All inputs must have the same dimensions.
 #[derive(Clone)]
 struct Arrays {
     elem_type: Oid,
@@ -101,7 +101,7 @@ fn array_agg_array_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> 
     Ok(Datum::Array(array.into()))
 }
 
-/// Text or bytes joined so far.
+/// The state of `string_agg`: the text or bytes concatenated so far.
 #[derive(Clone, Default)]
 struct Joined {
     bytes: Vec<u8>,
@@ -127,7 +127,7 @@ fn payload(datum: Option<&Datum>) -> PgResult<Option<&[u8]>> {
     }
 }
 
-/// The delimiter goes before every value but the first; NULL values are skipped.
+/// Transition function of `string_agg`. The delimiter precedes every value but the first, and NULL values are skipped.
 fn string_agg(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let Some(value) = payload(args.first())? else { return Ok(()) };
     let is_first = state.is_null();
@@ -149,7 +149,7 @@ fn bytea_string_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) ->
     Ok(state.get::<Joined>().map_or(Datum::Null, |joined| Datum::Bytea(joined.bytes.as_slice().into())))
 }
 
-/// Ordered-set aggregates ignore NULL inputs.
+/// Transition function of the ordered-set aggregates, which ignore NULL inputs.
 fn ordered_set(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     if argument(args)?.is_null() {
         return Ok(());
@@ -157,7 +157,7 @@ fn ordered_set(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> P
     array_agg(ctx, state, args)
 }
 
-/// The most frequent value, the first of them when several are.
+/// Final function of `mode()`: returns the most frequent value, or the first one in case of a tie.
 fn mode(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
     let Some(values) = state.get::<Values>() else { return Ok(Datum::Null) };
     let mut best: Option<(usize, &Datum)> = None;
@@ -187,13 +187,13 @@ fn fraction(datum: Option<&Datum>) -> PgResult<Option<f64>> {
     Ok(Some(fraction))
 }
 
-/// The first value whose share of the rows reaches the fraction.
+/// Computes `percentile_disc`: the first value at which the cumulative fraction of rows reaches `fraction`.
 fn discrete(values: &[Datum], fraction: f64) -> Datum {
     let row = (fraction * values.len() as f64).ceil() as usize;
     values.get(row.max(1) - 1).cloned().unwrap_or(Datum::Null)
 }
 
-/// The value at the fraction, between the two nearest rows.
+/// Computes `percentile_cont`: the value at `fraction`, interpolated between the two nearest rows.
 fn continuous(values: &[Datum], fraction: f64) -> PgResult<Datum> {
     let place = fraction * (values.len() - 1) as f64;
     let (low, high) = (&values[place.floor() as usize], &values[place.ceil() as usize]);
@@ -221,7 +221,7 @@ fn percentile(state: &AggState, args: &[Datum], pick: Percentile) -> PgResult<Da
     }
 }
 
-/// The array form: one percentile per fraction, in an array of the same shape.
+/// Computes one percentile for each element of an array of fractions, and returns an array of the same shape.
 fn percentiles(state: &AggState, args: &[Datum], result_elem: Oid, pick: Percentile) -> PgResult<Datum> {
     let (Some(Datum::Array(fractions)), Some(values)) = (args.first(), state.get::<Values>()) else {
         return Ok(Datum::Null);
@@ -257,7 +257,7 @@ fn percentile_cont_multi(_: &CallContext<'_>, state: &AggState, args: &[Datum]) 
     percentiles(state, args, elem_type(state), continuous)
 }
 
-/// Where a hypothetical row stands among the rows of its group.
+/// The state of a hypothetical-set aggregate: counts of how the group's rows compare with the hypothetical row.
 #[derive(Clone, Copy, Default)]
 struct Standing {
     rows: i64,
@@ -272,8 +272,8 @@ impl InternalState for Standing {
     }
 }
 
-/// The executor, which knows the order, passes how a row compares with the hypothetical one, and whether it differs
-/// from the row before it.
+/// Transition function of the hypothetical-set aggregates. The executor does the comparisons: the arguments are how the
+/// row compares with the hypothetical row, and whether it differs from the previous row.
 fn hypothetical(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let [Datum::Int4(order), Datum::Bool(differs)] = *args else {
         return Err(PgError::unsupported(

@@ -27,11 +27,11 @@ fn to_array(values: &[f64]) -> Datum {
     Datum::Array(ArrayValue::from_elems(types::FLOAT8, elems).into())
 }
 
-/// One variable: count, sum, sum of squared differences from the mean.
+/// The state for one variable: count, sum, and sum of squared differences from the mean.
 #[derive(Clone, Copy)]
 struct Moments([f64; 3]);
 
-/// Two variables: count, sum and squares of x, sum and squares of y, products.
+/// The state for two variables: PostgreSQL's N, Sx, Sxx, Sy, Syy and Sxy, in that order.
 #[derive(Clone, Copy)]
 struct Regression([f64; 6]);
 
@@ -64,7 +64,7 @@ impl Moments {
             let delta = value * new_count - sum;
             squares += delta * delta / (new_count * count);
             if sum.is_infinite() || squares.is_infinite() {
-                // Infinite inputs make NaN; finite ones that add up to infinity overflow.
+                // Infinite inputs give NaN. Finite inputs that add up to infinity are an overflow error.
                 if !old_sum.is_infinite() && !value.is_infinite() {
                     return Err(overflow());
                 }
@@ -106,7 +106,7 @@ impl Moments {
     }
 }
 
-/// What merging two groups adds to a sum of products of differences.
+/// The correction term that is added to a sum of products of differences when two groups are merged.
 fn merged_products(n1: f64, n2: f64, x1: f64, x2: f64, y1: f64, y2: f64) -> f64 {
     let (dx, dy) = (x1 / n1 - x2 / n2, y1 / n1 - y2 / n2);
     n1 * n2 * dx * dy / (n1 + n2)
@@ -332,7 +332,7 @@ pub(crate) static FINALS: Finals = &[
 
 pub(crate) static COMBINES: Combines = &[("float8_combine", combine), ("float8_regr_combine", regr_combine)];
 
-// The same functions when SQL calls them directly, on arrays.
+// Variants of the same functions for direct calls from SQL, where the state is an array.
 
 fn accum_called(state: &Datum, value: &Datum) -> PgResult<Datum> {
     let mut moments = Moments(doubles(state, "float8_accum")?);

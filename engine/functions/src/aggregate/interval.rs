@@ -18,7 +18,8 @@ pub(crate) static FINALS: Finals = &[
     }),
 ];
 
-/// Infinities are counted apart from the sum, so that they can leave a window frame again.
+/// The state of `sum` and `avg` of intervals. Infinities are counted separately from the sum, so that they can be
+/// removed from a window frame again.
 #[derive(Clone, Copy, Default)]
 struct Totals {
     sum: Interval,

@@ -6,7 +6,8 @@ use crate::numeric::{Kind, Numeric};
 use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult};
 
-/// Sums of integers in 128 bits, which no number of rows can overflow (squares: of `int4`).
+/// Sums of integers in 128 bits, which cannot overflow for any number of rows. Squares are summed only for types up to
+/// `int4`.
 #[derive(Clone, Copy, Default)]
 struct IntSums {
     count: i64,
@@ -20,14 +21,15 @@ impl InternalState for IntSums {
     }
 }
 
-/// Sums of numerics. NaN and infinities are counted apart, so that they can be taken back.
+/// Sums of numerics. NaN and infinities are counted separately, so that an inverse transition can remove them.
 #[derive(Clone, Default)]
 struct NumericSums {
     count: i64,
     sum: Sum,
-    /// Only kept for the variance family.
+    /// The sum of squares. Maintained only for variance and standard deviation.
     squares: Option<Sum>,
-    /// The largest scale seen and how often, to know whether removing a row shrinks it.
+    /// The largest input scale. With `max_scale_count`, the number of inputs of that scale, it shows whether removing a
+    /// row lowers the result's scale.
     max_scale: i32,
     max_scale_count: i64,
     nans: i64,
@@ -41,8 +43,8 @@ impl InternalState for NumericSums {
     }
 }
 
-/// A running exact sum: an integer count of `10^-scale` while it fits in 128 bits, a `Numeric`
-/// for whatever does not.
+/// An exact running sum. It is an integer count of `10^-scale` while that fits in 128 bits; values that do not fit are
+/// added to a separate `Numeric`.
 #[derive(Clone, Default)]
 struct Sum {
     scale: i32,
@@ -72,7 +74,8 @@ impl Sum {
         });
     }
 
-    /// Raises the scale; false when the units would not fit any more.
+    /// Raises the sum's scale to at least `scale`. Returns false if the sum or the value cannot be rescaled within 128
+    /// bits.
     fn align(&mut self, scale: i32) -> bool {
         if scale <= self.scale {
             return self.scale - scale <= 18;
@@ -127,7 +130,7 @@ impl NumericSums {
         }
     }
 
-    /// Takes a row back; false when the result's scale could no longer be told.
+    /// Removes a value from the sums. Returns false if the result's scale could no longer be determined.
     fn remove(&mut self, value: &Numeric) -> bool {
         if self.count_special(value.kind, -1) {
             return true;
@@ -179,7 +182,7 @@ impl NumericSums {
         self.count + self.nans + self.pos_infs + self.neg_infs
     }
 
-    /// The sum, or what NaN and infinities make of it; `None` without any row.
+    /// Returns the sum, taking NaN and infinite inputs into account, or `None` if there were no rows.
     fn sum(&self) -> Option<Numeric> {
         if self.total_count() == 0 {
             return None;
@@ -305,14 +308,15 @@ fn int_avg(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum
     }
 }
 
-/// Which member of the variance family.
+/// Selects variance or standard deviation (`root`), of a sample or of a population.
 #[derive(Clone, Copy)]
 struct Spread {
     sample: bool,
     root: bool,
 }
 
-/// `(n * sum(x^2) - sum(x)^2) / (n * (n - 1))`, or over `n^2` for a population.
+/// Computes `(n * sum(x^2) - sum(x)^2) / (n * (n - 1))`, with `n^2` as the divisor for a population, and takes the
+/// square root for a standard deviation.
 fn spread(count: i64, sum: &Numeric, squares: &Numeric, kind: Spread) -> PgResult<Datum> {
     let n = Numeric::from(count);
     let numerator = n.mul_finite(squares).sub_finite(&sum.mul_finite(sum));

@@ -1,5 +1,5 @@
-//! Aggregates over integers and booleans: `count`, `sum` and `avg` of `int2` and `int4`, and
-//! the moving forms of `bool_and` and `bool_or`. The first are the hot ones, done in place.
+//! Aggregates over integers and booleans: `count`, `sum` and `avg` of `int2` and `int4`, and the moving forms of
+//! `bool_and` and `bool_or`. The integer ones are on the hot path, so they update their state in place.
 
 use crate::aggregate::{AggState, Finals, InternalState, Transitions};
 use crate::args::builtins;
@@ -26,7 +26,7 @@ fn bad_state(symbol: &str) -> PgError {
     PgError::internal(format!("{symbol}: unexpected aggregate state"))
 }
 
-/// An `int2` or `int4` argument.
+/// Reads an `int2` or `int4` argument; `None` for NULL.
 fn small_int(args: &[Datum]) -> PgResult<Option<i64>> {
     match args.first() {
         Some(Datum::Int4(value)) => Ok(Some(i64::from(*value))),
@@ -47,7 +47,7 @@ fn sum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()
     Ok(())
 }
 
-/// `avg(int2)`, `avg(int4)` and the moving sums: count and sum, declared as `int8[2]`.
+/// The state of `avg(int2)`, `avg(int4)` and the moving sums. Its declared SQL type is `int8[2]`.
 #[derive(Clone, Copy)]
 struct CountAndSum {
     count: i64,
@@ -130,7 +130,7 @@ fn moving_sum_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgRes
     count_and_sum(state).map(CountAndSum::sum)
 }
 
-/// `float8` sums start NULL: the first value becomes the state.
+/// Transition function of `sum(float8)`. The state starts as NULL, and the first value replaces it.
 fn float8_sum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     match (&mut *state, args) {
         (AggState::Value(Datum::Float8(sum)), [Datum::Float8(value)]) => {
@@ -214,7 +214,7 @@ pub(crate) static FINALS: Finals = &[
     ("bool_anytrue", bool_any_true),
 ];
 
-// The same functions when SQL calls them directly, on arrays.
+// Variants of the same functions for direct calls from SQL, where the state is an SQL value.
 
 fn sum_called(state: Option<i64>, value: &Datum) -> PgResult<Option<i64>> {
     let value = small_int(std::slice::from_ref(value))?;
@@ -261,7 +261,7 @@ fn moving_sum_called(state: &Datum) -> PgResult<Datum> {
     CountAndSum::from_datum(state).map(CountAndSum::sum)
 }
 
-/// `regr_count`'s transition called directly: only counts.
+/// The transition function of `regr_count` when it is called directly from SQL. It only increments the count.
 fn count_pairs_called(count: i64, _: &Datum, _: &Datum) -> PgResult<i64> {
     count.checked_add(1).ok_or_else(|| out_of_range("bigint"))
 }

@@ -3,10 +3,10 @@
 use crate::{Datum, Geometry};
 use redoubt_error::{PgError, PgResult, code};
 
-/// The element with this number, counted from 0; `None` when there is none.
+/// Returns the element at a zero-based index, or `None` if the index is out of range.
 ///
 /// # Errors
-/// `0A000` for a type that cannot be subscripted so.
+/// `0A000` for a type that does not support this kind of subscript.
 pub fn fixed_element(value: &Datum, index: i32) -> PgResult<Option<Datum>> {
     let Ok(at) = usize::try_from(index) else { return Ok(None) };
     let point = |point| Geometry::Point(point).into_datum();
@@ -17,17 +17,17 @@ pub fn fixed_element(value: &Datum, index: i32) -> PgResult<Option<Datum>> {
             Geometry::Lseg(points) | Geometry::Box(points) => points.get(at).copied().map(point),
             _ => return Err(PgError::unsupported("subscripting a value that is no array")),
         },
-        // A name has 64 bytes, those behind its text being 0.
+        // A `name` is 64 bytes long, padded with zero bytes.
         Datum::Text(name) if at < 64 => Some(Datum::Char(name.as_bytes().get(at).copied().unwrap_or(0))),
         Datum::Text(_) => None,
         _ => return Err(PgError::unsupported("subscripting a value that is no array")),
     })
 }
 
-/// The value with another element.
+/// Returns a copy of `value` with the element at `index` replaced.
 ///
 /// # Errors
-/// `2202E` when it has no such element; `0A000` for a type that cannot be changed so.
+/// `2202E` if the index is out of range; `0A000` for a type that does not support element assignment.
 pub fn assign_fixed_element(value: &Datum, index: i32, element: &Datum) -> PgResult<Datum> {
     let out_of_range = || PgError::new(code::ARRAY_SUBSCRIPT_ERROR, "array subscript out of range");
     let unsupported = || PgError::unsupported("assignment to a part of a value that is no array");

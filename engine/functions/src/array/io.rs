@@ -65,13 +65,13 @@ pub(crate) fn input(elem: &ElementType, typmod: i32, text: &str, env: &dyn Env) 
     Ok(Datum::Array(ArrayValue::with_dims(elem.oid, &dims, elems)?.into()))
 }
 
-/// What array formats need to know about the element type.
+/// The properties of the element type that array input and output need.
 pub(crate) struct ElementType {
     pub(crate) oid: Oid,
     pub(crate) delim: char,
 }
 
-/// Reads `[lower:upper]...=` if it is there; returns the dimensions and what follows.
+/// Parses an optional `[lower:upper]...=` prefix. Returns the dimensions and the remaining text.
 fn parse_dimensions(text: &str) -> PgResult<(Vec<Dimension>, &str)> {
     let mut dims = Vec::new();
     let mut rest = text.trim_start_matches(is_c_space);
@@ -132,7 +132,7 @@ fn bound(digits: &str, whole: &str) -> PgResult<i32> {
     }
 }
 
-/// C's `atoi`: a sign, digits, whatever follows; too many digits wrap around.
+/// Parses like C's `atoi`: an optional sign and digits, ignoring the rest. A value that is too large wraps around.
 fn c_integer(text: &str) -> i32 {
     let (negative, digits) = match text.as_bytes() {
         [b'-', ..] => (true, &text[1..]),
@@ -144,7 +144,7 @@ fn c_integer(text: &str) -> i32 {
     (if negative { magnitude.wrapping_neg() } else { magnitude }) as i32
 }
 
-/// Where an element is among the texts, up to its last significant character.
+/// The byte range of one element in the parser's `texts` buffer, up to its last significant character.
 #[derive(Default)]
 struct Item {
     start: usize,
@@ -154,7 +154,7 @@ struct Item {
 
 #[derive(Default)]
 struct Parsed {
-    /// Those of all elements, without quotes and escapes.
+    /// The texts of all elements, concatenated, without quotes and escapes.
     texts: String,
     /// Lengths of the dimensions; empty for an empty array.
     lengths: Vec<i32>,
@@ -243,7 +243,7 @@ impl<'a> Parser<'a> {
             } else if c == self.delim {
                 self.delimiter()?;
             } else if is_c_space(c) {
-                // Blanks inside an element count when something follows them.
+                // Whitespace inside an element is significant only if more characters follow it.
                 if self.state == State::InElement {
                     self.texts.push(c);
                 }
@@ -321,7 +321,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Ends an element, if one is there.
+    /// Finishes the current element, if there is one.
     fn finish_item(&mut self) -> PgResult<()> {
         if !matches!(self.state, State::InElement | State::AfterQuotes) {
             return Ok(());
@@ -351,7 +351,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Ends a level; true when it was the outermost.
+    /// Handles a closing brace. Returns true if it closed the outermost level.
     fn close(&mut self) -> PgResult<bool> {
         let empty_array = (self.counts.len() == 1 || Behavior::StrictArrayInput.is_on())
             && self.state == State::LevelStarted;
@@ -381,7 +381,7 @@ impl<'a> Parser<'a> {
 /// Appends an array's text form.
 ///
 /// # Errors
-/// Those of the element type's output function.
+/// Fails if the element type's output function fails.
 pub(crate) fn output(
     array: &ArrayValue,
     elem: &ElementType,
@@ -514,7 +514,7 @@ pub(crate) fn recv(elem_type: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> 
 /// Appends an array's binary form.
 ///
 /// # Errors
-/// Those of the element type's send function.
+/// Fails if the element type's send function fails.
 pub(crate) fn send(array: &ArrayValue, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     out.extend_from_slice(&(array.ndim() as i32).to_be_bytes());
     out.extend_from_slice(&i32::from(array.has_nulls()).to_be_bytes());
@@ -538,7 +538,7 @@ pub(crate) fn send(array: &ArrayValue, env: &dyn Env, out: &mut Vec<u8>) -> PgRe
     Ok(())
 }
 
-/// `oidvector`: OIDs separated by blanks.
+/// I/O functions of `oidvector`: OIDs separated by spaces.
 pub(crate) static OIDVECTOR_IO: TypeIo = TypeIo {
     input: |text, _, env| vector_input(types::OID, text, env),
     output: vector_output,
@@ -546,7 +546,7 @@ pub(crate) static OIDVECTOR_IO: TypeIo = TypeIo {
     send: vector_send,
 };
 
-/// `int2vector`: small integers separated by blanks.
+/// I/O functions of `int2vector`: small integers separated by spaces.
 pub(crate) static INT2VECTOR_IO: TypeIo = TypeIo {
     input: |text, _, env| vector_input(types::INT2, text, env),
     output: vector_output,
@@ -556,7 +556,7 @@ pub(crate) static INT2VECTOR_IO: TypeIo = TypeIo {
 
 fn vector_input(elem_type: Oid, text: &str, env: &dyn Env) -> PgResult<Datum> {
     let items = text.split(is_c_space).filter(|item| !item.is_empty());
-    // The error about an OID quotes what follows its digits.
+    // The error message for a malformed OID quotes only the text after its leading digits.
     let blamed = |item: &str, error: PgError| {
         let rest = item.trim_start_matches(|c: char| c.is_ascii_digit());
         let has_tail = elem_type == types::OID && !rest.is_empty();

@@ -44,10 +44,10 @@ fn dims_text(array: &ArrayValue) -> Option<String> {
     Some(array.dims.iter().map(one).collect())
 }
 
-/// The element type of an array argument, also when it is NULL.
+/// Returns the element type of an array argument, even if the argument is NULL.
 ///
 /// # Errors
-/// `XX000` when the argument's type is unknown or no array.
+/// `XX000` if the argument's type is unknown, `22023` if it is not an array type.
 pub(crate) fn element_type(ctx: &CallContext<'_>, index: usize) -> PgResult<Oid> {
     let array_type = ctx.arg_type(index)?;
     match ctx.env.type_info(array_type)? {
@@ -56,7 +56,7 @@ pub(crate) fn element_type(ctx: &CallContext<'_>, index: usize) -> PgResult<Oid>
     }
 }
 
-/// The array argument, an empty one for NULL.
+/// Returns the array argument at `index`, or an empty array if it is NULL.
 fn array_or_empty(ctx: &CallContext<'_>, args: &[Datum], index: usize) -> PgResult<Arc<ArrayValue>> {
     match arg::<Option<&Arc<ArrayValue>>>(args, index)? {
         Some(array) => Ok(array.clone()),
@@ -90,7 +90,7 @@ fn append(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Array(ArrayValue::with_lower(array.elem_type, elems, lower).into()))
 }
 
-/// The new element takes the old lower bound, so that the array keeps it.
+/// `array_prepend`: the result has the same lower bound as the input array.
 fn prepend(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let array = array_or_empty(ctx, args, 1)?;
     let elem: &Datum = arg(args, 0)?;
@@ -232,12 +232,12 @@ fn trim(array: &ArrayValue, count: i32) -> PgResult<ArrayValue> {
     slice(array, &[(None, upper)])
 }
 
-/// The part of an array between pairs of bounds, inclusive; a missing bound is the array's own.
-/// Bounds outside are cut; no overlap, or more pairs than dimensions, give the empty array.
-/// Lower bounds of the result are 1.
+/// Returns the slice of an array between inclusive pairs of bounds. A missing bound defaults to the array's own, and
+/// bounds outside the array are clamped. If there is no overlap, or there are more pairs than dimensions, the result is
+/// the empty array. The result's lower bounds are 1.
 ///
 /// # Errors
-/// `54000` when a limit is passed, which a slice of a valid array cannot do.
+/// `54000` if a size limit is exceeded, which cannot happen for a slice of a valid array.
 pub fn slice(array: &ArrayValue, bounds: &[(Option<i32>, Option<i32>)]) -> PgResult<ArrayValue> {
     if array.dims.is_empty() || array.ndim() < bounds.len() {
         return Ok(ArrayValue::empty(array.elem_type));
@@ -283,11 +283,11 @@ fn out_of_bounds() -> PgError {
     subscript_error("array subscript out of range")
 }
 
-/// `array[subscripts] = value`: a one-dimensional array grows to reach the subscript, filled up
-/// with NULLs; an empty one gets that one element.
+/// `array[subscripts] = value`. A one-dimensional array is extended with NULLs to reach the subscript, and an empty
+/// array becomes a one-element array.
 ///
 /// # Errors
-/// `2202E` for a wrong number of subscripts or one out of range, `54000` for limits.
+/// `2202E` for a wrong number of subscripts or a subscript out of range, `54000` if a size limit is exceeded.
 pub fn assign_element(array: &ArrayValue, subscripts: &[i32], value: Datum) -> PgResult<ArrayValue> {
     if subscripts.is_empty() || subscripts.len() > MAX_DIMENSIONS {
         return Err(subscript_error("wrong number of array subscripts"));
@@ -318,8 +318,8 @@ pub fn assign_element(array: &ArrayValue, subscripts: &[i32], value: Datum) -> P
     Ok(result)
 }
 
-/// Extends a one-dimensional array to hold positions `first` to `last` (relative to its lower
-/// bound); returns where `first` is now.
+/// Extends a one-dimensional array to include positions `first` to `last` (relative to its lower bound). Returns the
+/// new element index of `first`.
 fn grow(array: &mut ArrayValue, dim: Dimension, first: i64, last: i64) -> PgResult<usize> {
     let before = (-first).max(0);
     let after = (last + 1 - i64::from(dim.len)).max(0);
@@ -337,11 +337,11 @@ fn grow(array: &mut ArrayValue, dim: Dimension, first: i64, last: i64) -> PgResu
     Ok((first + before) as usize)
 }
 
-/// `array[from:to, ...] = source`: the slice must exist, or extend a one-dimensional array; the
-/// source must have at least as many elements. A missing bound is the array's own.
+/// `array[from:to, ...] = source`. The slice must lie within the array, unless it extends a one-dimensional array, and
+/// the source must have at least as many elements as the slice. A missing bound defaults to the array's own.
 ///
 /// # Errors
-/// `2202E` for bounds that do not fit, `54000` for limits.
+/// `2202E` for invalid bounds, `54000` if a size limit is exceeded.
 pub fn assign_slice(
     array: &ArrayValue,
     bounds: &[(Option<i32>, Option<i32>)],

@@ -13,7 +13,7 @@ fn items_of(array: &ArrayValue) -> PgResult<Vec<&[Datum]>> {
     Ok(array.elems.chunks(array.elems.len() / first.len as usize).collect())
 }
 
-/// An array of these items, with the lower bounds of `like`.
+/// Builds an array from `items`, with the lower bounds of `like`.
 fn array_of(items: &[&[Datum]], like: &ArrayValue) -> PgResult<ArrayValue> {
     let Some(first) = items.first() else { return Ok(ArrayValue::empty(like.elem_type)) };
     let (mut dims, mut elems) = (like.dims.clone(), Vec::new());
@@ -29,7 +29,8 @@ fn reverse(array: &ArrayValue) -> PgResult<ArrayValue> {
     array_of(&items, array)
 }
 
-/// As in PostgreSQL, `setseed` has no effect on the choice.
+/// Returns `count` randomly chosen items, or all items in random order if `count` is `None`. As in PostgreSQL,
+/// `setseed` has no effect on the choice.
 fn choose(array: &ArrayValue, count: Option<i32>) -> PgResult<ArrayValue> {
     let mut items = items_of(array)?;
     let all = items.len();
@@ -66,7 +67,7 @@ fn sort(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
     compare::check_ordered(array.elem_type, ctx.env)?;
     let order = ctx.order(array.elem_type)?;
-    // A sub-array is never NULL, and the NULLs in it are its greatest values.
+    // A sub-array is never NULL itself, and NULL elements inside it sort as the greatest values.
     let nulls_first = if array.ndim() == 1 { nulls_first } else { descending };
     merge_sort(&mut items, &|a, b| {
         for (x, y) in a.iter().zip(b) {
@@ -83,7 +84,7 @@ fn sort(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     array_of(&items, array).into_datum()
 }
 
-/// The standard library's sorts cannot stop at an error or a cancel.
+/// A merge sort with a fallible comparison. The standard library's sorts cannot stop on an error or a query cancel.
 fn merge_sort<T: Copy>(items: &mut [T], compare: &impl Fn(T, T) -> PgResult<Ordering>) -> PgResult<()> {
     let middle = items.len() / 2;
     if middle == 0 {

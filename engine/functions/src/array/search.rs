@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Equality, which arrays without an order have too.
+/// Tests two arrays for equality. Unlike [`order`], this works for element types that have no ordering.
 fn equal(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<bool> {
     let (a, b): (&ArrayValue, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
     check_same_type(a, b, "cannot compare arrays of different element types")?;
@@ -26,7 +26,7 @@ fn array_ne(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     equal(ctx, args).map(|equal| Datum::Bool(!equal))
 }
 
-/// Arrays of one element type compare by [`compare::cmp`].
+/// Compares two arrays of the same element type, as [`compare::cmp`] does.
 fn order(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Ordering> {
     let (a, b): (&ArrayValue, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
     check_same_type(a, b, "cannot compare arrays of different element types")?;
@@ -65,21 +65,21 @@ fn array_smaller(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(args[usize::from(order(ctx, args)?.is_ge())].clone())
 }
 
-/// Every element of `b` occurs in `a`; NULLs match nothing.
+/// Whether every element of `b` occurs in `a`. NULLs match nothing.
 fn contains_all(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
     let occurs = occurs_in(ctx, a, b)?;
     crate::interrupts::all(&b.elems, |wanted| occurs(wanted))
 }
 
-/// Tells whether an element of `b` is in `a`.
+/// Returns a predicate that tests whether an element of `b` occurs in `a`.
 fn occurs_in<'a>(
     ctx: &CallContext<'a>,
     a: &'a ArrayValue,
     b: &ArrayValue,
 ) -> PgResult<impl Fn(&Datum) -> PgResult<bool> + use<'a>> {
-    /// So many look-ups in so many elements repay sorting them.
+    /// If both arrays have at least this many elements, it pays to sort `a` and use binary search.
     const SORTED_ELEMENTS: usize = 32;
-    /// Sorting more at a time would delay a cancel.
+    /// Elements are sorted in runs of this length, because a longer sort would delay a query cancel.
     const RUN_ELEMENTS: usize = 100_000;
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
@@ -116,7 +116,7 @@ fn overlap(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bo
     crate::interrupts::any(&b.elems, |wanted| occurs(wanted))
 }
 
-/// The places of the elements that equal a value, from 0. NULL equals NULL.
+/// Returns the zero-based positions of the elements that equal a value. NULL equals NULL.
 fn matches<'a>(
     env: &'a dyn Env,
     equality: ValueOrder,
@@ -247,8 +247,8 @@ fn to_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text(out))
 }
 
-/// The fields of a text: split at a separator, into characters when it is NULL, or not at all
-/// when it is empty. Fields equal to `null_text` are NULL.
+/// Splits a text into fields at each separator. A NULL separator splits it into characters, and an empty one does not
+/// split it. Fields equal to `null_text` become NULL.
 pub(crate) fn split_text(
     text: &str,
     separator: Option<&str>,

@@ -58,7 +58,7 @@ pub(crate) fn hex_encode(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// The two digits of a byte.
+/// Returns the two hexadecimal digits of a byte.
 #[inline]
 pub(crate) fn hex_pair(byte: u8) -> [u8; 2] {
     static PAIRS: [[u8; 2]; 256] = {
@@ -72,7 +72,7 @@ pub(crate) fn hex_pair(byte: u8) -> [u8; 2] {
     PAIRS[usize::from(byte)]
 }
 
-/// Reads pairs of digits; blanks between pairs are skipped.
+/// Decodes pairs of hexadecimal digits. Whitespace between pairs is skipped.
 pub(crate) fn hex_decode(text: &str) -> PgResult<Vec<u8>> {
     let digit = |c: char| {
         c.to_digit(16)
@@ -151,7 +151,8 @@ fn base64_decode(text: &str) -> PgResult<Vec<u8>> {
     Ok(out)
 }
 
-/// Zero bytes and bytes above ASCII in octal, backslashes doubled, the rest as it is.
+/// Writes the `escape` encoding: zero bytes and non-ASCII bytes in octal, backslashes doubled, and all other bytes
+/// unchanged.
 fn escape(bytes: &[u8], out: &mut Vec<u8>) {
     for &byte in bytes {
         match byte {

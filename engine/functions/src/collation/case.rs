@@ -4,7 +4,7 @@ use super::Collation;
 use crate::text::unicode::Letters;
 
 impl Collation {
-    /// `casefold`. The provider `libc` has only lower case.
+    /// `casefold`. With the provider `libc` it is the same as lower-casing.
     pub(crate) fn fold(self, text: &str) -> String {
         if self.is_ascii_for(text) || !self.full_case && !self.is_builtin {
             return self.lower(text);
@@ -15,7 +15,7 @@ impl Collation {
                 'ı' => out.push(c),
                 'I' | 'İ' if self.turkic => out.push(self.in_case(c, false)),
                 _ if c.is_ascii() => out.push(c.to_ascii_lowercase()),
-                // Cherokee had capitals first, and folds to them.
+                // Cherokee folds to upper case, because Unicode encoded its capitals first.
                 '\u{13A0}'..='\u{13FD}' | '\u{AB70}'..='\u{ABBF}' => out.push(self.letters.upper(c)),
                 _ if self.full_case => {
                     let plain = Collation { turkic: false, ..self };
@@ -27,7 +27,7 @@ impl Collation {
                     );
                 }
                 'İ' => out.push(c),
-                // These pairs share a capital of several characters.
+                // Each of these pairs has the same multi-character upper-case form.
                 '\u{1FD3}' => out.push('\u{390}'),
                 '\u{1FE3}' => out.push('\u{3B0}'),
                 '\u{FB05}' => out.push('\u{FB06}'),
@@ -37,7 +37,8 @@ impl Collation {
         out
     }
 
-    /// `initcap`: first letters of words upper, the rest lower; words are runs of letters and digits.
+    /// `initcap`: converts the first letter of each word to upper case and the rest to lower case. Words are runs of
+    /// letters and digits.
     pub(crate) fn title(self, text: &str) -> String {
         // Whether a sigma is final depends on its neighbours, so the text is lowered as a whole.
         let lowered = (self.letters == Letters::BuiltinStandard).then(|| self.lower(text));
@@ -66,7 +67,7 @@ impl Collation {
             '\u{149}' => upper,
             // Georgian has no title case.
             '\u{10D0}'..='\u{10FF}' => c.into(),
-            // An iota below stays below.
+            // An iota subscript remains a subscript.
             '\u{1F80}'..='\u{1FAF}' | 'ᾳ' | 'ᾼ' | 'ῃ' | 'ῌ' | 'ῳ' | 'ῼ' => {
                 self.letters.upper(c).into()
             }

@@ -1,4 +1,4 @@
-//! The orders of languages, and the versions that tell them apart.
+//! Collators, which order strings by the rules of a language, and their versions.
 
 use super::glibc::{Language, Release, Table};
 use icu_collator::CollatorBorrowed;
@@ -7,21 +7,22 @@ use rustc_hash::FxHashMap;
 use std::cmp::Ordering;
 use std::sync::{LazyLock, OnceLock};
 
-/// An order and its sort keys, as `collversion` and `datcollversion` name it. See `docs/locales.md`.
+/// Identifies a sort order and its sort key format, as recorded in `collversion` and `datcollversion`. See
+/// `docs/locales.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Version {
-    /// ICU's. Up to format 6 every language's collation had it.
+    /// ICU's order. Up to storage format 6, all linguistic collations used it.
     Icu,
-    /// ICU's for `citext` and `jsonb` too: that of new databases with this provider.
+    /// ICU's order, applied to `citext` and `jsonb` too. New databases with the ICU provider use it.
     IcuAllTypes,
-    /// That of glibc before 2.28.
+    /// The order of glibc before 2.28.
     Glibc226,
-    /// That of glibc 2.28 and later.
+    /// The order of glibc 2.28 and later.
     Glibc228,
 }
 
 impl Version {
-    /// As the catalogs store it.
+    /// Returns the version string that the catalogs store.
     pub const fn name(self) -> &'static str {
         match self {
             Version::Icu => "icu4x-2.4",
@@ -31,14 +32,15 @@ impl Version {
         }
     }
 
-    /// One of those that the provider `libc` can have.
+    /// Parses a version string, accepting only the versions that the provider `libc` can have.
     pub fn of_libc(name: &str) -> Option<Version> {
         [Version::Icu, Version::Glibc226, Version::Glibc228]
             .into_iter()
             .find(|version| version.name() == name)
     }
 
-    /// The order of a `libc` collation on another server: Redoubt, or PostgreSQL with a version such as `2.26-59.amzn2`.
+    /// Parses the version of a `libc` collation on another server, which is either Redoubt or PostgreSQL with a version
+    /// such as `2.26-59.amzn2`.
     pub fn of_server(name: &str) -> Option<Version> {
         let Some(minor) = name.strip_prefix("2.") else { return Version::of_libc(name) };
         let minor: u32 = minor.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
@@ -49,12 +51,13 @@ impl Version {
 pub(super) enum Rules {
     Icu(Box<CollatorBorrowed<'static>>),
     Glibc(Language, OnceLock<&'static Table>),
-    /// For rows whose fields have different orders: those of the fields that are not dropped. It has no order of strings.
+    /// One collator per non-dropped field, for rows whose fields have different collations. This variant defines no
+    /// string order of its own.
     Fields(Box<[Option<&'static Collator>]>),
 }
 
 impl Rules {
-    /// Those of a locale such as `de_DE`, if the version is one of glibc.
+    /// Returns the glibc rules of a locale such as `de_DE`, or `None` if `version` is not a glibc version.
     pub(super) fn glibc(locale: &str, version: Version) -> Option<Rules> {
         let release = match version {
             Version::Glibc226 => Release::V2_26,
@@ -65,14 +68,15 @@ impl Rules {
     }
 }
 
-/// The order of a language. The process has one for each locale and version that it has met.
+/// Orders strings by the rules of a language. The process has one instance for each locale and version that it has
+/// used.
 pub struct Collator {
     pub(super) rules: Rules,
     pub(super) locale: Box<str>,
     pub(super) version: Version,
-    /// Strings that the rules take for equal are ordered by code point.
+    /// Whether strings that are equal under the rules are then ordered by code point.
     pub deterministic: bool,
-    /// It also orders `citext` and the strings in `jsonb`.
+    /// Whether the collator also applies to `citext` and to the strings in `jsonb`.
     pub orders_all_types: bool,
 }
 
@@ -91,7 +95,7 @@ impl PartialEq for Collator {
 impl Eq for Collator {}
 
 impl Collator {
-    /// The collator of a row's field, by its position among those that are not dropped.
+    /// Returns the collator of a row's field, by its position among the non-dropped fields.
     pub(super) fn of_field(&'static self, at: usize) -> Option<&'static Collator> {
         match &self.rules {
             Rules::Fields(fields) => fields.get(at).copied().flatten(),
@@ -99,7 +103,7 @@ impl Collator {
         }
     }
 
-    /// The order of two strings.
+    /// Compares two strings.
     pub fn compare(&self, a: &str, b: &str) -> Ordering {
         match &self.rules {
             Rules::Icu(rules) => {
@@ -110,7 +114,8 @@ impl Collator {
         }
     }
 
-    /// Bytes that compare as the string does. ICU's key has no zero; a zero and the string follow it to break ties.
+    /// Returns a sort key, whose byte order is the collation order. ICU's key contains no zero byte, so a deterministic
+    /// collator appends a zero and the string itself to break ties.
     pub fn sort_key(&self, text: &str) -> Vec<u8> {
         let rules = match &self.rules {
             Rules::Icu(rules) => rules,
@@ -126,7 +131,7 @@ impl Collator {
         key
     }
 
-    /// The string of a deterministic collator's sort key; nothing if that is damaged.
+    /// Recovers the string from a deterministic collator's sort key. Returns `None` if the key is corrupted.
     pub fn read_key(&self, key: &[u8]) -> Option<String> {
         match (memchr::memrchr(0, key), &self.rules) {
             (Some(at), _) => str::from_utf8(&key[at + 1..]).ok().map(String::from),
@@ -135,7 +140,8 @@ impl Collator {
         }
     }
 
-    /// A number that orders strings wherever it differs. ICU would take longer to make it than it saves.
+    /// Returns an abbreviated sort key: if two strings' abbreviated keys differ, they determine the order. Returns
+    /// `None` for ICU, where computing one costs more than it saves.
     pub(crate) fn leading_bits(&self, text: &str) -> Option<u128> {
         let Rules::Glibc(language, cell) = &self.rules else { return None };
         let mut bytes = [0; 16];
@@ -144,7 +150,8 @@ impl Collator {
     }
 }
 
-/// Locales with one order share its table, which takes a few megabytes.
+/// Returns the weight table of a language, building it on first use. Locales with the same order share a table, which
+/// takes a few megabytes.
 #[inline]
 fn table(language: Language, cell: &OnceLock<&'static Table>) -> &'static Table {
     static TABLES: LazyLock<Mutex<FxHashMap<Language, &'static OnceLock<Table>>>> =

@@ -1,10 +1,11 @@
-//! The orders of glibc's locales, before and since its version 2.28. Decision 97 says how they were found.
+//! The sort orders of glibc's locales, before and since version 2.28. Decision 97 describes how they were derived.
 //!
-//! A string is a row of *elements*, mostly single characters. Strings compare by four levels of their elements' weights:
-//! letters, accents, case, and the positions of punctuation. Code points break ties.
+//! A string is a sequence of collation *elements*, mostly single characters. Strings are compared by four levels of
+//! element weights: letters, accents, case, and the positions of punctuation. Code points break ties.
 //!
-//! A sort key has the four levels one after the other. From the second on, runs of the most common weight take one byte.
-//! Most strings can be read back from their levels. The others follow them, after a zero byte.
+//! A sort key is the four levels concatenated. From the second level on, a run of the most common weight is encoded in
+//! one byte. Most strings can be reconstructed from their levels. The others are appended to the key, after a zero
+//! byte.
 //!
 //! Indexes store these keys and constraints rely on the order, so neither may ever change.
 
@@ -19,7 +20,7 @@ use smallvec::SmallVec;
 use std::cmp::Ordering;
 use table::{BLANK, Element, Fourth};
 
-/// Which of the two orders.
+/// The glibc release whose order is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Release {
     V2_26,
@@ -30,24 +31,25 @@ pub(super) enum Release {
 const END_OF_LETTERS: u8 = 0x01;
 /// The weight of no accent, and of lower case.
 const COMMON: u8 = 0;
-/// The most common weights that one byte counts.
+/// The longest run of common weights that one byte can encode.
 const MAX_RUN: u8 = 32;
-/// Plus its length: a run before a lower weight or the level's end. Lower weights start with a byte below this.
+/// This value plus the run's length encodes a run before a lower weight or the end of the level. Lower weights start
+/// with a byte below this.
 const RUN_BEFORE_LOWER: u8 = 0x60;
-/// [`MAX_RUN`] common weights, with more to come.
+/// Encodes [`MAX_RUN`] common weights of a run that continues.
 const RUN_CONTINUED: u8 = RUN_BEFORE_LOWER + MAX_RUN + 1;
-/// Minus its length: a run before a higher weight. Higher weights start with a byte above this.
+/// This value minus the run's length encodes a run before a higher weight. Higher weights start with a byte above this.
 const RUN_BEFORE_HIGHER: u8 = RUN_CONTINUED + MAX_RUN + 1;
 const FIRST_ACCENT: u8 = 0xB0;
-/// On the fourth level: a letter that the first three levels do not identify.
+/// The fourth-level weight of a letter that the first three levels do not identify.
 const VARIANT: u8 = 0xFE;
-/// On the fourth level: an element without a weight there, which still takes a position.
+/// The fourth-level placeholder for an element that has no weight at that level but still occupies a position.
 const UNWEIGHTED: u8 = 0xFF;
 
 /// Writes one level.
 struct Level<'a> {
     key: &'a mut Vec<u8>,
-    /// Common weights that are not written yet.
+    /// The number of common weights that have not been written yet.
     run: usize,
 }
 
@@ -92,7 +94,7 @@ impl Level<'_> {
 }
 
 impl Table {
-    /// The order of two strings; that of their sort keys.
+    /// Compares two strings. The result is the same as comparing their sort keys.
     pub(crate) fn compare(&self, a: &str, b: &str) -> Ordering {
         let mut same = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
         if same == a.len() && same == b.len() {
@@ -106,13 +108,13 @@ impl Table {
             .then_with(|| self.sort_key(a).cmp(&self.sort_key(b)))
     }
 
-    /// The first level of a string's key. It has no zeros.
+    /// Returns the first level of a string's sort key, which contains no zero bytes.
     #[inline]
     pub(crate) fn letters(&self, text: &str) -> impl Iterator<Item = u8> {
         self.elements(text).flat_map(|element| element.letters.iter().copied())
     }
 
-    /// Bytes that compare as the string does.
+    /// Returns a sort key, whose byte order is the collation order.
     pub(crate) fn sort_key(&self, text: &str) -> Vec<u8> {
         let mut key = Vec::with_capacity(text.len() + 24);
         let (mut elements, mut is_readable) = (SmallVec::<[&Element; 64]>::new(), true);
@@ -144,7 +146,7 @@ impl Table {
         for element in &elements[..weighted.map_or(0, |last| last + 1)] {
             match &element.fourth {
                 Fourth::Common => level.run += 1,
-                // No letter has a weight in that order, so this is the common case.
+                // Before 2.28 no letter has a fourth-level weight, so this is the common case.
                 Fourth::None if self.release == Release::V2_26 => level.run += 1,
                 Fourth::None => level.higher(&[UNWEIGHTED]),
                 Fourth::Variant => level.higher(&[VARIANT]),
@@ -154,7 +156,7 @@ impl Table {
         level.lower(&[]);
     }
 
-    /// The string of a sort key that has no zero; nothing if it is damaged.
+    /// Reconstructs the string from a sort key that contains no zero byte. Returns `None` if the key is corrupted.
     pub(crate) fn read_key(&self, key: &[u8]) -> Option<String> {
         let (mut letters, rest) = key.split_at(key.iter().position(|byte| *byte == END_OF_LETTERS)?);
         let is_end = |byte: &u8| (RUN_BEFORE_LOWER..RUN_CONTINUED).contains(byte);
@@ -174,10 +176,10 @@ impl Table {
     }
 }
 
-/// Writes the second level. glibc reads each run of backward elements from its end, with two flaws that decide the order
-/// of ordinary strings such as `1-2a` and `12a`.
+/// Writes the second level. glibc reads each run of backward elements from its end. It has two bugs there, reproduced
+/// here because they decide the order of ordinary strings such as `1-2a` and `12a`.
 fn write_accents(elements: &[&Element], level: &mut Level<'_>) {
-    // Where glibc believes that the run starts. Forward elements without accents leave this behind.
+    // The start of the run as glibc tracks it. glibc does not advance it past forward elements without accents.
     let (mut believed_start, mut start) = (0, 0);
     while let Some(first) = elements.get(start) {
         if !first.is_backward {
@@ -191,7 +193,7 @@ fn write_accents(elements: &[&Element], level: &mut Level<'_>) {
         let length = elements[start..].iter().take_while(|element| element.is_backward).count();
         let next = elements.get(start + length);
         level.accents(elements[start + length - 1]);
-        // Before a forward element, it leaves out the last but one.
+        // If a forward element follows, glibc skips the second to last element of the run.
         let others = length.saturating_sub(1 + usize::from(next.is_some()));
         elements[believed_start..][..others].iter().rev().for_each(|element| level.accents(element));
         next.into_iter().for_each(|element| level.accents(element));
@@ -201,7 +203,7 @@ fn write_accents(elements: &[&Element], level: &mut Level<'_>) {
     level.end();
 }
 
-/// The weights of a level in which each takes one byte.
+/// Decodes the run-length encoding of a level in which each weight takes one byte.
 fn expanded(level: &[u8]) -> impl Iterator<Item = u8> {
     level.iter().flat_map(|&byte| {
         let (weight, count) = match byte {

@@ -13,25 +13,26 @@ use std::sync::LazyLock;
 
 const MAX_NAME_BYTES: usize = 156;
 
-/// Ends the name of a collator that leaves `citext` and `jsonb` alone, though its version does not.
+/// The name suffix of a collator that does not apply to `citext` and `jsonb`, although its version normally does.
 const TEXT_ONLY: &str = "@text";
 
-/// Ends the name of a collator of rows. Before it, each field has a letter, the length of its collator's name, a colon and
-/// that name. The letter is `d` for a deterministic collator, `n` for another, and `c` for the order of code points.
+/// The name suffix of a per-field collator for rows. Before it, each field is written as a letter, the length of its
+/// collator's name, a colon and that name. The letter is `d` for a deterministic collator, `n` for a nondeterministic
+/// one, and `c` for code point order.
 const FIELDS: &str = "@fields";
-/// Limits the recursion in reading a damaged name.
+/// Limits the recursion when a corrupted collator name is parsed.
 const MAX_ROWS_IN_NAME: usize = 1000;
 
-/// The collators of each locale. Each is a few references into the program's tables.
+/// The collators created so far, by locale name. Each is small: a few references into tables compiled into the binary.
 static COLLATORS: LazyLock<RwLock<FxHashMap<String, Vec<&'static Collator>>>> =
     LazyLock::new(Default::default);
 
 impl Collation {
-    /// That of provider `libc`, with these `LC_COLLATE` and `LC_CTYPE`. A language's order is the one that the name asks
-    /// for, as in `en_US.UTF-8@glibc-2.26`, or else the stored version's. Any unknown version has ICU's.
+    /// Returns the collation of provider `libc` with the given `LC_COLLATE` and `LC_CTYPE`. The sort order's version is
+    /// taken from the name, as in `en_US.UTF-8@glibc-2.26`, or else from `stored`. An unknown version uses ICU's order.
     ///
     /// # Errors
-    /// `22023` for what is not the name of a locale of UTF-8.
+    /// `22023` if a name is not that of a UTF-8 locale.
     pub fn libc(collate: &str, ctype: &str, stored: Option<&str>) -> PgResult<Collation> {
         let ((collate, named), (ctype, _)) = (without_version(collate), without_version(ctype));
         let version = named.or(stored.and_then(Version::of_libc)).unwrap_or(Version::Icu);
@@ -44,10 +45,10 @@ impl Collation {
         })
     }
 
-    /// That of provider `icu`.
+    /// Returns the collation of provider `icu` for a locale.
     ///
     /// # Errors
-    /// `22023` for a wrong value of a keyword, `0A000` for a keyword that the library lacks.
+    /// `22023` for an invalid keyword value, `0A000` for a keyword that the ICU library does not support.
     pub fn icu(locale: &str, deterministic: bool, stored: Option<&str>) -> PgResult<Collation> {
         let is_for_all = deterministic && stored == Some(Version::IcuAllTypes.name());
         let version = if is_for_all { Version::IcuAllTypes } else { Version::Icu };
@@ -61,7 +62,7 @@ impl Collation {
         })
     }
 
-    /// That of provider `builtin`.
+    /// Returns the collation of provider `builtin` for a locale.
     ///
     /// # Errors
     /// As [`builtin_locale`].
@@ -81,7 +82,8 @@ impl Collation {
 }
 
 impl Collator {
-    /// What [`Collator::named`] finds it by. Stored ranges and other processes use this.
+    /// Returns the name by which [`Collator::named`] finds this collator. Stored ranges and other processes refer to it
+    /// by this name.
     pub fn name(&self) -> String {
         match self.version {
             Version::Icu => self.locale.to_string(),
@@ -90,10 +92,10 @@ impl Collator {
         }
     }
 
-    /// The collator with a [`Collator::name`].
+    /// Returns the collator whose [`Collator::name`] is `name`.
     ///
     /// # Errors
-    /// `22023` for any other name.
+    /// `22023` if the name is invalid.
     pub fn named(name: &str, deterministic: bool) -> PgResult<&'static Collator> {
         if let Some(list) = name.strip_suffix(FIELDS) {
             return named_fields(list).and_then(Collator::of_fields).ok_or_else(|| illegal(name));
@@ -106,15 +108,16 @@ impl Collator {
         collator(locale, version, deterministic)
     }
 
-    /// The same order of text, which leaves `citext` and `jsonb` in the order of code points.
+    /// Returns a collator with the same order for text, but which leaves `citext` and `jsonb` in code point order.
     ///
     /// # Errors
-    /// None that making this one did not have.
+    /// Fails only in ways in which creating `self` could have failed.
     pub fn for_text_only(&self) -> PgResult<&'static Collator> {
         collator_for(&self.locale, self.version, self.deterministic, false)
     }
 
-    /// The collator of rows whose fields have these; none if all compare by code point.
+    /// Returns the collator for rows whose fields have the given collators, or `None` if all fields compare by code
+    /// point.
     pub fn of_fields(fields: Vec<Option<&'static Collator>>) -> Option<&'static Collator> {
         if fields.iter().all(Option::is_none) {
             return None;
@@ -143,7 +146,7 @@ impl Collator {
     }
 }
 
-/// The collators that a name lists before [`FIELDS`].
+/// Parses the per-field collators that a name lists before [`FIELDS_SUFFIX`].
 fn named_fields(mut list: &str) -> Option<Vec<Option<&'static Collator>>> {
     if list.matches(FIELDS).count() > MAX_ROWS_IN_NAME {
         return None;
@@ -169,17 +172,17 @@ fn split_name(name: &str) -> (&str, Version) {
     }
 }
 
-/// Takes the version from a name such as `en_US.UTF-8@glibc-2.26`.
+/// Splits the version off a name such as `en_US.UTF-8@glibc-2.26`.
 fn without_version(name: &str) -> (&str, Option<Version>) {
     let split =
         name.rsplit_once('@').and_then(|(locale, version)| Some((locale, Version::of_libc(version)?)));
     split.map_or((name, None), |(locale, version)| (locale, Some(version)))
 }
 
-/// The standard spelling of a locale of provider `builtin`.
+/// Returns the canonical spelling of a locale name of provider `builtin`.
 ///
 /// # Errors
-/// `42809` when it has no such locale.
+/// `42809` if the provider has no such locale.
 pub fn builtin_locale(name: &str) -> PgResult<&str> {
     match name {
         "C" | "C.UTF-8" | "PG_UNICODE_FAST" => Ok(name),
@@ -191,7 +194,7 @@ pub fn builtin_locale(name: &str) -> PgResult<&str> {
     }
 }
 
-/// The name of an ICU locale in BCP 47, if it has one.
+/// Returns the BCP 47 language tag of an ICU locale name, if it has one.
 pub fn language_tag(name: &str) -> Option<String> {
     let tag = parse(name)?.to_string();
     // A language of five letters or more is well-formed, though none exists.
@@ -202,7 +205,8 @@ pub fn language_tag(name: &str) -> Option<String> {
     })
 }
 
-/// `de_DE` of `de_DE.UTF-8`; nothing for the locales that sort by code point.
+/// Strips the encoding from a libc locale name: `de_DE.UTF-8` gives `de_DE`. Returns `None` for locales that sort by
+/// code point.
 fn libc_language(name: &str) -> PgResult<Option<&str>> {
     let (base, encoding) = name.split_once('.').unwrap_or((name, "utf8"));
     let is_language = base.split_once('_').is_some_and(|(language, region)| {
@@ -272,7 +276,7 @@ fn parse(name: &str) -> Option<Locale> {
     let (base, keywords) = name.split_once('@').unwrap_or((&name, ""));
     let base = base.split('.').next()?;
     let (language, rest) = base.split_at(base.find('-').unwrap_or(base.len()));
-    // ICU takes the root order for what is no language.
+    // ICU uses the root order if the name does not start with a language code.
     let mut tag = format!("{}{rest}", if matches!(language.len(), 2 | 3) { language } else { "und" });
     for keyword in keywords.split_terminator(';') {
         let (key, value) = keyword.split_once('=')?;
@@ -282,7 +286,7 @@ fn parse(name: &str) -> Option<Locale> {
     Locale::try_from_str(&tag).ok()
 }
 
-/// BCP 47's word for one of the older form.
+/// Translates a keyword or value from ICU's older locale syntax to BCP 47.
 fn modern(word: &str) -> &str {
     match word {
         "collation" => "co",

@@ -1,6 +1,7 @@
-//! Loose domains as elements of arrays and fields of rows: those over `bpchar`, whose trailing blanks do not count, and over
-//! `oidvector`, whose bounds do not. Such a value knows only the domain's OID, so that it takes the catalog to tell.
-//! Values of a domain over `char(n)` all have one length.
+//! Comparison of *loose domains* inside arrays and rows. A loose domain is a domain over `bpchar`, where trailing
+//! spaces are insignificant, or over `oidvector`, where array bounds are. An element or field carries only the domain's
+//! OID, so recognizing one needs a catalog lookup. Domains over `char(n)` need no special handling, because their
+//! values all have the same length.
 
 use super::ValueOrder;
 use crate::{ArrayValue, Datum, Env, Oid, types};
@@ -9,7 +10,7 @@ use redoubt_version::is_built_in;
 use std::borrow::Cow;
 
 impl ValueOrder {
-    /// The order of an element or a field: that of `bpchar` for a domain over it.
+    /// Returns the ordering for an array element or row field. A domain over `bpchar` gets the ordering of `bpchar`.
     #[inline]
     pub(crate) fn of_part(self, env: &dyn Env) -> PgResult<ValueOrder> {
         let is_bpchar = !is_built_in(self.type_oid) && base_type(env, self.type_oid)? == types::BPCHAR;
@@ -22,11 +23,11 @@ impl ValueOrder {
     }
 }
 
-/// Whether a type has an element or a field of a loose domain. Search keys and partition bounds,
-/// which are compared without the catalog, tell apart values of it that are equal.
+/// Whether a type has an element or field whose type is a loose domain. Search keys and partition bounds are compared
+/// without the catalog, so they would treat some equal values of such a type as different.
 ///
 /// # Errors
-/// Those of reading the catalog.
+/// Fails if the catalog cannot be read.
 pub fn nests_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
     if is_built_in(type_oid) {
         return Ok(false);
@@ -43,10 +44,11 @@ pub fn nests_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
     }
 }
 
-/// What a B-tree's key is made of: the value without what does not count in such elements and fields.
+/// Normalizes a value for use as a B-tree key, by removing insignificant trailing spaces and array bounds from its
+/// loose-domain elements and fields.
 ///
 /// # Errors
-/// Those of reading the catalog.
+/// Fails if the catalog cannot be read.
 #[inline]
 pub fn without_loose_parts<'v>(env: &dyn Env, value: &'v Datum) -> PgResult<Cow<'v, Datum>> {
     let type_oid = match value {
@@ -61,7 +63,8 @@ fn is_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
     Ok(!is_built_in(type_oid) && matches!(base_type(env, type_oid)?, types::BPCHAR | types::OIDVECTOR))
 }
 
-/// The built-in type under domains that give no length; 0 for a user's type that is no domain.
+/// Returns the built-in type underneath a chain of domains that specify no length, or 0 for a user-defined type that is
+/// not a domain.
 fn base_type(env: &dyn Env, mut type_oid: Oid) -> PgResult<Oid> {
     while !is_built_in(type_oid)
         && let Some(domain) = env.type_info(type_oid)?.filter(|info| info.typmod < 0)

@@ -1,4 +1,5 @@
-//! The comparisons of strings that follow the call's collation. `T` tells `char(n)`, whose padding does not count.
+//! String comparisons under the call's collation. The parameter `T` is the type's OID, needed because the padding of
+//! `char(n)` is insignificant.
 
 use super::{INDETERMINATE, for_order};
 use crate::args::{arg, builtins};
@@ -10,7 +11,7 @@ use std::cmp::Ordering;
 /// GREATEST under the call's collation.
 ///
 /// # Errors
-/// Those of finding the collation.
+/// Fails if the collation cannot be determined or looked up.
 pub fn greatest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     extreme(ctx, args, Ordering::Greater)
 }
@@ -18,15 +19,15 @@ pub fn greatest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// LEAST under the call's collation.
 ///
 /// # Errors
-/// Those of finding the collation.
+/// Fails if the collation cannot be determined or looked up.
 pub fn least(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     extreme(ctx, args, Ordering::Less)
 }
 
-/// The argument's stand-in under the call's collation.
+/// Returns the collated form of the argument (its strings replaced by sort keys) under the call's collation.
 ///
 /// # Errors
-/// Those of finding the collation.
+/// Fails if the collation cannot be determined or looked up.
 pub fn stand_in_call(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(ctx
         .order(ctx.result_type)?
@@ -78,7 +79,7 @@ fn cmp<const T: Oid>(ctx: &CallContext<'_>, a: &str, b: &str) -> PgResult<i32> {
     })
 }
 
-/// Of equal values `char(n)` keeps the first and `text` the second.
+/// Returns the larger value. If they are equal, `char(n)` returns the first and `text` the second.
 fn larger<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<Datum> {
     let order = ctx.order(T)?.compare(a, b);
     Ok(if order.is_gt() || order.is_eq() && T == BPCHAR { a.clone() } else { b.clone() })

@@ -10,7 +10,7 @@ use redoubt_version::Behavior;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// The collator that a search has to ask; none where bytes decide.
+/// Returns the collator that a substring search must use, or `None` if comparing bytes is enough.
 #[inline]
 pub(crate) fn for_search(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Option<&'static Collator>> {
     if Behavior::ExtendedCollations.is_on() {
@@ -21,7 +21,8 @@ pub(crate) fn for_search(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Optio
 }
 
 impl Collator {
-    /// The longest of the first substrings that are equal to `part` and not empty.
+    /// Finds the first non-empty substring that equals `part`. If several start at the same position, returns the
+    /// longest.
     pub(crate) fn find(&self, text: &str, part: &str) -> PgResult<Option<Range<usize>>> {
         for (start, _) in text.char_indices() {
             if let Some(end) = self.match_ends(text, start, part)?.pop().filter(|end| *end > start) {
@@ -31,7 +32,7 @@ impl Collator {
         Ok(None)
     }
 
-    /// What lies between the occurrences of a separator.
+    /// Splits `text` at each occurrence of `separator`.
     pub(crate) fn split<'t>(&self, mut text: &'t str, separator: &str) -> PgResult<Vec<&'t str>> {
         let mut fields = Vec::new();
         while let Some(found) = self.find(text, separator)? {
@@ -42,7 +43,7 @@ impl Collator {
         Ok(fields)
     }
 
-    /// What stands between wildcards is compared as a whole, and `_` is one code point.
+    /// Evaluates LIKE. The literal text between wildcards is compared as a whole, and `_` matches one code point.
     pub(crate) fn like(&self, text: &str, pattern: &str) -> PgResult<bool> {
         // The offsets in the text at which the pattern so far can end.
         let mut reached = BTreeSet::from([0]);

@@ -62,7 +62,8 @@ pub(crate) fn is_valid_julian(year: i32, month: i32) -> bool {
     (year > -4713 || (year == -4713 && month >= 11)) && (year < 5_874_898 || (year == 5_874_898 && month < 6))
 }
 
-/// Julian day of a date. The month may be any; the result wraps around for years out of range.
+/// Returns the Julian day of a date. The month need not be in 1 to 12, and the result wraps around for years out of
+/// range.
 pub(crate) fn to_julian(year: i32, month: i32, day: i32) -> i32 {
     // Years start in March, so that leap days come last; counted in 64 bits from far enough back
     // to stay positive.
@@ -77,8 +78,8 @@ pub(crate) fn to_julian(year: i32, month: i32, day: i32) -> i32 {
     (days + 7834 * month / 256 + i64::from(day)) as i32
 }
 
-/// The date of a Julian day. Sums wrap around in 32 bits, so that the few days before day 0 that
-/// local time can reach come out right, too.
+/// Returns the year, month and day of a Julian day. The arithmetic wraps in 32 bits, so that it is also correct for the
+/// few days before day 0 that local time can reach.
 pub(crate) fn from_julian(julian: i32) -> (i32, i32, i32) {
     let mut julian = i64::from((julian as u32).wrapping_add(32_044));
     let quad = julian / 146_097;
@@ -95,7 +96,7 @@ pub(crate) fn from_julian(julian: i32) -> (i32, i32, i32) {
     (year as i32, month as i32, day as i32)
 }
 
-/// Leap years of the Gregorian calendar.
+/// Whether a year is a Gregorian leap year.
 pub(crate) fn is_leap(year: i32) -> bool {
     year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
 }

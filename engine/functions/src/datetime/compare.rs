@@ -1,4 +1,4 @@
-//! Comparison of dates and times, across types too, and OVERLAPS.
+//! Comparison of dates and times, including cross-type comparisons, and OVERLAPS.
 
 use crate::args::{DateArg, FromDatum, TimeArg, TimestampArg, TimestampTzArg, builtins};
 use crate::compare::generic as op;
@@ -8,7 +8,7 @@ use crate::{CallContext, Datum, Interval, TimeTz, compare, datetime::date, types
 use redoubt_error::PgResult;
 use std::cmp::Ordering;
 
-/// A `timestamp` or `timestamptz`, for functions that do not care which.
+/// An argument that is either a `timestamp` or a `timestamptz`, for functions that treat both alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AnyTimestamp(pub(crate) i64);
 
@@ -22,7 +22,7 @@ impl<'a> FromDatum<'a> for AnyTimestamp {
     }
 }
 
-/// Julian day of 294277-01-01, the first beyond timestamps.
+/// The Julian day of 294277-01-01, the first day past the range of timestamps.
 const TIMESTAMP_END_JULIAN: i32 = 109_203_528;
 
 /// The start of a date as a timestamp; dates beyond the range of timestamps count as infinite.
@@ -40,8 +40,8 @@ pub(crate) fn exceeds_timestamp(days: i32) -> bool {
     !date::is_infinite(days) && days >= TIMESTAMP_END_JULIAN - POSTGRES_EPOCH_JDATE
 }
 
-/// Orders a moment that no timestamp can hold, before the first or behind the last, and a timestamp: only
-/// an infinity is further out.
+/// Compares a point in time that lies before (`is_before`) or after the range of timestamps with the timestamp `other`.
+/// Only an infinity lies further out.
 fn beyond_timestamps(is_before: bool, other: i64) -> Ordering {
     match (is_before, other) {
         (true, EARLY) => Ordering::Greater,
@@ -60,7 +60,7 @@ fn date_vs_timestamp(days: i32, other: i64) -> Ordering {
     date_as_timestamp(days).cmp(&other)
 }
 
-/// As above for a moment: the date starts at midnight in the session's zone.
+/// Compares a date with a `timestamptz`. The date starts at midnight in the session's time zone.
 fn date_vs_timestamptz(ctx: &CallContext<'_>, days: i32, other: i64) -> Ordering {
     if exceeds_timestamp(days) {
         return beyond_timestamps(false, other);
@@ -75,12 +75,12 @@ fn date_vs_timestamptz(ctx: &CallContext<'_>, days: i32, other: i64) -> Ordering
 fn timestamp_vs_timestamptz(ctx: &CallContext<'_>, local: i64, other: i64) -> Ordering {
     match crate::datetime::timestamp::local_to_utc(local, &ctx.env.settings().timezone) {
         Ok(moment) => moment.cmp(&other),
-        // Only the very ends of the range can leave it.
+        // The conversion can overflow only at the very ends of the range.
         Err(_) => beyond_timestamps(local < 0, other),
     }
 }
 
-/// Defines the comparisons of one pair of types out of their order.
+/// Defines the comparison functions of a pair of types from their ordering function.
 macro_rules! comparisons {
     ($($a:ty, $b:ty, $order:expr => $eq:ident $ne:ident $lt:ident $le:ident $gt:ident $ge:ident $cmp:ident;)*) => {$(
         fn $eq(ctx: &CallContext<'_>, a: $a, b: $b) -> bool {
@@ -217,7 +217,8 @@ fn overlaps(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if order(&later.0, &earlier.1).is_lt() {
         return Ok(Datum::Bool(true));
     }
-    // It ends before the other starts; but an unknown end of that might have come before.
+    // The earlier period ends before the later one starts. But if the later one has a NULL end, that end might precede
+    // its start, so the result is unknown.
     Ok(if later.1.is_null() { Datum::Null } else { Datum::Bool(false) })
 }
 

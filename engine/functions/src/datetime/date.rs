@@ -1,4 +1,4 @@
-//! `date`, `time` and `timetz`: formats.
+//! Input and output of `date`, `time` and `timetz`.
 
 use crate::args::{DateArg, FromDatum, TimeArg};
 use crate::datetime::calendar::{
@@ -17,7 +17,7 @@ use redoubt_error::{PgError, PgResult, code};
 pub(crate) const EARLY: i32 = i32::MIN;
 pub(crate) const LATE: i32 = i32::MAX;
 
-/// Bytes that fields of an input may take together.
+/// The maximum total size in bytes of the fields of an input string.
 const INPUT_BUFFER: usize = 129;
 
 /// Zone displacements are below 16 hours.
@@ -109,7 +109,7 @@ pub(crate) static TIMETZ_IO: TypeIo = TypeIo {
     },
 };
 
-/// `22008`.
+/// The `22008` error for a date out of range.
 #[cold]
 pub(crate) fn out_of_range() -> PgError {
     PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "date out of range")
@@ -127,7 +127,7 @@ pub(crate) fn is_infinite(days: i32) -> bool {
     days == EARLY || days == LATE
 }
 
-/// A finite date in range.
+/// Whether `days` is a finite date within the supported range.
 pub(crate) fn is_valid(days: i32) -> bool {
     (-POSTGRES_EPOCH_JDATE..DATE_END_JULIAN - POSTGRES_EPOCH_JDATE).contains(&days)
 }
@@ -148,7 +148,7 @@ pub(crate) fn from_civil(civil: &CivilTime) -> Option<i32> {
     is_valid(days).then_some(days)
 }
 
-/// Fields of a time of day.
+/// Breaks a time of day into fields.
 pub(crate) fn clock(time_us: i64) -> CivilTime {
     let mut civil = CivilTime::default();
     civil.set_time(time_us);

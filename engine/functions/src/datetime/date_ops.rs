@@ -36,18 +36,18 @@ fn not_a_timestamp() -> PgError {
     PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "date out of range for timestamp")
 }
 
-/// Midnight of a date as a timestamp.
+/// Returns midnight of a date as a timestamp.
 ///
 /// # Errors
-/// `22008`.
+/// `22008` if the date is outside the range of timestamps.
 pub(crate) fn to_timestamp(days: i32) -> PgResult<i64> {
     if exceeds_timestamp(days) { Err(not_a_timestamp()) } else { Ok(date_as_timestamp(days)) }
 }
 
-/// Midnight of a date in the session's zone.
+/// Returns midnight of a date in the session's time zone.
 ///
 /// # Errors
-/// `22008`.
+/// `22008` if the date is outside the range of timestamps.
 pub(crate) fn to_timestamptz(ctx: &CallContext<'_>, days: i32) -> PgResult<i64> {
     let midnight = to_timestamp(days)?;
     local_to_utc(midnight, &ctx.env.settings().timezone).map_err(|_| not_a_timestamp())
@@ -121,7 +121,8 @@ fn time_interval(time: TimeArg) -> Interval {
     Interval { usecs: time.0, ..Default::default() }
 }
 
-/// The part of an interval that counts for a time of day.
+/// Returns the time part of an interval in microseconds, ignoring days and months. Fails with the given message if the
+/// interval is infinite.
 fn time_part(span: Interval, refusal: &str) -> PgResult<i64> {
     if span.is_infinite() {
         return Err(PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, refusal));
@@ -158,7 +159,7 @@ fn datetimetz(date: DateArg, time: TimeTz) -> PgResult<TimestampTzArg> {
     }
 }
 
-/// Time of day wraps around midnight.
+/// `time + interval`. The result wraps around at midnight.
 fn time_pl_interval(time: TimeArg, span: Interval) -> PgResult<TimeArg> {
     let span_us = time_part(span, "cannot add infinite interval to time")?;
     Ok(TimeArg(time.0.wrapping_add(span_us).rem_euclid(USECS_PER_DAY)))
@@ -195,7 +196,8 @@ fn in_range_date(value: DateArg, base: DateArg, offset: Interval, sub: bool, les
     in_range(value, base, offset, sub, less, timestamp_plus)
 }
 
-/// Only the time of the offset counts, and it does not wrap around midnight.
+/// Returns the window frame bound for a time. Only the time part of the offset is used, and the result does not wrap
+/// around at midnight.
 fn time_bound(base_us: i64, offset: Interval, sub: bool) -> PgResult<i64> {
     if offset.usecs < 0 {
         return Err(invalid_frame_offset());
@@ -214,7 +216,7 @@ fn in_range_timetz(value: TimeTz, base: TimeTz, offset: Interval, sub: bool, les
     Ok(if less { value <= bound } else { value >= bound })
 }
 
-/// As the sort key, for bounds far outside a day.
+/// Like the sort key of `timetz`, but in 128 bits, because a frame bound may lie far outside a day.
 fn wide_key(time: TimeTz) -> (i128, i32) {
     (i128::from(time.time_us) + i128::from(time.zone_s) * i128::from(USECS_PER_SEC), time.zone_s)
 }

@@ -1,4 +1,4 @@
-//! The second stage of reading dates and times: giving fields their meaning.
+//! The second stage of parsing dates and times: interpreting the fields that the scanner produced.
 
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY, days_in_month, from_julian, to_julian};
 use crate::datetime::number::{self as number, NumberContext, time_overflows};
@@ -10,7 +10,7 @@ use crate::timezone::Zone;
 use crate::{DateOrder, Env};
 use redoubt_version::Behavior;
 
-/// Which fields have been seen.
+/// Bit flags that record which fields have been seen.
 pub(crate) mod seen {
     pub(crate) const YEAR: u32 = 1;
     pub(crate) const MONTH: u32 = 1 << 1;
@@ -32,10 +32,10 @@ pub(crate) mod seen {
     pub(crate) const TIME: u32 = HOUR | MINUTE | SECONDS;
 }
 
-/// What a text turned out to be.
+/// The kind of value that an input represents: an ordinary date and time, or a special value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A date and time, in the fields.
+    /// An ordinary date and time, stored in [`Decoded::civil`].
     Civil,
     Epoch,
     Early,
@@ -63,20 +63,20 @@ struct Decoder<'a> {
     is_bc: bool,
     is_pm: Option<bool>,
     has_text_month: bool,
-    /// A label that gives the next number its meaning (`y2001m02d04`, `T` before a time).
+    /// A pending label that determines the meaning of the next number (`y2001m02d04`, or `T` before a time).
     label: Option<Unit>,
     west_s: i32,
-    /// A zone that is resolved when the date is known.
+    /// A named zone whose offset is resolved once the date is known.
     pending_zone: Option<NamedZone>,
     kind: Kind,
-    /// Only a time is wanted, as for `time` and `timetz`.
+    /// Whether only a time is being parsed, as for `time` and `timetz`.
     time_only: bool,
 }
 
 /// Decodes a date with an optional time and zone.
 ///
 /// # Errors
-/// Why the fields make no date and time.
+/// Fails if the fields do not form a valid date and time.
 pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<Decoded, Refusal> {
     let mut decoder = Decoder::new(fields, env, false);
     decoder.run()?;
@@ -96,7 +96,7 @@ pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<Decod
 /// Decodes a time of day with an optional zone (and a date, when the zone needs one).
 ///
 /// # Errors
-/// Why the fields make no time.
+/// Fails if the fields do not form a valid time.
 pub(crate) fn decode_time(fields: Vec<Field>, env: &dyn Env) -> Result<Decoded, Refusal> {
     let mut decoder = Decoder::new(fields, env, true);
     decoder.run()?;
@@ -162,12 +162,13 @@ impl<'a> Decoder<'a> {
         self.label.is_some() && Behavior::StrictDatetimeLabels.is_on()
     }
 
-    /// A number without delimiters: date or time run together.
+    /// Decodes a date or time written as digits without delimiters.
     fn number_run(&mut self, text: &str, mask: u32) -> Result<u32, Refusal> {
         number::run_together(text, mask, &mut self.civil, &mut self.two_digit_year)
     }
 
-    /// A field with delimiters: a date, or after one a zone name or a time with a zone.
+    /// Decodes a field that contains delimiters. It is a date or, if a date has already been seen, a zone name or a
+    /// time with a zone.
     fn date_field(&mut self, text: &str) -> Result<u32, Refusal> {
         if self.label == Some(Unit::Julian) {
             let (julian, zone) = leading_int::<i32>(text)?;
@@ -196,7 +197,7 @@ impl<'a> Decoder<'a> {
         self.named_zone(text)
     }
 
-    /// As [`Self::date_field`] where a time is wanted: a date is accepted only where it leads.
+    /// Like [`Self::date_field`], when only a time is being parsed. A date is accepted only as the first field.
     fn date_field_of_time(&mut self, at: usize, text: &str) -> Result<u32, Refusal> {
         let kind = |at: usize| self.fields.get(at).map(|field| field.kind);
         let count = self.fields.len();
@@ -234,7 +235,7 @@ impl<'a> Decoder<'a> {
         NumberContext { mask, has_text_month, order: self.order }
     }
 
-    /// A number alone, by what has been seen so far.
+    /// Decodes a single number, whose meaning depends on the fields seen so far.
     fn single_number(&mut self, text: &str, context: NumberContext) -> Result<u32, Refusal> {
         number::single(text, context, &mut self.civil, &mut self.day_of_year, &mut self.two_digit_year)
     }
@@ -245,7 +246,7 @@ impl<'a> Decoder<'a> {
         let mut mask = self.mask;
         let mut added = 0;
         let mut has_text_month = false;
-        // The month by name first, because it leaves less to guess.
+        // Decode a month name first, because that makes the numbers less ambiguous.
         for part in &mut parts {
             if part.starts_with(|c: char| c.is_ascii_alphabetic()) {
                 match date_word(part) {
@@ -328,7 +329,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// A number after a label.
+    /// Decodes a number that follows a label.
     fn labelled_number(&mut self, label: Unit, text: &str) -> Result<u32, Refusal> {
         let (value, rest) = leading_int::<i32>(text)?;
         let decimal = rest.starts_with('.');
@@ -397,7 +398,7 @@ impl<'a> Decoder<'a> {
         })
     }
 
-    /// A word: zone abbreviations take precedence over other words. `None` for filler words.
+    /// Decodes a word. Zone abbreviations take precedence over other words. Returns `None` for filler words.
     fn word_field(&mut self, at: usize, text: &str) -> Result<Option<u32>, Refusal> {
         if let Some(zone) = NamedZone::abbreviated(text, &self.env.settings().timezone) {
             return Ok(Some(self.abbreviation(zone)));
@@ -453,7 +454,7 @@ impl<'a> Decoder<'a> {
         seen::ZONE
     }
 
-    /// A month by name may turn an earlier number, taken for the month, into the day.
+    /// Decodes a month name. An earlier number that was assumed to be the month may become the day.
     fn month_name(&mut self, month: i32) -> u32 {
         let was_day = self.mask & seen::MONTH != 0
             && !self.has_text_month
@@ -555,7 +556,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Finds the offset of a zone that depends on the moment, or of the session's zone.
+    /// Resolves the offset of a pending named zone, or else of the session's zone, at the given local time.
     fn resolve_zone(&mut self, moment: CivilTime) -> Result<(), Refusal> {
         let modified = self.mask & seen::DAYLIGHT_MODIFIER != 0;
         match &self.pending_zone {
@@ -567,8 +568,8 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// As [`Self::resolve_zone`] for a time without a date: today's offset counts, and a zone
-    /// by name needs a date unless it has only ever had one offset.
+    /// Like [`Self::resolve_zone`], for a time that may have no date. Today's offset is then used, but a full zone name
+    /// requires a date unless the zone has only ever had one offset.
     fn resolve_time_zone(&mut self) -> Result<(), Refusal> {
         let has_date = self.mask & seen::DATE == seen::DATE;
         if let Some(NamedZone::Zone(zone)) = &self.pending_zone

@@ -22,11 +22,12 @@ use redoubt_version::Behavior;
 /// An extracted field.
 enum Part {
     Integer(i64),
-    /// Microseconds, shown in units of `10^-scale` seconds or what the unit is.
+    /// A number of microseconds and a scale. The field's value is that number times `10^-scale`.
     Scaled(i64, i32),
-    /// Days, and microseconds of the day.
+    /// A Julian day and the microseconds within that day.
     Julian(i64, i64),
-    /// Seconds in microseconds, possibly beyond 64 bits, and the double that PostgreSQL computes.
+    /// The time since the epoch: exactly in microseconds, which may exceed 64 bits, and as the `float8` seconds that
+    /// PostgreSQL computes.
     Epoch(i128, f64),
     Infinite(bool),
     Null,
@@ -65,7 +66,7 @@ impl Part {
     }
 }
 
-/// A unit's name in lower case and what it means, if anything.
+/// Returns a unit's name in lower case and the unit that it denotes, if any.
 fn named_unit(name: &str) -> (String, Option<Unit>) {
     let lower = truncate_name(name).to_ascii_lowercase();
     let unit = match unit_word(&lower) {
@@ -80,7 +81,7 @@ fn named_unit(name: &str) -> (String, Option<Unit>) {
     (lower, unit)
 }
 
-/// A unit's name for truncation, where only units of intervals count.
+/// Like [`named_unit`], for `date_trunc`, which accepts only interval units.
 fn trunc_unit(name: &str) -> (String, Option<Unit>) {
     let lower = truncate_name(name).to_ascii_lowercase();
     let unit = match unit_word(&lower) {
@@ -90,7 +91,8 @@ fn trunc_unit(name: &str) -> (String, Option<Unit>) {
     (lower, unit)
 }
 
-/// A special word (`infinity`, `now`) is known to dates and timestamps, but never supported.
+/// Whether a name is a special word such as `infinity` or `now`. For dates and timestamps these are reported as
+/// unsupported units rather than unrecognized ones.
 fn is_special_word(lower: &str) -> bool {
     unit_word(lower).is_none() && matches!(date_word(lower), Some(DateWord::Special(_)))
 }
@@ -112,12 +114,12 @@ fn unsupported(unit: &str, type_name: &str) -> PgError {
 const TIMESTAMP: &str = "timestamp without time zone";
 const TIMESTAMPTZ: &str = "timestamp with time zone";
 
-/// Years are shown without a year zero.
+/// Converts an astronomical year to the displayed numbering, which has no year zero.
 fn shown_year(year: i32) -> i64 {
     i64::from(if year > 0 { year } else { year - 1 })
 }
 
-/// Fields that a date alone has.
+/// Extracts a field of the date part, or returns `None` for other units.
 fn date_field(unit: Unit, civil: &CivilTime) -> Option<i64> {
     let year = i64::from(civil.year);
     Some(match unit {
@@ -152,7 +154,7 @@ fn date_field(unit: Unit, civil: &CivilTime) -> Option<i64> {
     })
 }
 
-/// Fields that a time of day has.
+/// Extracts a field of the time of day, or returns `None` for other units.
 fn time_field(unit: Unit, civil: &CivilTime) -> Option<Part> {
     let usecs = i64::from(civil.second) * USECS_PER_SEC + i64::from(civil.usec);
     Some(match unit {
@@ -165,7 +167,7 @@ fn time_field(unit: Unit, civil: &CivilTime) -> Option<Part> {
     })
 }
 
-/// Fields of a zone displacement.
+/// Extracts a field of the time zone offset, or returns `None` for other units.
 fn zone_field(unit: Unit, west_s: i32) -> Option<Part> {
     let east_s = i64::from(-west_s);
     Some(Part::Integer(match unit {
@@ -176,7 +178,7 @@ fn zone_field(unit: Unit, west_s: i32) -> Option<Part> {
     }))
 }
 
-/// Fields of infinity: those that grow with time are infinite, those that repeat are NULL.
+/// Extracts a field of an infinite value. Fields that increase monotonically are infinite, and cyclic fields are NULL.
 fn infinite_field(unit: Unit, negative: bool) -> Option<Part> {
     Some(match unit {
         Unit::Year
@@ -337,8 +339,8 @@ fn interval_part(name: &str, value: Interval) -> PgResult<Datum> {
     interval_fields(name, &value).map(Part::float)
 }
 
-/// Clears what is below a unit. Returns false for units that cannot be truncated to, and tells
-/// whether a local time has to be resolved anew.
+/// Clears all fields smaller than `unit`. Returns `None` if the unit does not support truncation, and otherwise whether
+/// the zone offset must be resolved again.
 fn truncate(civil: &mut CivilTime, unit: Unit) -> Option<bool> {
     let midnight = |civil: &mut CivilTime| civil.set_time(0);
     let year_start = |civil: &mut CivilTime, year: i32| {

@@ -8,10 +8,10 @@ const WEEKDAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// Zone abbreviations are cut to this length.
+/// Zone abbreviations are truncated to this length.
 const MAX_ABBREVIATION: usize = 10;
 
-/// How to print.
+/// The two components of the `DateStyle` setting.
 #[derive(Clone, Copy)]
 pub(crate) struct Style {
     pub(crate) format: DateFormat,
@@ -73,7 +73,7 @@ fn iso_date(civil: &CivilTime, out: &mut Vec<u8>) {
     out.extend_from_slice(&text);
 }
 
-/// The year as it is shown: years before 1 AD count from 1 BC.
+/// Appends the year as it is displayed: years before 1 AD count backwards from 1 BC.
 #[inline]
 fn year(civil: &CivilTime, out: &mut Vec<u8>) {
     padded(if civil.year > 0 { civil.year } else { 1 - civil.year }, 4, out);
@@ -85,7 +85,7 @@ fn era(civil: &CivilTime, out: &mut Vec<u8>) {
     }
 }
 
-/// Day and month in the style's order, separated.
+/// Appends the day and month in the given order, with a separator between them.
 fn day_and_month(civil: &CivilTime, order: DateOrder, separator: u8, out: &mut Vec<u8>) {
     let (first, second) =
         if order == DateOrder::Dmy { (civil.day, civil.month) } else { (civil.month, civil.day) };
@@ -194,7 +194,7 @@ pub(crate) fn timestamp(civil: &CivilTime, shown: Option<ShownZone<'_>>, style: 
             match shown {
                 Some(ShownZone { abbreviation: Some(name), .. }) => abbreviation(name, out),
                 Some(shown) => {
-                    // Set apart, or it would read as part of the year.
+                    // Insert a space, or the offset would look like part of the year.
                     out.push(b' ');
                     zone(shown.west_s, out);
                 }

@@ -1,6 +1,7 @@
-//! Infinite intervals: the two values whose fields are all at one end of their range.
+//! Infinite intervals, represented by all fields at their maximum or all at their minimum.
 //!
-//! They are the least and the greatest interval anyway, so order, hashes and index keys need not know them.
+//! These are the greatest and least intervals anyway, so comparison, hashing and index keys need no special case for
+//! them.
 
 use super::interval::out_of_range;
 use super::timestamp::{self, EARLY, LATE};
@@ -12,7 +13,8 @@ impl Interval {
     pub(crate) const INFINITY: Interval = Interval { months: i32::MAX, days: i32::MAX, usecs: i64::MAX };
     pub(crate) const NEG_INFINITY: Interval = Interval { months: i32::MIN, days: i32::MIN, usecs: i64::MIN };
 
-    /// The infinity of a sign. Zero, which is what opposite infinities add up to, is out of range.
+    /// Returns the infinity with the given sign. A sign of zero, which results from adding opposite infinities, is an
+    /// out-of-range error.
     pub(crate) fn infinity(sign: i32) -> PgResult<Interval> {
         match sign {
             ..0 => Ok(Self::NEG_INFINITY),
@@ -39,7 +41,8 @@ impl Interval {
         self.infinite_sign() != 0
     }
 
-    /// A result of finite operands, which must not be taken for an infinity.
+    /// Checks a result computed from finite operands, and fails if it happens to equal the representation of an
+    /// infinity.
     pub(crate) fn finite(self) -> PgResult<Interval> {
         if self.is_infinite() { Err(out_of_range()) } else { Ok(self) }
     }
@@ -59,7 +62,8 @@ pub(crate) fn infinite_sum(value: i64, span: Interval) -> PgResult<i64> {
     }
 }
 
-/// The difference of two timestamps of which at least one is infinite; `None` where intervals are always finite.
+/// Returns the difference of two timestamps of which at least one is infinite, or `None` if the emulated PostgreSQL
+/// version has no infinite intervals.
 pub(crate) fn infinite_difference(a: i64, b: i64) -> PgResult<Option<Interval>> {
     Behavior::InfiniteIntervals
         .is_on()

@@ -15,7 +15,7 @@ use crate::{Datum, Env, Interval, IntervalStyle};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-/// Bytes that fields of an input may take together.
+/// The maximum total size in bytes of the fields of an input string.
 const INPUT_BUFFER: usize = 256;
 
 /// `interval`.
@@ -42,7 +42,7 @@ pub(crate) static INTERVAL_IO: TypeIo = TypeIo {
     },
 };
 
-/// `22008`.
+/// The `22008` error for an interval out of range.
 #[cold]
 pub(crate) fn out_of_range() -> PgError {
     PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "interval out of range")
@@ -63,10 +63,10 @@ fn parse(text: &str, typmod: i32, env: &dyn Env) -> PgResult<Interval> {
     }
 }
 
-/// Applies a type modifier: drops fields below the restriction's last one, rounds seconds.
+/// Applies a type modifier: drops fields smaller than the last one that it allows, and rounds the seconds.
 ///
 /// # Errors
-/// `XX000` and `22023` for a type modifier that cannot be.
+/// `XX000` or `22023` for an invalid type modifier.
 pub(crate) fn coerce(mut value: Interval, typmod: i32) -> PgResult<Interval> {
     if typmod < 0 || value.is_infinite() {
         return Ok(value);
@@ -136,7 +136,7 @@ impl Fields {
         self.hours != 0 || self.minutes != 0 || self.seconds != 0 || self.usecs != 0
     }
 
-    /// All fields in order of size.
+    /// Returns all fields, from the largest unit to the smallest.
     fn values(&self) -> [i64; 7] {
         [
             self.years.into(),
@@ -181,7 +181,8 @@ pub(crate) fn write(value: &Interval, style: IntervalStyle, out: &mut Vec<u8>) {
     }
 }
 
-/// `1 year 2 mons -3 days +04:05:06`: a sign is shown after a negative field.
+/// Writes the `postgres` style, such as `1 year 2 mons -3 days +04:05:06`. A positive field that follows a negative one
+/// has an explicit sign.
 fn write_postgres(fields: &Fields, out: &mut Vec<u8>) {
     let (mut is_first, mut after_negative) = (true, false);
     for (value, unit) in [(fields.years, "year"), (fields.months, "mon"), (fields.days, "day")] {
@@ -215,7 +216,8 @@ fn write_postgres(fields: &Fields, out: &mut Vec<u8>) {
     }
 }
 
-/// `@ 1 year 2 mons ago`: the first field's sign decides about the "ago".
+/// Writes the `postgres_verbose` style, such as `@ 1 year 2 mons ago`. "ago" is added if the first nonzero field is
+/// negative.
 fn write_verbose(fields: &Fields, out: &mut Vec<u8>) {
     out.push(b'@');
     let (mut is_zero, mut is_ago) = (true, false);
@@ -266,7 +268,8 @@ fn write_verbose(fields: &Fields, out: &mut Vec<u8>) {
     }
 }
 
-/// The standard's literal where it has one: fields of one sign, and not both months and days.
+/// Writes the `sql_standard` style. The standard literal is used if all fields have the same sign and the interval does
+/// not mix year-month and day-time fields.
 fn write_sql_standard(fields: &Fields, out: &mut Vec<u8>) {
     let values = fields.values();
     let (has_negative, has_positive) = (values.iter().any(|v| *v < 0), values.iter().any(|v| *v > 0));

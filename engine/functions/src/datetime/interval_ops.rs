@@ -51,7 +51,7 @@ pub(crate) fn sub(a: Interval, b: Interval) -> PgResult<Interval> {
     difference().ok_or_else(out_of_range)?.finite()
 }
 
-/// The negation.
+/// `-a`.
 ///
 /// # Errors
 /// As [`add`].
@@ -59,7 +59,7 @@ pub(crate) fn negate(a: Interval) -> PgResult<Interval> {
     sub(Interval::default(), a)
 }
 
-/// Rounds to microseconds, to hide the noise of binary fractions.
+/// Rounds to six decimal places, to remove floating-point error.
 fn rounded(value: f64) -> f64 {
     (value * 1e6).round_ties_even() / 1e6
 }
@@ -90,7 +90,7 @@ fn scale(a: Interval, by: impl Fn(f64) -> f64) -> PgResult<Interval> {
     Interval { months, days, usecs: usecs as i64 }.finite()
 }
 
-/// Zero for NaN too.
+/// Returns -1, 0 or 1 according to the sign. NaN gives 0.
 fn sign(value: f64) -> i32 {
     i32::from(value > 0.0) - i32::from(value < 0.0)
 }
@@ -127,10 +127,10 @@ fn align_days(a: &mut Interval) {
     }
 }
 
-/// Turns whole days of time into days.
+/// Converts each 24 hours of the time field into a day.
 ///
 /// # Errors
-/// `22008`.
+/// `22008` if the days overflow.
 pub(crate) fn justify_hours(mut a: Interval) -> PgResult<Interval> {
     if a.is_infinite() {
         return Ok(a);
@@ -142,7 +142,7 @@ pub(crate) fn justify_hours(mut a: Interval) -> PgResult<Interval> {
     Ok(a)
 }
 
-/// Turns 30 days into a month.
+/// Converts each 30 days into a month.
 fn justify_days(mut a: Interval) -> PgResult<Interval> {
     if a.is_infinite() {
         return Ok(a);
@@ -160,7 +160,7 @@ fn justify_days(mut a: Interval) -> PgResult<Interval> {
     Ok(a)
 }
 
-/// Both, with all fields of one sign in the end.
+/// Applies both [`justify_hours`] and [`justify_days`], and makes all fields agree in sign.
 fn justify_interval(mut a: Interval) -> PgResult<Interval> {
     if a.is_infinite() {
         return Ok(a);
@@ -171,7 +171,8 @@ fn justify_interval(mut a: Interval) -> PgResult<Interval> {
         a.months = a.months.checked_add(whole).ok_or_else(out_of_range)?;
         Ok(())
     };
-    // Days first where the time will add to them, so that they do not overflow.
+    // If the time has the same sign as the days, carry the days into months first, so that adding to them cannot
+    // overflow.
     if (a.days > 0 && a.usecs > 0) || (a.days < 0 && a.usecs < 0) {
         carry_months(&mut a)?;
     }
@@ -190,7 +191,7 @@ fn justify_interval(mut a: Interval) -> PgResult<Interval> {
     Ok(a)
 }
 
-/// Adds months and keeps the day within its month.
+/// Adds months, clamping the day to the length of the resulting month.
 fn add_months(civil: &mut CivilTime, months: i32) -> PgResult<()> {
     let total = i64::from(civil.month) - 1 + i64::from(months);
     let year = i64::from(civil.year) + total.div_euclid(12);
@@ -210,7 +211,7 @@ fn add_days(civil: &mut CivilTime, days: i32) -> PgResult<()> {
 /// `timestamp + interval`.
 ///
 /// # Errors
-/// `22008`.
+/// `22008` if the result is out of range.
 pub(crate) fn timestamp_plus(value: i64, span: Interval) -> PgResult<i64> {
     if is_infinite(value) || span.is_infinite() {
         return infinite_sum(value, span);
@@ -232,7 +233,7 @@ pub(crate) fn timestamp_plus(value: i64, span: Interval) -> PgResult<i64> {
 /// `timestamptz + interval`: months and days are added in local time.
 ///
 /// # Errors
-/// `22008`.
+/// `22008` if the result is out of range.
 pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgResult<i64> {
     if is_infinite(value) || span.is_infinite() {
         return infinite_sum(value, span);
@@ -254,8 +255,8 @@ pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgRes
     checked(value.checked_add(span.usecs))
 }
 
-/// The negation of a span. Without infinite intervals it needs no check, because fields that overflow
-/// leave the range of timestamps anyway.
+/// Negates an interval so that it can be subtracted from a timestamp. Without infinite intervals no overflow check is
+/// needed, because a field that overflows takes the result out of the range of timestamps anyway.
 pub(crate) fn flipped(span: Interval) -> PgResult<Interval> {
     if Behavior::InfiniteIntervals.is_on() {
         return negate(span);
@@ -302,7 +303,7 @@ fn difference(a: AnyTimestamp, b: AnyTimestamp) -> PgResult<Interval> {
     justify_hours(Interval { usecs, ..Default::default() })
 }
 
-/// Window frame test with an interval: the bound is computed by `shift`.
+/// The `in_range` test for a window frame with an interval offset. `shift` computes the frame bound.
 pub(crate) fn in_range(
     value: i64,
     base: i64,
@@ -321,7 +322,8 @@ pub(crate) fn in_range(
     Ok(if less { value <= bound } else { value >= bound })
 }
 
-/// An infinite offset that leads back from an infinity gives no bound, and every value is in the frame.
+/// Whether an infinite offset is applied to a base of the opposite infinity. The bound is then undefined, and every
+/// value is in the frame.
 fn spans_everything(base_sign: i32, offset: Interval, sub: bool) -> bool {
     offset.is_infinite() && base_sign == if sub { 1 } else { -1 }
 }
@@ -370,7 +372,8 @@ fn coerce(a: Interval, typmod: i32) -> PgResult<Interval> {
     crate::datetime::interval::coerce(a, typmod)
 }
 
-/// `avg(interval)`: the sum, and the count kept as the microseconds of another interval.
+/// Unpacks the state of `avg(interval)`: the sum, and the count, which is stored as the microseconds of a second
+/// interval.
 fn pair(state: &Datum) -> PgResult<(Interval, Interval)> {
     match state {
         Datum::Array(array) => match array.elems[..] {

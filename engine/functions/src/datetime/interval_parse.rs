@@ -1,4 +1,4 @@
-//! Reading intervals: PostgreSQL's liberal form, the SQL standard's and ISO 8601's.
+//! Parsing of intervals in PostgreSQL's free-form syntax, the SQL standard's syntax and ISO 8601.
 
 use crate::datetime::calendar::{USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC};
 use crate::datetime::number::clock_time;
@@ -7,7 +7,8 @@ use crate::types::modifiers::{INTERVAL_FULL_RANGE, field};
 use crate::{Interval, IntervalStyle};
 use redoubt_version::Behavior;
 
-/// Fields accumulated while reading; years and months are kept apart so that each may overflow.
+/// The fields accumulated during parsing. Years and months are kept separately, so that each is checked for overflow on
+/// its own.
 #[derive(Default)]
 struct Parts {
     usecs: i64,
@@ -17,7 +18,7 @@ struct Parts {
 }
 
 impl Parts {
-    /// Adds `value + fraction` units of this many microseconds.
+    /// Adds `value + fraction` units of `unit_us` microseconds each.
     fn add_usecs(&mut self, value: i64, fraction: f64, unit_us: i64) -> Result<(), Refusal> {
         self.usecs = value
             .checked_mul(unit_us)
@@ -32,7 +33,7 @@ impl Parts {
         }
         let scaled = fraction * unit_us as f64;
         let whole = scaled as i64;
-        // Half a microsecond and more rounds up.
+        // Round to the nearest microsecond; exactly half rounds toward zero.
         let rest = scaled - whole as f64;
         let rounding = if rest > 0.5 { 1 } else { -i64::from(rest < -0.5) };
         self.usecs = self.usecs.checked_add(whole + rounding).ok_or(Refusal::FieldOverflow)?;
@@ -90,14 +91,14 @@ impl Parts {
         Ok(())
     }
 
-    /// `None` when years and months together overflow.
+    /// Returns the interval, or `None` if the total of years and months overflows.
     fn finish(&self) -> Option<Interval> {
         let months = i64::from(self.years) * 12 + i64::from(self.months);
         Some(Interval { months: i32::try_from(months).ok()?, days: self.days, usecs: self.usecs })
     }
 }
 
-/// Units seen, to refuse doubles.
+/// Bit flags for the units seen so far, used to reject duplicates.
 mod unit_seen {
     pub(super) const SECOND: u32 = 1;
     pub(super) const SUBSECOND: u32 = 1 << 1;
@@ -117,11 +118,11 @@ mod unit_seen {
     pub(super) const TIME: u32 = HOUR | MINUTE | ALL_SECONDS;
 }
 
-/// An interval, or `None` when its months overflow.
+/// The result of parsing: an interval, or `None` if its months overflow.
 pub(crate) type Parsed = Result<Option<Interval>, Refusal>;
 
-/// Interprets fields from the right, so that units come before their values. `range` is the
-/// type modifier's field restriction, which gives a bare number its unit.
+/// Decodes the fields from right to left, so that each unit is seen before its value. `range` is the type modifier's
+/// field restriction, which determines the unit of a number that has none.
 pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Parsed {
     if let [only] = fields
         && Behavior::InfiniteIntervals.is_on()
@@ -189,7 +190,7 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Pars
     Ok(parts.finish())
 }
 
-/// Whether a unit follows no value, or `ago` is not the last word.
+/// Whether a unit is not preceded by a value, or `ago` is not the last word.
 fn has_stray_word(fields: &[Field]) -> bool {
     fields.iter().enumerate().any(|(at, field)| match unit_word(&field.text) {
         Some(UnitWord::Unit(_)) => at == 0 || fields[at - 1].kind == FieldKind::Word,
@@ -198,7 +199,7 @@ fn has_stray_word(fields: &[Field]) -> bool {
     })
 }
 
-/// A unit's name; `None` for a filler.
+/// Looks up a unit name. Returns `None` for a filler word.
 fn word(text: &str) -> Result<Option<UnitWord>, Refusal> {
     match unit_word(text) {
         Some(UnitWord::Ignore) => Ok(None),
@@ -219,7 +220,7 @@ fn minutes_first(range: i32) -> bool {
     range == field::MINUTE | field::SECOND
 }
 
-/// The unit of a number that has none.
+/// Returns the unit of a number that is written without one.
 fn default_unit(range: i32) -> Unit {
     if range == INTERVAL_FULL_RANGE || range & field::SECOND != 0 {
         Unit::Second
@@ -254,12 +255,12 @@ fn add_clock(
         .checked_mul(USECS_PER_HOUR)
         .and_then(|usecs| usecs.checked_add(small))
         .ok_or(Refusal::FieldOverflow)?;
-    // The clock's time replaces what fractions of days have left so far.
+    // A time written with colons replaces any microseconds accumulated so far from fractional days.
     parts.usecs = if negative || (force_negative && usecs > 0) { -usecs } else { usecs };
     Ok(())
 }
 
-/// Adds a number of a unit. Returns the unit seen, and the unit of the number to its left.
+/// Adds a number in the given unit. Returns the unit's `unit_seen` flags, and the unit for the number to its left.
 fn add_number(
     parts: &mut Parts,
     text: &str,
@@ -348,7 +349,7 @@ fn add_number(
     Ok((seen, unit))
 }
 
-/// A number in ISO 8601's form: whole part, fraction, what follows.
+/// Parses a number in an ISO 8601 interval. Returns the integer part, the fraction and the remaining text.
 fn iso_number(text: &str) -> Result<(i64, f64, &str), Refusal> {
     if !text.starts_with(|c: char| c.is_ascii_digit() || c == '-' || c == '.') {
         return Err(Refusal::BadFormat);
@@ -440,7 +441,8 @@ pub(crate) fn decode_iso(text: &str) -> Parsed {
     Ok(parts.finish())
 }
 
-/// The alternative forms of a date. Returns what follows the `T`, or nothing at the end.
+/// Parses the date in ISO 8601's alternative format. Returns the text after the `T`, or an empty string at the end of
+/// the input.
 fn iso_date<'a>(
     parts: &mut Parts,
     value: i64,
@@ -485,7 +487,7 @@ fn iso_date<'a>(
     }
 }
 
-/// The alternative forms of a time, which end the text.
+/// Parses the time in ISO 8601's alternative format, which must end the input.
 fn iso_time(
     parts: &mut Parts,
     value: i64,

@@ -1,10 +1,10 @@
-//! Dates and times as drivers send them. These forms mean the same under every `DateStyle`; `decode` reads all others, and
-//! reports all errors.
+//! A fast path for dates and times in the ISO formats that drivers send. These mean the same under every `DateStyle`.
+//! `decode` parses all other formats and reports all errors.
 
 use crate::datetime::calendar::{CivilTime, days_in_month};
 use crate::integer::digits::read_digits;
 
-/// A valid `YYYY-MM-DD`.
+/// Parses `YYYY-MM-DD`. Returns `None` for any other format or an invalid date.
 pub(super) fn date(text: &[u8]) -> Option<CivilTime> {
     let [_, _, _, _, b'-', _, _, b'-', _, _] = text else { return None };
     let (year, month) = (field(&text[..4], 9999)?, field(&text[5..7], 12)?);
@@ -12,7 +12,7 @@ pub(super) fn date(text: &[u8]) -> Option<CivilTime> {
     (year > 0 && month > 0 && day > 0).then(|| CivilTime { year, month, day, ..CivilTime::default() })
 }
 
-/// A valid `YYYY-MM-DD HH:MM:SS.ffffff`, and its zone in seconds west of UTC if it has one.
+/// Parses a valid `YYYY-MM-DD HH:MM:SS.ffffff`. Also returns the zone offset in seconds west of UTC, if there is one.
 pub(super) fn timestamp(text: &[u8]) -> Option<(CivilTime, Option<i32>)> {
     let (head, mut rest) = text.split_first_chunk::<19>()?;
     let [.., b' ' | b'T', _, _, b':', _, _, b':', _, _] = head else { return None };

@@ -1,4 +1,4 @@
-//! Numbers in dates and times: which field a bare number is depends on those before it.
+//! Numbers in date and time input. Which field an unlabelled number sets depends on the fields before it.
 
 use crate::DateOrder;
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY};
@@ -6,7 +6,7 @@ use crate::datetime::decode::seen;
 use crate::datetime::scan::{Refusal, fractional_second, leading_int};
 use redoubt_version::Behavior;
 
-/// What is known when a number is looked at.
+/// The decoder state that determines how a number is interpreted.
 #[derive(Clone, Copy)]
 pub(crate) struct NumberContext {
     pub(crate) mask: u32,
@@ -29,18 +29,18 @@ pub(crate) fn date_parts(text: &str) -> Result<Vec<&str>, Refusal> {
         };
         let end = rest.find(|c| !same(c)).unwrap_or(rest.len());
         parts.push(&rest[..end]);
-        // One delimiter goes with the part, so that a trailing one is no error by itself.
+        // Consume one delimiter with the part, so that a single trailing delimiter is not an error.
         let tail = &rest[end..];
         rest = tail.strip_prefix(|_: char| true).unwrap_or("");
     }
     Ok(parts)
 }
 
-/// Interprets a number as the next field of a date (or as a time, when the date is complete).
-/// Returns the fields that it set.
+/// Interprets a number as the next field of a date (or as a time, when the date is complete). Returns the fields that
+/// it set.
 ///
 /// # Errors
-/// Why it cannot be one.
+/// Fails if the number is not valid as that field.
 pub(crate) fn single(
     text: &str,
     context: NumberContext,
@@ -53,7 +53,7 @@ pub(crate) fn single(
         return Err(Refusal::BadFormat);
     }
     if rest.starts_with('.') {
-        // More than two digits before the point: run together, or a year and its day.
+        // More than two digits before the point mean undelimited fields, or a year and a day of the year.
         if text.len() - rest.len() > 2 {
             return run_together(text, context.mask | seen::DATE, civil, two_digit_year);
         }
@@ -75,7 +75,7 @@ pub(crate) fn single(
         seen::MONTH if context.has_text_month && (len >= 3 || context.order == DateOrder::Ymd) => seen::YEAR,
         seen::MONTH => seen::DAY,
         DATE_WITHOUT_DAY if context.has_text_month && len >= 3 && *two_digit_year => {
-            // What was taken for the year was the day.
+            // The number that was assumed to be the year is actually the day.
             civil.day = civil.year;
             civil.year = value;
             *two_digit_year = false;
@@ -101,11 +101,11 @@ pub(crate) fn single(
 const DATE_WITHOUT_DAY: u32 = seen::YEAR | seen::MONTH;
 const DATE_WITHOUT_YEAR: u32 = seen::MONTH | seen::DAY;
 
-/// Interprets digits run together: `yyyymmdd`, `yymmdd`, `hhmmss`, `hhmm`, with a fraction.
-/// Returns the fields that it set.
+/// Interprets digits without delimiters: `yyyymmdd`, `yymmdd`, `hhmmss` or `hhmm`, with an optional fraction. Returns
+/// the fields that it set.
 ///
 /// # Errors
-/// `BadFormat` when the number of digits fits nothing.
+/// `BadFormat` if the number of digits matches none of these.
 pub(crate) fn run_together(
     text: &str,
     mask: u32,
@@ -120,7 +120,7 @@ pub(crate) fn run_together(
     let mut digits = text;
     if let Some(point) = text.find('.') {
         let fraction = &text[point..];
-        // What follows the fraction is not looked at.
+        // Text after the fraction is ignored.
         let end = fraction[1..].find(|c: char| !c.is_ascii_digit()).map_or(fraction.len(), |at| at + 1);
         civil.usec = fractional_second(&fraction[..end])?;
         digits = &text[..point];
@@ -149,7 +149,7 @@ pub(crate) fn run_together(
     Err(Refusal::BadFormat)
 }
 
-/// C's `atoi`, for digits that should be few.
+/// Like C's `atoi`, for short digit strings.
 fn small(digits: &str) -> i32 {
     let end = digits.find(|c: char| !c.is_ascii_digit()).unwrap_or(digits.len());
     digits[..end].parse::<i64>().unwrap_or(0) as i32

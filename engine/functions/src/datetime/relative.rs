@@ -1,4 +1,5 @@
-//! Texts such as `now` and `today`, whose value is that of the transaction in which they are read.
+//! Tracks the parsing of relative date and time inputs such as `now` and `today`, whose value depends on the current
+//! transaction.
 
 use std::cell::Cell;
 
@@ -10,7 +11,7 @@ pub(super) fn note_read() {
     READ.set(READ.get() + 1);
 }
 
-/// Does something, and says whether it has read such a text.
+/// Calls `run`. Returns its result and whether it parsed a relative date or time.
 pub fn noting_relative_times<T>(run: impl FnOnce() -> T) -> (T, bool) {
     let before = READ.get();
     let result = run();

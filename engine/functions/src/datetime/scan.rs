@@ -1,21 +1,20 @@
-//! The first stage of reading dates, times and intervals: splitting text into fields, and the
-//! words that fields may be.
+//! The first stage of parsing dates, times and intervals: splitting the text into fields, and looking up keywords.
 //!
-//! The rules are those of PostgreSQL's `datetime.c`, whose liberal input format is defined by what
-//! it accepts.
+//! The rules follow PostgreSQL's `datetime.c`, because its permissive input format is defined only by that
+//! implementation.
 
 use crate::text::is_c_space;
 use redoubt_error::{PgError, code};
 use redoubt_version::Behavior;
 
-/// Why a date, time or interval was refused.
+/// Why a date, time or interval input was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// Not the syntax of any form.
+    /// The input matches no supported syntax.
     BadFormat,
     /// A field is out of range.
     FieldOverflow,
-    /// The month or the day is: perhaps they were swapped.
+    /// The month or the day is out of range, perhaps because they were swapped.
     MonthOrDayOverflow,
     /// An interval field is out of range.
     IntervalOverflow,
@@ -26,7 +25,7 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    /// The error to report for an input text.
+    /// Converts this to the error reported for the input `text`.
     pub(crate) fn report(self, text: &str, type_name: &str) -> PgError {
         match self {
             Refusal::BadFormat => PgError::new(
@@ -56,7 +55,7 @@ impl Refusal {
     }
 }
 
-/// What a field looks like.
+/// The lexical class of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FieldKind {
     /// Digits, perhaps with a decimal point.
@@ -80,14 +79,13 @@ pub(crate) struct Field {
     pub(crate) text: String,
 }
 
-/// The most fields that are looked at.
+/// The maximum number of fields in an input.
 const MAX_FIELDS: usize = 25;
 
 /// Splits an input into fields.
 ///
 /// # Errors
-/// `BadFormat` for characters that cannot be, too many fields, or fields that together do not fit
-/// into `buffer_len` bytes.
+/// `BadFormat` for invalid characters, too many fields, or fields that together do not fit into `buffer_len` bytes.
 pub(crate) fn split_fields(text: &str, buffer_len: usize) -> Result<Vec<Field>, Refusal> {
     let mut scanner = Scanner { rest: text.as_bytes(), used: 0, buffer_len };
     let mut fields: Vec<Field> = Vec::new();
@@ -178,8 +176,8 @@ impl Scanner<'_> {
 
     fn word(&mut self, field: &mut String) -> Result<FieldKind, Refusal> {
         self.push_while(field, |byte| byte.is_ascii_alphabetic())?;
-        // Zone names hold punctuation and digits; but a date keyword followed by a digit or a
-        // plus sign is no zone.
+        // Zone names may contain punctuation and digits, but a date keyword followed by a digit or a plus sign is not a
+        // zone name.
         let continues = match self.peek() {
             b'-' | b'/' | b'.' => true,
             b'+' => date_word(field).is_none(),
@@ -212,7 +210,7 @@ impl Scanner<'_> {
     }
 }
 
-/// A unit of time, of a field or to extract.
+/// A unit of time, used in input fields and by `extract`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unit {
     Microsecond,
@@ -241,7 +239,7 @@ pub(crate) enum Unit {
     Time,
 }
 
-/// A special moment.
+/// A special date or time input value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Special {
     /// `-infinity`
@@ -269,12 +267,12 @@ pub(crate) enum DateWord {
     Unit(Unit),
     IsoTime,
     Special(Special),
-    /// Daylight saving time in addition to a zone, seconds.
+    /// A daylight saving offset in seconds, applied in addition to a zone.
     DaylightModifier(i32),
     Ignore,
 }
 
-/// Words are compared in their first ten characters.
+/// Only the first ten characters of a keyword are compared.
 const TOKEN_LEN: usize = 10;
 
 fn token(word: &str) -> &str {
@@ -366,8 +364,8 @@ pub(crate) fn unit_word(word: &str) -> Option<UnitWord> {
     Some(UnitWord::Unit(unit))
 }
 
-/// Reads a leading integer as C's `strtol` does: a sign and digits. Returns the value and the
-/// rest; no digits read as zero and leave the text as it is.
+/// Parses a leading integer as C's `strtol` does: an optional sign and digits. Returns the value and the remaining
+/// text. If there are no digits, returns zero and the unchanged text.
 ///
 /// # Errors
 /// `FieldOverflow` when the number does not fit.

@@ -29,7 +29,7 @@ const MIN_TIMESTAMP: i64 = -211_813_488_000_000_000;
 /// One past the last valid timestamp, 294277-01-01.
 const END_TIMESTAMP: i64 = 9_223_371_331_200_000_000;
 
-/// Bytes that fields of an input may take together.
+/// The maximum total size in bytes of the fields of an input string.
 const INPUT_BUFFER: usize = 153;
 
 /// `timestamp`.
@@ -100,13 +100,13 @@ pub fn now_us() -> i64 {
     since_1970 as i64 - UNIX_TO_POSTGRES_EPOCH_S * USECS_PER_SEC
 }
 
-/// The calendar's date of a finite `date`. Years count astronomically: 0 is 1 BC.
+/// Returns the year, month and day of a finite `date`. Years are numbered astronomically: 0 is 1 BC.
 pub fn year_month_day(days: i32) -> (i32, i32, i32) {
     let civil = crate::datetime::date::to_civil(days);
     (civil.year, civil.month, civil.day)
 }
 
-/// `22008`: beyond what a timestamp can hold.
+/// The `22008` error for a timestamp out of range.
 #[cold]
 pub(crate) fn out_of_range() -> PgError {
     PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "timestamp out of range")
@@ -117,15 +117,15 @@ pub(crate) fn is_infinite(value: i64) -> bool {
     value == EARLY || value == LATE
 }
 
-/// A finite timestamp in range.
+/// Whether `value` is a finite timestamp within the supported range.
 pub(crate) fn is_valid(value: i64) -> bool {
     (MIN_TIMESTAMP..END_TIMESTAMP).contains(&value)
 }
 
-/// Checks a computed timestamp.
+/// Checks that a computed timestamp is in range. `None` means that the computation overflowed.
 ///
 /// # Errors
-/// `22008`.
+/// `22008` if it is out of range.
 pub(crate) fn checked(value: Option<i64>) -> PgResult<i64> {
     value.filter(|value| is_valid(*value)).ok_or_else(out_of_range)
 }
@@ -166,7 +166,7 @@ pub(crate) fn unix_of(value: i64) -> i64 {
     value.div_euclid(USECS_PER_SEC) + UNIX_TO_POSTGRES_EPOCH_S
 }
 
-/// Unix seconds of a date and time read as UTC.
+/// Returns the Unix time in seconds of a date and time interpreted as UTC.
 pub(crate) fn unix_seconds(civil: &CivilTime) -> i64 {
     let days = i64::from(civil.julian()) - i64::from(UNIX_EPOCH_JDATE);
     days * SECS_PER_DAY
@@ -175,16 +175,16 @@ pub(crate) fn unix_seconds(civil: &CivilTime) -> i64 {
         + i64::from(civil.second)
 }
 
-/// A `timestamptz` in a zone: local fields, and seconds west of UTC.
+/// Converts a `timestamptz` to local time in a zone. Returns the fields and the offset in seconds west of UTC.
 pub(crate) fn to_local(value: i64, zone: &Zone) -> (CivilTime, i32) {
     let offset_s = zone.at(unix_of(value)).offset_s;
     (to_civil(value.saturating_add(i64::from(offset_s) * USECS_PER_SEC)), -offset_s)
 }
 
-/// The moment a local timestamp (without zone) denotes in a zone.
+/// Interprets a `timestamp` as local time in a zone, and returns the `timestamptz`.
 ///
 /// # Errors
-/// `22008`.
+/// `22008` if the result is out of range.
 pub(crate) fn local_to_utc(value: i64, zone: &Zone) -> PgResult<i64> {
     if is_infinite(value) {
         return Ok(value);
@@ -194,10 +194,10 @@ pub(crate) fn local_to_utc(value: i64, zone: &Zone) -> PgResult<i64> {
     checked(value.checked_add(i64::from(west_s) * USECS_PER_SEC))
 }
 
-/// The local timestamp (without zone) of a moment in a zone.
+/// Converts a `timestamptz` to the local `timestamp` in a zone.
 ///
 /// # Errors
-/// `22008`.
+/// `22008` if the result is out of range.
 pub(crate) fn utc_to_local(value: i64, zone: &Zone) -> PgResult<i64> {
     if is_infinite(value) {
         return Ok(value);
@@ -206,10 +206,10 @@ pub(crate) fn utc_to_local(value: i64, zone: &Zone) -> PgResult<i64> {
     checked(value.checked_add(i64::from(offset_s) * USECS_PER_SEC))
 }
 
-/// Parses text; a zone in it counts only `with_zone`.
+/// Parses a timestamp. A time zone in the text is ignored unless `with_zone` is set.
 ///
 /// # Errors
-/// `22007`, `22008`, `22009`.
+/// `22007` for bad syntax, `22008` for a value out of range, `22009` for a zone offset out of range.
 pub(crate) fn parse(text: &str, type_name: &str, with_zone: bool, env: &dyn Env) -> PgResult<i64> {
     if let Some((civil, given_s)) = super::iso::timestamp(text.as_bytes()) {
         let of_session = || crate::datetime::zone::west_of(&env.settings().timezone, &civil);
@@ -241,10 +241,10 @@ pub(crate) fn round_usecs(value: i64, decimals: i32) -> i64 {
     }
 }
 
-/// Applies `timestamp(n)`.
+/// Rounds to the precision of `timestamp(n)`.
 ///
 /// # Errors
-/// `22023` for a type modifier that cannot be.
+/// `22023` for an invalid type modifier.
 pub(crate) fn apply_precision(value: i64, typmod: i32) -> PgResult<i64> {
     if is_infinite(value) || typmod == -1 || typmod == 6 {
         return Ok(value);

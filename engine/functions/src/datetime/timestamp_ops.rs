@@ -1,4 +1,4 @@
-//! Functions of timestamps: current time, zones, ages, series, making values from fields.
+//! Timestamp functions: current time, time zone conversion, `age`, `generate_series`, and the `make_*` constructors.
 
 use crate::args::{DateArg, TimeArg, TimestampArg, TimestampTzArg, arg, builtins};
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY, USECS_PER_SEC, days_in_month, is_valid_julian};
@@ -32,7 +32,7 @@ fn clock_timestamp(ctx: &CallContext<'_>) -> TimestampTzArg {
     TimestampTzArg(ctx.env.clock_timestamp_us())
 }
 
-/// `timeofday()`: the wall clock in words.
+/// `timeofday()`: the current wall-clock time as formatted text.
 fn timeofday(ctx: &CallContext<'_>) -> String {
     let value = ctx.env.clock_timestamp_us();
     let zone = ctx.env.settings().timezone.clone();
@@ -96,7 +96,7 @@ fn timestamptz_zone(ctx: &CallContext<'_>, zone: &str, value: TimestampTzArg) ->
     shifted(value.0, -zone.west_at(value.0)).map(TimestampArg)
 }
 
-/// `timetz AT TIME ZONE name`: the zone's offset now counts.
+/// `timetz AT TIME ZONE name`, using the zone's current offset.
 fn timetz_zone(ctx: &CallContext<'_>, zone: &str, time: TimeTz) -> PgResult<TimeTz> {
     let zone_s = named_zone(zone, ctx.env)?.west_at(ctx.env.transaction_timestamp_us());
     Ok(moved(time, zone_s))
@@ -111,7 +111,7 @@ fn moved(time: TimeTz, zone_s: i32) -> TimeTz {
     TimeTz { time_us: (time.time_us + shift_us).rem_euclid(USECS_PER_DAY), zone_s }
 }
 
-/// The offset that an interval stands for, in seconds east.
+/// Converts an interval used as a time zone to an offset in seconds east of UTC.
 fn interval_zone(ctx: &CallContext<'_>, zone: Interval) -> PgResult<i32> {
     if zone.months != 0 || zone.days != 0 {
         let rule = if zone.is_infinite() { "be finite" } else { "not include months or days" };
@@ -145,7 +145,7 @@ fn timetz_izone(ctx: &CallContext<'_>, zone: Interval, time: TimeTz) -> PgResult
     Ok(TimeTz { time_us: (time.time_us + shift_us).rem_euclid(USECS_PER_DAY), zone_s })
 }
 
-/// `age`: the difference in years, months, days and time, as people count it.
+/// `age`: the calendar difference in years, months, days and time.
 fn symbolic_age(a: &CivilTime, b: &CivilTime, a_is_earlier: bool) -> Interval {
     let (later, earlier) = if a_is_earlier { (b, a) } else { (a, b) };
     let mut usecs = later.time_us() - earlier.time_us();
@@ -155,7 +155,7 @@ fn symbolic_age(a: &CivilTime, b: &CivilTime, a_is_earlier: bool) -> Interval {
         usecs += USECS_PER_DAY;
         days -= 1;
     }
-    // Borrowed days are those of the earlier moment's month.
+    // Borrow days using the length of the earlier timestamp's month.
     while days < 0 {
         days += days_in_month(earlier.year, earlier.month);
         months -= 1;
@@ -213,7 +213,7 @@ fn checked_date(year: i32, month: i32, day: i32) -> Option<CivilTime> {
 fn make_date(year: i32, month: i32, day: i32) -> PgResult<DateArg> {
     let shown = |year: i32| format!("{year}-{month:02}-{day:02}");
     let civil = checked_date(year, month, day).ok_or_else(|| {
-        // A year BC has become its astronomical number by the time the message is made.
+        // As in PostgreSQL, the message shows a BC year by its astronomical number.
         let year = if year < 0 && year != i32::MIN { year + 1 } else { year };
         PgError::new(code::DATETIME_FIELD_OVERFLOW, format!("date field value out of range: {}", shown(year)))
     })?;
@@ -355,7 +355,7 @@ fn make_interval(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }))
 }
 
-/// Timestamps from start to stop.
+/// The iterator behind `generate_series` over timestamps.
 struct Series {
     next: i64,
     stop: i64,
@@ -413,7 +413,7 @@ fn series_timestamptz(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     series(arg::<TimestampTzArg>(args, 0)?.0, arg::<TimestampTzArg>(args, 1)?.0, arg(args, 2)?, Some(zone))
 }
 
-/// Columns of the views over zones.
+/// Builds the row descriptor of a time zone view.
 fn zone_columns(columns: &[(&str, crate::Oid)]) -> TupleDesc {
     TupleDesc::new(columns.iter().map(|(name, oid)| Attribute::new(*name, *oid)).collect::<Vec<_>>())
 }
@@ -426,7 +426,7 @@ fn offset(seconds: i32) -> Datum {
     Datum::Interval(Interval { usecs: i64::from(seconds) * USECS_PER_SEC, ..Default::default() })
 }
 
-/// `pg_timezone_names`: every zone and what it observes now.
+/// `pg_timezone_names`: every zone with its current abbreviation and offset.
 fn timezone_names(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = zone_columns(&[
         ("name", types::TEXT),
@@ -449,7 +449,7 @@ fn timezone_names(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(Zone::names().filter_map(row)))
 }
 
-/// `pg_timezone_abbrevs`: every abbreviation that input accepts and what it means now.
+/// `pg_timezone_abbrevs`: every abbreviation accepted on input, with its current offset.
 fn timezone_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc =
         zone_columns(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);
@@ -469,7 +469,7 @@ fn timezone_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(crate::timezone::abbreviations::all().iter().filter_map(row)))
 }
 
-/// The abbreviations of the session's zone that are made of letters, and what they mean now.
+/// Lists the alphabetic abbreviations of the session's time zone, with their current offsets.
 fn session_abbrevs(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc =
         zone_columns(&[("abbrev", types::TEXT), ("utc_offset", types::INTERVAL), ("is_dst", types::BOOL)]);

@@ -10,17 +10,17 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// What a zone's name or abbreviation stands for.
+/// The result of looking up a time zone name or abbreviation.
 pub(crate) enum NamedZone {
-    /// Seconds east of UTC, and whether that is daylight saving time.
+    /// A fixed offset in seconds east of UTC, and whether it is daylight saving time.
     Fixed(i32, bool),
     Abbreviation(String, Arc<Zone>),
     Zone(Arc<Zone>),
 }
 
-/// Zone names are cut to this many bytes.
+/// Zone names are truncated to this many bytes.
 const MAX_ZONE_NAME: usize = 255;
-/// And abbreviations to this many.
+/// Zone abbreviations are truncated to this many bytes.
 pub(crate) const MAX_ABBREVIATION: usize = 10;
 
 pub(crate) fn named_zone(name: &str, env: &dyn Env) -> PgResult<NamedZone> {
@@ -33,11 +33,11 @@ pub(crate) fn named_zone(name: &str, env: &dyn Env) -> PgResult<NamedZone> {
     })
 }
 
-/// A zone given by name or abbreviation, for functions that work in it. An abbreviation stands
-/// for its zone, or for its one offset.
+/// Looks up a time zone by name or abbreviation. An abbreviation resolves to the zone that defines it, or to a
+/// fixed-offset zone.
 ///
 /// # Errors
-/// `22023` when there is none.
+/// `22023` if there is no such zone.
 pub(crate) fn zone_by_name(name: &str, env: &dyn Env) -> PgResult<Arc<Zone>> {
     Ok(match named_zone(name, env)? {
         NamedZone::Fixed(offset_s, _) => Zone::fixed(offset_s),
@@ -46,7 +46,8 @@ pub(crate) fn zone_by_name(name: &str, env: &dyn Env) -> PgResult<Arc<Zone>> {
 }
 
 impl NamedZone {
-    /// What an abbreviation means, in any case. Those of the session's zone come before the general ones.
+    /// Looks up an abbreviation, ignoring case. Abbreviations of the session's zone take precedence over the general
+    /// ones.
     pub(crate) fn abbreviated(name: &str, session: &Arc<Zone>) -> Option<NamedZone> {
         let mut own = session.kinds().iter().filter(|kind| kind.abbreviation.eq_ignore_ascii_case(name));
         let zone = if Behavior::SessionZoneAbbreviations.is_on()
@@ -65,7 +66,7 @@ impl NamedZone {
         Some(NamedZone::Abbreviation(name.to_ascii_uppercase(), zone))
     }
 
-    /// Seconds west of UTC at a local time.
+    /// Returns the offset in seconds west of UTC at a local time.
     pub(crate) fn west_at_local(&self, local: &CivilTime) -> i32 {
         match self {
             NamedZone::Fixed(offset_s, _) => -offset_s,
@@ -74,7 +75,7 @@ impl NamedZone {
         }
     }
 
-    /// Seconds west of UTC at a moment.
+    /// Returns the offset in seconds west of UTC at a `timestamptz`.
     pub(crate) fn west_at(&self, value: i64) -> i32 {
         let unix_s = unix_of(value);
         match self {
@@ -96,7 +97,7 @@ pub(crate) fn current_time(env: &dyn Env) -> (CivilTime, i32) {
     to_local(env.transaction_timestamp_us(), &env.settings().timezone)
 }
 
-/// Seconds west of UTC of a zone at a local time.
+/// Returns a zone's offset in seconds west of UTC at a local time.
 pub(crate) fn west_of(zone: &Zone, moment: &CivilTime) -> i32 {
     if !crate::datetime::calendar::is_valid_julian(moment.year, moment.month) {
         return 0;
@@ -104,7 +105,8 @@ pub(crate) fn west_of(zone: &Zone, moment: &CivilTime) -> i32 {
     -zone.offset_at_local(crate::datetime::timestamp::unix_seconds(moment)).offset_s
 }
 
-/// Seconds west of UTC of an abbreviation whose meaning in a zone depends on the moment.
+/// Returns the offset in seconds west of UTC, at a local time, of an abbreviation whose offset has varied over a zone's
+/// history.
 fn west_of_abbreviation(abbreviation: &str, zone: &Zone, moment: &CivilTime) -> i32 {
     let west_s = west_of(zone, moment);
     let unix_s = crate::datetime::timestamp::unix_seconds(moment) + i64::from(west_s);

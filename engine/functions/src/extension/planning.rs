@@ -1,35 +1,40 @@
-//! What extensions tell the planner.
+//! Planner hooks for extensions: statistics, selectivity estimation and support functions.
 
 use crate::Datum;
 use redoubt_error::PgResult;
 
-/// `pg_statistic.stakind` of what an [`AnalyzeFn`] returns. It lies in the range for private use.
+/// The `pg_statistic.stakind` of the summary that an [`AnalyzeFn`] returns. It is in the range reserved for private
+/// use.
 pub const SUMMARY_KIND: i16 = 10_001;
 
-/// A type's `typanalyze`: a summary of sampled values, none of them NULL, for a statistics target.
+/// A type's `typanalyze` function: computes a summary from non-NULL sample values and a statistics target.
 pub type AnalyzeFn = fn(&[&Datum], usize) -> PgResult<Vec<f32>>;
 
-/// An operator's estimator: the share of the pairs without NULLs that pass, if one side is widened by a distance.
+/// An operator's selectivity estimator: returns the fraction of non-NULL operand pairs that match, with one operand
+/// expanded by the given distance.
 pub type SelectivityFn = fn([Operand<'_>; 2], f64) -> PgResult<f64>;
 
-/// A planner support function: what follows from a call, by the called function's symbol.
+/// A planner support function: given the called function's symbol, returns the operator conditions that the call
+/// implies.
 pub type SupportFn = fn(&str) -> &'static [Implied];
 
-/// What the planner knows of an operand.
+/// The information that the planner has about an operand.
 #[derive(Clone, Copy)]
 pub enum Operand<'a> {
-    /// Its value.
+    /// The operand's value is known.
     Value(&'a Datum),
-    /// Its column's summary.
+    /// The operand is a column with this statistics summary.
     Summary(&'a [f32]),
-    /// Nothing.
+    /// Nothing is known about the operand.
     Unknown,
 }
 
-/// `a operator b` holds wherever `function(a, b, ...)` does. The names are of objects in the function's schema.
+/// An operator condition implied by a function call: `a operator b` is true whenever `function(a, b, ...)` is. Names
+/// refer to objects in the function's schema.
 pub struct Implied {
-    /// An operator with a commutator.
+    /// The name of the operator, which must have a commutator.
     pub operator: &'static str,
-    /// A function that either operand must go through first, with the call's third argument or 0 as a distance.
+    /// The name of a function that must first be applied to one of the operands to expand it. Its distance argument is
+    /// the call's third argument, or 0.
     pub widening: Option<&'static str>,
 }

@@ -1,14 +1,15 @@
-//! What functions keep between their calls in one statement, as in PostgreSQL's `fn_extra`.
+//! State that functions cache between calls within one statement, like PostgreSQL's `fn_extra`.
 
 use std::any::Any;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// One value of each type.
+/// A per-statement cache that holds at most one value of each Rust type.
 #[derive(Default)]
 pub struct StatementCache(RefCell<Vec<Rc<dyn Any>>>);
 
-/// The statement's value of a type; a new one outside of statements.
+/// Returns the current statement's cached value of type `T`, creating it on first use. Outside a statement, returns a
+/// new value each time.
 pub fn cached<T: Any + Default>(env: &dyn crate::Env) -> Rc<T> {
     let Some(cache) = env.statement_cache() else { return Rc::default() };
     let mut values = cache.0.borrow_mut();

@@ -151,7 +151,7 @@ pub(crate) fn cot(x: f64) -> PgResult<f64> {
     if x.is_infinite() { Err(input_out_of_range()) } else { Ok(1.0 / x.tan()) }
 }
 
-/// Leaves the range towards infinity without an error, as PostgreSQL's.
+/// As in PostgreSQL, overflow returns an infinity rather than an error.
 pub(crate) fn sinh(x: f64) -> f64 {
     x.sinh()
 }
@@ -363,7 +363,8 @@ pub(crate) fn cotd(x: f64) -> PgResult<f64> {
     Ok(if result == 0.0 { 0.0 } else { result })
 }
 
-/// Which of `count` equal buckets between the bounds holds the operand; 0 below, `count + 1` above.
+/// Returns which of `count` equal-width buckets between the bounds contains the operand: 0 if it is below them,
+/// `count + 1` if above.
 pub(crate) fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> PgResult<i32> {
     let bad = |message: &str| PgError::new(code::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, message);
     check_bucket_count(count)?;
@@ -394,7 +395,7 @@ pub(crate) fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> PgR
     if scaled.is_finite() {
         return Ok((scaled + 1.0) as i32);
     }
-    // Bounds so far apart that their distance, or its multiple, is not a finite number.
+    // The bounds are so far apart that the computation overflowed, so repeat it with halved values.
     let fraction = (operand / 2.0 - low / 2.0) / (high / 2.0 - low / 2.0);
     Ok((f64::from(count) * fraction + 1.0) as i32)
 }

@@ -7,19 +7,19 @@ use crate::integer::ops::{division_by_zero, invalid_frame_offset, out_of_range};
 use crate::{CallContext, random::Prng};
 use redoubt_error::{PgError, PgResult, code};
 
-/// `22003`: a finite computation left the range.
+/// The `22003` error for finite operands that gave an infinite result.
 #[cold]
 pub(crate) fn overflow() -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow")
 }
 
-/// `22003`: a computation vanished.
+/// The `22003` error for nonzero operands that gave a zero result.
 #[cold]
 pub(crate) fn underflow() -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: underflow")
 }
 
-/// The two widths.
+/// Arithmetic shared by `f32` and `f64`.
 pub(crate) trait Float: Copy + Into<f64> + PartialEq {
     fn add(self, other: Self) -> Self;
     fn sub(self, other: Self) -> Self;
@@ -221,7 +221,7 @@ fn in_range<T: Into<f64>>(value: T, base: T, offset: f64, sub: bool, less: bool)
     if base.is_nan() {
         return Ok(less);
     }
-    // An infinite offset from the infinity on the other side reaches everything.
+    // An infinite offset applied to the opposite infinity puts every value in the frame.
     if offset.is_infinite() && base.is_infinite() && (if sub { base > 0.0 } else { base < 0.0 }) {
         return Ok(true);
     }

@@ -1,12 +1,12 @@
-//! Shortest decimals of floats, by PostgreSQL's rule.
+//! The shortest decimal representation of floats, by PostgreSQL's rule.
 //!
-//! Rust's formatter finds the shortest decimal that rounds to the float when halfway cases round
-//! to even. PostgreSQL (after Ryu, U. Adams, PLDI 2018) also wants it strictly inside the
-//! interval of decimals that belong to the float, because not every `strtod` rounds that way, and
-//! prefers an even last digit when two decimals are equally near. The two rules differ only where a decimal
-//! hits a bound or a midpoint exactly, which is found out with integer arithmetic.
+//! Rust's formatter finds the shortest decimal that rounds to the float when halfway cases round to even. PostgreSQL
+//! (after Ryu, U. Adams, PLDI 2018) also requires it to be strictly inside the float's rounding interval, because not
+//! every `strtod` rounds that way, and prefers an even last digit when two decimals are equally near. The two rules
+//! differ only when a decimal falls exactly on an interval bound or a midpoint, which is detected with integer
+//! arithmetic.
 
-/// Those that are exact as a `float8`; up to the tenth also as a `float4`.
+/// The powers of ten that are exact as a `float8`. Those up to 1e10 are also exact as a `float4`.
 pub(crate) static POWERS_OF_TEN: [f64; 23] = [
     1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18,
     1e19, 1e20, 1e21, 1e22,
@@ -20,7 +20,7 @@ pub(crate) struct Decimal {
     pub(crate) exponent: i32,
 }
 
-/// Room for any float in Rust's scientific notation.
+/// A stack buffer large enough for any float in Rust's scientific notation.
 struct Scratch {
     bytes: [u8; 64],
     len: usize,
@@ -71,7 +71,7 @@ impl Decimal {
         (value, self.exponent - (len as i32 - 1))
     }
 
-    /// Replaces the digits by those of `value * 10^scale`, less trailing zeros.
+    /// Replaces the digits with those of `value * 10^scale`, without trailing zeros.
     fn set_integer(&mut self, value: u64, scale: i32) {
         let mut buffer = itoa::Buffer::new();
         let text = buffer.format(value).as_bytes();
@@ -127,8 +127,8 @@ impl Binary {
     }
 }
 
-/// `decimal * 10^scale == mantissa * 2^exponent`. Both integers are below 2^60; then equality is
-/// impossible for larger scales, because a power of five would have to divide one of them.
+/// Whether `decimal * 10^scale == mantissa * 2^exponent`. Both integers are below 2^60, so equality is impossible for
+/// scales beyond 27: a larger power of five would have to divide one of them.
 #[inline]
 fn equal(decimal: u64, scale: i32, mantissa: u64, exponent: i32) -> bool {
     let has_other_twos =
@@ -146,8 +146,9 @@ fn equal(decimal: u64, scale: i32, mantissa: u64, exponent: i32) -> bool {
     odd(left) == odd(right)
 }
 
-/// The decimal of at most `certain` digits that reads back as the value, which most values that people enter have. A float
-/// has only one such, and it has too few bits to be a bound. `reads_back` divides the digits by a power of ten.
+/// The fast path: returns the decimal of at most `certain` digits that round-trips to the value, if there is one, as
+/// there is for most user-entered values. Such a decimal is unique, and has too few bits to fall on an interval bound.
+/// `reads_back` tests whether the digits divided by a power of ten equal the value.
 fn short_decimal(value: f64, certain: u32, reads_back: impl Fn(f64, f64) -> bool) -> Option<Decimal> {
     let whole_bits = ((value.to_bits() >> 52) & 0x7FF) as i32 - 1022;
     // 77 / 256 is about the decimal logarithm of 2. A wrong guess only fails the tests below.
@@ -218,7 +219,8 @@ fn adjust(
             let (below, scale) = exact.integer(len);
             let (low, high) = (is_inside(below, scale), is_inside(below + 1, scale));
             if low || high {
-                // Up when only that is inside, or nearer, or equally near and even.
+                // Round up if only the upper candidate is inside the interval, or if it is nearer, or equally near and
+                // even.
                 let upper_half = exact.digits[len] >= b'5';
                 let tie = binary.is_half_of(2 * below + 1, scale);
                 let up = high && (!low || if tie { below % 2 == 1 } else { upper_half });

@@ -27,13 +27,13 @@ pub(crate) const MONTHS: [&str; 12] = [
 ];
 pub(crate) const DAYS: [&str; 7] =
     ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
-/// Months in Roman numerals, the last first.
+/// Months in Roman numerals, in reverse order.
 pub(crate) const ROMAN_MONTHS: [&str; 12] =
     ["XII", "XI", "X", "IX", "VIII", "VII", "VI", "V", "IV", "III", "II", "I"];
 
-/// What is shown: fields of a moment or of an interval.
+/// The fields of a timestamp or an interval, as `to_char` displays them.
 struct Shown {
-    /// Astronomical for moments: 0 is 1 BC.
+    /// The year. For timestamps it is numbered astronomically: 0 is 1 BC.
     year: i32,
     month: i32,
     day: i32,
@@ -41,9 +41,9 @@ struct Shown {
     minute: i32,
     second: i32,
     usec: i32,
-    /// From 1; for an interval its days, roughly.
+    /// The day of the year, starting at 1. For an interval, its approximate total number of days.
     day_of_year: i32,
-    /// 0 is Sunday.
+    /// The day of the week; 0 is Sunday.
     day_of_week: i32,
     interval: bool,
     zone: Option<ShownZone>,
@@ -68,8 +68,8 @@ fn cased(text: &str, case: Case) -> String {
     }
 }
 
-/// The names that a field stands for under `lc_time`, and the collation that changes their case. None if it has no TM, or
-/// the locale is C.
+/// Returns a field's localized names under `lc_time`, and the collation used to change their case. Returns `None` if
+/// the field has no TM prefix or the locale is C.
 pub(super) fn local_names(
     ctx: &CallContext<'_>,
     piece: &FieldPiece,
@@ -117,10 +117,10 @@ impl Shown {
         })
     }
 
-    /// A number, zero-padded to a width unless FM says otherwise, with its ordinal ending.
+    /// Writes a number, zero-padded to `width` unless FM is given, followed by its ordinal suffix if requested.
     fn number(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
         let start = out.len();
-        // The sign takes one more place.
+        // The sign needs one more character.
         let width = if piece.fill {
             0
         } else if value < 0 {
@@ -139,7 +139,7 @@ impl Shown {
         if self.interval { Err(not_for_intervals()) } else { Ok(()) }
     }
 
-    /// The year as people count, without a year 0; the era is another field.
+    /// Converts an astronomical year to the usual numbering, which has no year 0. The era is a separate field.
     fn common_year(&self, year: i32) -> i64 {
         let year = i64::from(year);
         if self.interval || year > 0 { year } else { 1 - year }
@@ -230,7 +230,7 @@ impl Shown {
             Field::Cc => {
                 let century = match self.year {
                     year if self.interval => year / 100,
-                    // The 20th century began in 1901, and the first one BC in 1 BC.
+                    // The 20th century began in 1901, and the first century BC ended with 1 BC.
                     year if year > 0 => (year - 1) / 100 + 1,
                     year => year / 100 - 1,
                 };
@@ -263,7 +263,7 @@ impl Shown {
         Ok(())
     }
 
-    /// As [`Shown::number`], with a width that a sign is part of.
+    /// Like [`ToCharFields::write_number`], but `width` includes the sign.
     fn number_as(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
         let start = out.len();
         let width = if piece.fill { 0 } else { width };
@@ -274,12 +274,12 @@ impl Shown {
         }
     }
 
-    /// Parts of a second are padded whatever FM says.
+    /// Writes fractional seconds, which are zero-padded even with FM.
     fn fraction(piece: &FieldPiece, value: i32, digits: usize, out: &mut String) {
         Self::number_as(&FieldPiece { fill: false, ..*piece }, i64::from(value), digits, out);
     }
 
-    /// Year, week and day of year by ISO's week numbering.
+    /// Returns the ISO 8601 year, week and day of the year.
     fn iso(&self) -> PgResult<(i32, i32, i32)> {
         self.calendar_only()?;
         let (year, week) = iso_week(self.year, self.month, self.day);
@@ -315,7 +315,7 @@ impl Shown {
     }
 
     fn roman_month(&self, piece: &FieldPiece, out: &mut String) {
-        // An interval without months has none to show, except that whole years end in a December.
+        // An interval with no months prints nothing, except that a whole number of years prints as XII (I if negative).
         if self.month == 0 && self.year == 0 {
             return;
         }

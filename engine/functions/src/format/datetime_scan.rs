@@ -1,5 +1,5 @@
-//! `to_timestamp(text, picture)` and `to_date`: text read by a picture
-//! (PostgreSQL's src/backend/utils/adt/formatting.c, `DCH_from_char` and `do_to_timestamp`).
+//! `to_timestamp(text, picture)` and `to_date`: parsing of text according to a format picture (PostgreSQL's
+//! src/backend/utils/adt/formatting.c, `DCH_from_char` and `do_to_timestamp`).
 
 mod civil;
 mod names;
@@ -20,17 +20,17 @@ pub(crate) use typed::{has_zone, parse_datetime};
 use civil::{iso_day, set_clock, set_day_of_year, set_year};
 use redoubt_error::{PgError, PgResult, code};
 
-/// What the text said, field by field; 0 is unsaid.
+/// The fields parsed from the input text. 0 means that a field was not given.
 #[derive(Default)]
 struct Read {
     hour: i32,
     pm: bool,
-    /// An hour of twelve was read.
+    /// Whether the hour is on the 12-hour clock.
     twelve: bool,
     minute: i32,
     second: i32,
     seconds_of_day: i32,
-    /// 1 is Sunday, also for ISO's numbering.
+    /// The day of the week. 1 is Sunday, even if the input used ISO numbering.
     day_of_week: i32,
     day: i32,
     day_of_year: i32,
@@ -49,12 +49,12 @@ struct Read {
     zone_sign: i32,
     zone_hours: i32,
     zone_minutes: i32,
-    /// Digits of FFn, which the result is rounded to.
+    /// The `n` of an FFn field: the number of fractional digits that the result is rounded to.
     precision: Option<u32>,
     convention: Convention,
 }
 
-/// The calendar that fields belong to.
+/// The date convention of the parsed fields. Gregorian and ISO week fields cannot be mixed.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Convention {
     #[default]
@@ -70,10 +70,10 @@ fn bad_format(message: impl Into<String>) -> PgError {
 
 const UNFIXED_HINT: &str = "If your source string is not fixed-width, try using the \"FM\" modifier.";
 
-/// The text while it is read.
+/// A cursor over the input text.
 struct Scanner<'a> {
     rest: &'a str,
-    /// The character just passed, for the sign of a zone that was taken for a separator.
+    /// The last character consumed. It is needed when a zone's sign was consumed as a separator.
     before: Option<char>,
     session_zone: &'a Arc<Zone>,
 }
@@ -105,7 +105,8 @@ impl Scanner<'_> {
         self.rest = &self.rest[bytes..];
     }
 
-    /// An integer of up to `len` digits; says how many bytes it took. `slurp` takes all digits there are.
+    /// Parses an integer of up to `len` digits, or of all available digits with `slurp`. Returns it and the number of
+    /// bytes consumed.
     fn integer(&mut self, len: usize, slurp: bool, name: &str) -> PgResult<(i32, usize)> {
         let before = self.rest.len();
         let whole = self.rest;
@@ -158,7 +159,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// One of some words, in any case: its position.
+    /// Matches one of `words`, ignoring case, and returns its index.
     fn word(&mut self, words: &[&str], name: &str) -> PgResult<usize> {
         let matches =
             |word: &&str| self.rest.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
@@ -180,7 +181,8 @@ fn is_blank(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\u{b}'
 }
 
-/// C's `strtol`: blanks, a sign, digits. `None` is beyond 64 bits.
+/// Parses like C's `strtol`: whitespace, a sign and digits. Returns the value (`None` if it exceeds 64 bits) and the
+/// bytes consumed.
 fn leading_integer(text: &str) -> (Option<i64>, usize) {
     let bytes = text.as_bytes();
     let mut at = bytes.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
@@ -196,7 +198,7 @@ fn leading_integer(text: &str) -> (Option<i64>, usize) {
     (value.map(|value| if negative { -value } else { value }), at + digits)
 }
 
-/// Sets a field that may be named twice only with the same value.
+/// Sets a field. If the field was already set, the value must be the same.
 fn set(field: &mut i32, value: i32, name: &str) -> PgResult<()> {
     if *field != 0 && *field != value {
         return Err(bad_format(format!("conflicting values for \"{name}\" field in formatting string"))
@@ -206,7 +208,7 @@ fn set(field: &mut i32, value: i32, name: &str) -> PgResult<()> {
     Ok(())
 }
 
-/// Two or three digits of a year mean the one nearest to 2020.
+/// Expands a year of up to three digits to the matching year nearest to 2020.
 fn near_2020(year: i32) -> i32 {
     match year {
         0..=69 => year + 2000,
@@ -218,13 +220,14 @@ fn near_2020(year: i32) -> i32 {
 }
 
 impl Read {
-    /// Reads a text; `strict` is the SQL standard's way, in which every character has to match.
+    /// Parses a text. With `strict`, follows the SQL standard, where every character has to match.
     fn text(text: &str, pieces: &[Piece], strict: bool, ctx: &CallContext<'_>) -> PgResult<Read> {
         let mut read = Read::default();
         let settings = ctx.env.settings();
         let mut scanner = Scanner { rest: text, before: None, session_zone: &settings.timezone };
         let mut exact = strict;
-        // Blanks of the text beyond those of the picture: they may stand for literals to come.
+        // The number of spaces skipped in the text beyond those in the picture. They may count as matches for upcoming
+        // literals.
         let mut extra = 0;
         for (at, piece) in pieces.iter().enumerate() {
             if scanner.rest.is_empty() {
@@ -392,7 +395,7 @@ impl Read {
                 self.day_of_week = if self.day_of_week >= 7 { 1 } else { self.day_of_week + 1 };
             }
             Field::Ww | Field::Iw => set(&mut self.week, number(2)?.0, name)?,
-            // Which day of the quarter it would be is unsaid.
+            // The quarter is ignored, because it does not determine a day.
             Field::Q => {
                 number(1)?;
             }
@@ -443,7 +446,7 @@ impl Read {
     }
 }
 
-/// Whether digits of a field end by themselves, because what follows in the picture is no number.
+/// Whether the next piece of the picture is not numeric, so that this field can consume all following digits.
 fn next_is_no_digit(piece: &FieldPiece, next: Option<&Piece>) -> bool {
     if piece.ordinal.is_some() {
         return true;
@@ -455,14 +458,14 @@ fn next_is_no_digit(piece: &FieldPiece, next: Option<&Piece>) -> bool {
     }
 }
 
-/// What the fields come to.
+/// The date, time and zone assembled from the parsed fields.
 struct Moment {
     civil: CivilTime,
     east_s: Option<i32>,
     precision: Option<u32>,
 }
 
-/// Puts the fields together.
+/// Parses `text` according to `picture`, and assembles the fields into a date and time.
 fn moment(text: &str, picture: &str, strict: bool, ctx: &CallContext<'_>) -> PgResult<Moment> {
     let read = Read::text(text, &cached_datetime_pieces(picture)?, strict, ctx)?;
     let out_of_range = || {
@@ -481,7 +484,7 @@ fn moment(text: &str, picture: &str, strict: bool, ctx: &CallContext<'_>) -> PgR
     let mut day = read.day;
     let iso = read.convention == Convention::IsoWeek;
     if read.week != 0 && iso {
-        // The day of the week counts from Monday there.
+        // In ISO weeks, the days are counted from Monday.
         let weekday = if read.day_of_week > 1 {
             read.day_of_week - 2
         } else if read.day_of_week == 1 {

@@ -7,7 +7,7 @@ use crate::numeric::Numeric;
 use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
 
-/// Writes digits into a picture.
+/// Formats a number's digits according to a picture.
 struct Writer<'a> {
     picture: &'a NumberPicture,
     out: String,
@@ -16,20 +16,20 @@ struct Writer<'a> {
     brackets: bool,
     sign_place: SignPlace,
     zero_start: usize,
-    /// The number without its sign, and how far it is written.
+    /// The number's text without its sign. `at` is the position of the next character to write.
     number: &'a [u8],
     at: usize,
-    /// The last digit that FM keeps (or the point), if the picture has a fraction.
+    /// The position of the last digit (or the point) that FM keeps, if the picture has a fraction.
     last_relevant: Option<usize>,
     pre_spaces: usize,
     digits: usize,
-    /// Digits of the picture passed.
+    /// The number of digit positions of the picture processed so far.
     current: usize,
-    /// A digit has just been written, so that a comma belongs there.
+    /// Whether a digit has just been written, in which case a group separator is printed.
     in_number: bool,
 }
 
-/// Fills a picture with a number's text (digits, perhaps a point and more digits).
+/// Formats a number's text (digits with an optional point and fraction) according to a picture.
 fn fill(picture: &NumberPicture, number: &str, negative: bool, pre_spaces: usize) -> String {
     let bytes = number.as_bytes();
     let mut writer = Writer {
@@ -73,7 +73,7 @@ fn fill(picture: &NumberPicture, number: &str, negative: bool, pre_spaces: usize
 }
 
 impl Writer<'_> {
-    /// Digits that 0 asks for are kept even if they are zeros.
+    /// Finds the last digit that FM keeps. Digits at a `0` in the picture are kept even if they are zeros.
     fn find_last_relevant(&mut self) {
         let Some(point) = self.number.iter().position(|byte| *byte == b'.') else { return };
         let mut last = point;
@@ -133,7 +133,7 @@ impl Writer<'_> {
         }
     }
 
-    /// The one zero before the point of a fraction is not shown by 9.
+    /// Whether the current digit is the lone zero before the point of a fraction, which the pattern `9` does not print.
     fn is_zero_before_point(&self) -> bool {
         !self.picture.zero && self.at == 0 && self.number.first() == Some(&b'0') && self.picture.post != 0
     }
@@ -201,7 +201,7 @@ impl Writer<'_> {
                     self.out.push_str(self.picture.point);
                 }
             }
-            // FM drops what is behind the last digit that counts.
+            // FM drops everything after the last significant digit.
             _ if self.last_relevant.is_some_and(|last| self.at > last) && item != Item::Zero => {}
             _ if self.is_zero_before_point() => {
                 if !self.picture.fill {
@@ -222,7 +222,7 @@ impl Writer<'_> {
     }
 }
 
-/// A number as digits, fitted to a picture: padded by the writer, or `#`s when it does not fit.
+/// Formats a number's digits according to a picture, with padding, or as `#`s if the number does not fit.
 fn place(picture: &NumberPicture, pre: usize, text: &str, negative: bool) -> Datum {
     let whole = text.find('.').unwrap_or(text.len());
     if whole > pre {
@@ -234,10 +234,10 @@ fn place(picture: &NumberPicture, pre: usize, text: &str, negative: bool) -> Dat
     Datum::text(fill(picture, text, negative, pre - whole))
 }
 
-/// Wider than what any Roman number needs.
+/// The width of the RN field, which is enough for any Roman numeral.
 pub(super) const ROMAN_WIDTH: usize = 15;
 
-/// The one way to write a number from 1 to 3999 in Roman numerals.
+/// Returns the standard Roman numeral for a number from 1 to 3999.
 pub(super) fn roman_numeral(mut left: i32) -> Option<String> {
     const SYMBOLS: [(i32, &str); 13] = [
         (1000, "M"),
@@ -278,7 +278,7 @@ fn roman(picture: &NumberPicture, value: Option<i32>, lower: bool) -> Datum {
     Datum::text(text)
 }
 
-/// `1.23e+05`, with a blank for a plus in front.
+/// Formats a number like `1.23e+05`, with a leading space instead of a plus sign.
 fn scientific(value: &Numeric, digits: usize) -> String {
     if value.is_zero() {
         let fraction = if digits > 0 { format!(".{}", "0".repeat(digits)) } else { String::new() };
@@ -289,7 +289,7 @@ fn scientific(value: &Numeric, digits: usize) -> String {
     let all: String = whole.chars().chain(fraction.chars()).collect();
     let first = all.find(|c| c != '0').unwrap_or(0);
     let mut exponent = whole.len() as i32 - 1 - first as i32;
-    // Rounding may carry into another digit: nine to ten.
+    // Rounding may carry into a new digit, as from 9 to 10.
     let significant = &all[first..];
     let unit = digits + 1;
     let mut kept: Vec<u8> = significant.bytes().chain(std::iter::repeat(b'0')).take(unit).collect();
@@ -322,7 +322,7 @@ fn scientific(value: &Numeric, digits: usize) -> String {
     out
 }
 
-/// What is shown for a number without digits in a scientific picture.
+/// Returns the `#` pattern that a scientific picture prints for NaN or an infinity.
 fn scientific_overflow(picture: &NumberPicture) -> String {
     let mut text: Vec<u8> = vec![b'#'; picture.pre + picture.post + 6];
     text[0] = b' ';
@@ -371,13 +371,13 @@ fn int8(ctx: &CallContext<'_>, value: i64, text: &str) -> PgResult<Datum> {
 }
 
 fn float4(ctx: &CallContext<'_>, value: f32, text: &str) -> PgResult<Datum> {
-    /// Decimal digits that a `real` surely has (C's `FLT_DIG`).
+    /// The decimal digits of precision of a `real` (C's `FLT_DIG`).
     const DIGITS: usize = 6;
     float(ctx, f64::from(value), text, DIGITS)
 }
 
 fn float8(ctx: &CallContext<'_>, value: f64, text: &str) -> PgResult<Datum> {
-    /// Decimal digits that a `double` surely has (C's `DBL_DIG`).
+    /// The decimal digits of precision of a `double` (C's `DBL_DIG`).
     const DIGITS: usize = 15;
     float(ctx, value, text, DIGITS)
 }

@@ -1,11 +1,11 @@
-//! Pictures of numbers: what they consist of and what they ask for as a whole
-//! (PostgreSQL's src/backend/utils/adt/formatting.c, `NUMDesc_prepare`).
+//! Parsing of numeric format pictures into items and overall options (PostgreSQL's src/backend/utils/adt/formatting.c,
+//! `NUMDesc_prepare`).
 
 use crate::Env;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-/// A piece of a number's picture.
+/// One element of a numeric format picture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // Each is named as in the documentation's table.
 pub(crate) enum Item {
@@ -31,7 +31,7 @@ pub(crate) enum Item {
         lower: bool,
     },
     Shift,
-    /// Known and of no effect.
+    /// A pattern that is recognized but has no effect.
     Ignored,
     /// Any other character.
     Text(char),
@@ -39,7 +39,7 @@ pub(crate) enum Item {
 
 type Key = (&'static str, Item);
 
-/// Key words, each before those it begins with.
+/// The pattern keywords. Each is listed before any keyword that is a prefix of it.
 #[rustfmt::skip]
 static KEYS: &[Key] = &[
     (",", Item::Comma), (".", Item::Dec), ("0", Item::Zero), ("9", Item::Nine),
@@ -62,16 +62,16 @@ pub(crate) enum SignPlace {
     After,
 }
 
-/// A picture with what it asks for as a whole.
+/// A parsed numeric format picture: its items, and the options that they imply.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NumberPicture {
     pub(crate) items: Vec<Item>,
-    /// Digits before the point, and after it.
+    /// The number of digits before the point. `post` is the number after it.
     pub(crate) pre: usize,
     pub(crate) post: usize,
     /// Digits after V.
     pub(crate) multi: usize,
-    /// From which digit on zeros are written, from 1; and up to which.
+    /// The one-based digit position from which leading zeros are written. `zero_end` is the last such position.
     pub(crate) zero_start: usize,
     pub(crate) zero_end: usize,
     pub(crate) sign_place: SignPlace,
@@ -88,7 +88,7 @@ pub(crate) struct NumberPicture {
     pub(crate) roman: Option<bool>,
     pub(crate) shift: bool,
     pub(crate) exponent: bool,
-    /// What D or the point, G and L stand for.
+    /// The text of the decimal point (D or `.`). The next two fields are the texts of G and L.
     pub(crate) point: &'static str,
     pub(crate) separator: &'static str,
     pub(crate) currency: &'static str,

@@ -1,4 +1,4 @@
-//! `to_number`: text read by a picture (PostgreSQL's src/backend/utils/adt/formatting.c,
+//! `to_number`: parsing of text according to a format picture (PostgreSQL's src/backend/utils/adt/formatting.c,
 //! `NUM_numpart_from_char`).
 
 use crate::args::builtins;
@@ -14,7 +14,7 @@ struct Reader<'a> {
     picture: &'a NumberPicture,
     text: &'a [u8],
     at: usize,
-    /// `-`, `+`, or unsaid.
+    /// The sign found so far: `-`, `+`, or `None`.
     sign: Option<u8>,
     digits: String,
     pre: usize,
@@ -39,7 +39,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Steps over characters that are no part of a number.
+    /// Skips up to `count` characters that cannot be part of a number.
     fn skip_text(&mut self, count: usize) {
         for _ in 0..count {
             if self.peek().is_none_or(|byte| b"0123456789.,+-".contains(&byte)) {
@@ -78,7 +78,8 @@ impl Reader<'_> {
         }
     }
 
-    /// A digit or the point, with a sign before or behind it. The caller steps over the character.
+    /// Reads a digit or the decimal point, with an optional sign before or after it. The caller advances past the
+    /// character.
     fn part(&mut self, item: Item) {
         if self.peek() == Some(b' ') {
             self.at += 1;
@@ -121,7 +122,7 @@ impl Reader<'_> {
             return;
         }
         if self.picture.local_sign && taken {
-            // S is anchored behind the last digit.
+            // The S sign directly follows the last digit.
             if let Some(sign @ (b'-' | b'+')) = self.text.get(self.at + 1).copied() {
                 self.sign = Some(sign);
                 self.at += 1;
@@ -134,7 +135,7 @@ impl Reader<'_> {
     }
 }
 
-/// The Roman numeral that a text begins with. It must be written as `to_char` would write it.
+/// Parses the Roman numeral at the start of a text. It must be in the form that `to_char` produces.
 fn read_roman(text: &[u8]) -> PgResult<Datum> {
     let text = text.trim_ascii_start();
     let worth = |byte: &u8| {

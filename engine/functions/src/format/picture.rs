@@ -1,12 +1,12 @@
-//! Format pictures of `to_char` and its kin, cut into fields and literal text
+//! Parsing of the format pictures (template strings) of `to_char` and related functions into fields and literal text
 //! (PostgreSQL's src/backend/utils/adt/formatting.c).
 
 use redoubt_error::PgResult;
 
-/// A longer picture is not cached, and cutting it looks for interrupts.
+/// A picture longer than this is not cached, and parsing it checks for interrupts.
 const SHORT_PICTURE_BYTES: usize = 4096;
 
-/// What a date and time field shows or reads.
+/// A date and time template pattern, named after its keyword.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // Each is named as in the documentation's table.
 pub(crate) enum Field {
@@ -55,7 +55,7 @@ pub(crate) enum Field {
     Y,
 }
 
-/// How letters are written.
+/// The letter case in which a name is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Case {
     /// As in `MONTH`.
@@ -71,7 +71,7 @@ pub(crate) enum Case {
 pub(crate) enum Piece {
     /// A field.
     Field(FieldPiece),
-    /// A blank.
+    /// A whitespace character.
     Space(char),
     /// Punctuation.
     Separator(char),
@@ -83,10 +83,10 @@ pub(crate) enum Piece {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct FieldPiece {
     pub(crate) field: Field,
-    /// The key word, for messages.
+    /// The keyword, for error messages.
     pub(crate) name: &'static str,
     pub(crate) case: Case,
-    /// Consists of digits.
+    /// Whether the field is numeric.
     pub(crate) digits: bool,
     /// FM: no padding.
     pub(crate) fill: bool,
@@ -98,7 +98,7 @@ pub(crate) struct FieldPiece {
 
 type Key = (&'static str, Field, Case, bool);
 
-/// Key words, each before those it begins with.
+/// The pattern keywords. Each is listed before any keyword that is a prefix of it.
 #[rustfmt::skip]
 static KEYS: &[Key] = {
     use Case::{Lower, Title, Upper};
@@ -138,12 +138,12 @@ static KEYS: &[Key] = {
     ]
 };
 
-/// For each piece that is cut off, with what is left of the picture.
+/// Checks for interrupts if `rest`, the unparsed part of a picture, is long. Called once per piece.
 pub(crate) fn check_interrupts(rest: &str) -> PgResult<()> {
     if rest.len() > SHORT_PICTURE_BYTES { crate::interrupts::check() } else { Ok(()) }
 }
 
-/// Cuts a date and time picture.
+/// Parses a date and time picture into pieces.
 fn datetime_pieces(picture: &str) -> PgResult<Vec<Piece>> {
     if picture.len() > SHORT_PICTURE_BYTES {
         crate::memory::claim(2 * picture.len() * size_of::<Piece>())?;
@@ -153,7 +153,7 @@ fn datetime_pieces(picture: &str) -> PgResult<Vec<Piece>> {
     while !rest.is_empty() {
         check_interrupts(rest)?;
         let (mut fill, mut localized) = (false, false);
-        // One prefix counts; another one after it would be literal text.
+        // Only one prefix is recognized. A second one is literal text.
         match rest.get(..2) {
             Some("FM" | "fm") => fill = true,
             Some("TM" | "tm") => localized = true,
@@ -187,7 +187,7 @@ fn datetime_pieces(picture: &str) -> PgResult<Vec<Piece>> {
     Ok(pieces)
 }
 
-/// Takes a quoted text or one character.
+/// Parses a quoted string or a single character, and returns the remaining text.
 fn literal<'a>(text: &'a str, pieces: &mut Vec<Piece>) -> &'a str {
     let mut chars = text.chars();
     match chars.next() {
@@ -202,7 +202,7 @@ fn literal<'a>(text: &'a str, pieces: &mut Vec<Piece>) -> &'a str {
             }
             chars.as_str()
         }
-        // Outside quotes a backslash matters only before one.
+        // Outside quotes, a backslash is special only before a double quote.
         Some('\\') if chars.as_str().starts_with('"') => {
             chars.next();
             pieces.push(Piece::Separator('"'));
@@ -226,7 +226,7 @@ pub(crate) fn is_separator(c: char) -> bool {
     c.is_ascii_graphic() && !c.is_ascii_alphanumeric()
 }
 
-/// The ordinal ending of a number: by its last digits.
+/// Returns a number's English ordinal suffix, which depends on its last two digits.
 pub(crate) fn ordinal_ending(digits: &str, case: Case) -> &'static str {
     let last = digits.as_bytes().last().copied().unwrap_or(b'0');
     let before = digits.len().checked_sub(2).map(|at| digits.as_bytes()[at]);
@@ -246,12 +246,13 @@ pub(crate) fn ordinal_ending(digits: &str, case: Case) -> &'static str {
     }
 }
 
-/// The last pictures that were cut are kept, as a query uses one for all its rows.
+/// Like [`datetime_pieces`], but caches the most recent pictures, because a query usually uses the same one for all its
+/// rows.
 pub(crate) fn cached_datetime_pieces(picture: &str) -> PgResult<std::rc::Rc<[Piece]>> {
     use std::cell::RefCell;
     use std::rc::Rc;
     type Cache = Vec<(String, Rc<[Piece]>)>;
-    /// As many as PostgreSQL keeps.
+    /// The number of cached pictures, the same as in PostgreSQL.
     const KEPT: usize = 20;
     thread_local! {
         static CACHE: RefCell<Cache> = const { RefCell::new(Vec::new()) };

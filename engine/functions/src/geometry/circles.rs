@@ -1,4 +1,4 @@
-//! Circles.
+//! Functions and operators of `circle`.
 
 use crate::Datum;
 use crate::args::{FromDatum, IntoDatum, builtins};

@@ -7,8 +7,9 @@ use crate::geometry::points::{at_most, below, distance, minus, near};
 use crate::geometry::shapes::{Path, Polygon};
 use redoubt_error::PgResult;
 
-/// How the way from one corner to the next crosses the positive x axis, twice the direction; half of that where it
-/// starts or ends there. `None` if it goes through the origin.
+/// Returns how a polygon edge crosses the positive x axis, like PostgreSQL's `lseg_crossing`: 2 or -2 by direction, 1
+/// or -1 if the edge starts or ends on the axis, and 0 if it does not cross. Returns `None` if it passes through the
+/// origin.
 fn crossing(from: Point, to: Point) -> PgResult<Option<i32>> {
     if near(to.y, 0.0) {
         if near(to.x, 0.0) {

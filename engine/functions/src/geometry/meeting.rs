@@ -1,5 +1,5 @@
-//! Where shapes meet, where they come closest, and how far apart they are. Boxes, paths and polygons are taken
-//! apart into segments.
+//! Intersections, closest points and distances between shapes. Boxes, paths and polygons are decomposed into line
+//! segments.
 
 use super::circles::Circle;
 use super::inside::is_inside;
@@ -20,7 +20,8 @@ impl Closest {
         (!self.1.is_nan()).then_some(self.0)
     }
 
-    /// The first of the closest; at the distance NaN if there are none.
+    /// Returns the candidate with the smallest distance, or the first in case of a tie. With no candidates, the
+    /// distance is NaN.
     fn among(candidates: impl IntoIterator<Item = PgResult<Closest>>) -> PgResult<Closest> {
         candidates.into_iter().try_fold(Closest(Point::default(), f64::NAN), |best, next| {
             next.map(|next| if cmp_float(next.1, best.1).is_lt() { next } else { best })
@@ -41,14 +42,14 @@ impl Line {
         is_zero(self.0[0] * point.x + self.0[1] * point.y + self.0[2])
     }
 
-    /// By Cramer's rule; `y` comes from a line that is not vertical.
+    /// Returns the intersection of two lines, by Cramer's rule. `y` is computed from a line that is not vertical.
     fn meets(self, other: Line) -> Option<Point> {
         let ([a, b, c], [p, q, r]) = if is_zero(self.0[1]) { (other.0, self.0) } else { (self.0, other.0) };
         if is_zero(b) || near(p, a * (q / b)) {
             return None;
         }
         let x = (b * r - q * c) / (a * q - p * b);
-        // Adding zero turns a negative zero into a plain one.
+        // Adding zero turns a negative zero into a positive one.
         Some(Point { x: x + 0.0, y: -(a * x + c) / b + 0.0 })
     }
 
@@ -88,7 +89,7 @@ impl Lseg {
         slope(self.0[0], self.0[1])
     }
 
-    /// The slope of a perpendicular.
+    /// Returns the slope of a line perpendicular to the segment.
     fn normal(self) -> f64 {
         match self.0 {
             [a, b] if near(a.x, b.x) => 0.0,
@@ -106,7 +107,8 @@ impl Lseg {
         Ok(near(distance(point, a)? + distance(point, b)?, distance(a, b)?))
     }
 
-    /// A crossing within the tolerance of an end is that end.
+    /// Returns the intersection with a line. An intersection within the tolerance of an endpoint is snapped to that
+    /// endpoint.
     fn meets_line(self, line: Line) -> PgResult<Option<Point>> {
         Ok(match self.line()?.meets(line) {
             Some(point) if self.has(point)? => {
@@ -137,7 +139,8 @@ impl Lseg {
         Ok(Closest(own, distance(own, point)?))
     }
 
-    /// Segments that do not cross are closest at an end of one of them.
+    /// Returns the point closest to another segment. If the segments do not cross, the minimum distance is at an
+    /// endpoint of one of them.
     fn nearest_segment(self, other: Lseg) -> PgResult<Closest> {
         if let Some(point) = self.meets(other)? {
             return Ok(Closest(point, 0.0));
@@ -230,7 +233,8 @@ impl Polygon<'_> {
                 || is_inside(other.0[0], self.0)?))
     }
 
-    /// The outline cuts each edge of the other into pieces, and a piece is inside if its middle is.
+    /// Whether this polygon contains `other`. Each edge of `other` is split where it crosses this polygon's outline,
+    /// and a piece is inside if its midpoint is.
     fn contains(&self, other: &Polygon<'_>) -> PgResult<bool> {
         let outline = self.outline().edges();
         let has_edge = |edge: &Lseg| {
@@ -251,7 +255,7 @@ impl Polygon<'_> {
     }
 }
 
-/// The first point in which one of these segments meets one of those.
+/// Returns the first intersection found between a segment of `these` and a segment of `those`.
 fn crossing(these: &[Lseg], those: &[Lseg]) -> PgResult<Option<Point>> {
     for segment in these {
         interrupts::check()?;
@@ -262,7 +266,7 @@ fn crossing(these: &[Lseg], those: &[Lseg]) -> PgResult<Option<Point>> {
     Ok(None)
 }
 
-/// A regular polygon, clockwise from the circle's leftmost point.
+/// Returns the regular polygon inscribed in a circle, clockwise from the circle's leftmost point.
 fn inscribed(corners: i32, Circle { center, radius }: Circle) -> PgResult<Geometry> {
     const MAX_CORNERS: i32 = 1 << 20;
     match corners {
@@ -286,7 +290,7 @@ fn inscribed(corners: i32, Circle { center, radius }: Circle) -> PgResult<Geomet
     }
 }
 
-/// Functions of two shapes; a second symbol is that of the same function with its arguments exchanged.
+/// Defines functions of two shapes. A second symbol names the same function with its arguments swapped.
 macro_rules! of_two {
     ($($($symbol:literal)|+ ($a:ident: $left:ty, $b:ident: $right:ty) $body:expr;)*) => {
         &[$($(of_two!(@one $symbol, $a: $left, $b: $right, $body),)+)*]

@@ -1,5 +1,5 @@
-//! Points, lines and line segments. Comparisons allow for a small error (PostgreSQL's `EPSILON`),
-//! arithmetic reports overflow as that of `float8` does.
+//! Points, lines and line segments. Comparisons allow for a small error (PostgreSQL's `EPSILON`), and arithmetic
+//! reports overflow as `float8` arithmetic does.
 
 use crate::args::{FromDatum, IntoDatum, builtins};
 use crate::float::ops::{add, div, mul, overflow, sub};
@@ -7,7 +7,7 @@ use crate::geometry::{Geometry, Point};
 use crate::{Datum, compare};
 use redoubt_error::{PgError, PgResult, code};
 
-/// Numbers that differ by no more are the same.
+/// The tolerance of geometric comparisons: numbers that differ by no more than this are equal.
 pub(crate) const EPSILON: f64 = 1.0E-06;
 
 pub(crate) fn is_zero(a: f64) -> bool {
@@ -26,7 +26,7 @@ pub(crate) fn at_most(a: f64, b: f64) -> bool {
     a <= b + EPSILON
 }
 
-/// Equal as `float8` values are: NaN is equal to itself.
+/// Exact equality with `float8` semantics, where NaN equals itself.
 pub(crate) fn exactly(a: f64, b: f64) -> bool {
     compare::cmp_float(a, b).is_eq()
 }
@@ -93,7 +93,7 @@ impl IntoDatum for Line {
     }
 }
 
-/// Whether two points are the same; with a NaN in them only exactly the same.
+/// Whether two points are equal within the tolerance. If any coordinate is NaN, they must be exactly equal.
 pub(crate) fn same(a: Point, b: Point) -> bool {
     if [a.x, a.y, b.x, b.y].iter().any(|number| number.is_nan()) {
         return exactly(a.x, b.x) && exactly(a.y, b.y);
@@ -130,7 +130,7 @@ pub(crate) fn slope(a: Point, b: Point) -> PgResult<f64> {
     div(sub::<f64, f64, f64>(a.y, b.y)?, sub::<f64, f64, f64>(a.x, b.x)?)
 }
 
-/// The line with a slope through a point.
+/// Returns the line through a point with the given slope.
 pub(crate) fn line_through(point: Point, slope: f64) -> PgResult<[f64; 3]> {
     if slope.is_infinite() {
         return Ok([-1.0, 0.0, point.x]);
@@ -139,7 +139,7 @@ pub(crate) fn line_through(point: Point, slope: f64) -> PgResult<[f64; 3]> {
         return Ok([0.0, -1.0, point.y]);
     }
     let c: f64 = sub(point.y, mul::<f64, f64, f64>(slope, point.x)?)?;
-    // No minus zero.
+    // Avoid a negative zero.
     Ok([slope, -1.0, if c == 0.0 { 0.0 } else { c }])
 }
 
@@ -183,7 +183,7 @@ pub(crate) fn minus(a: Point, b: Point) -> PgResult<Point> {
     Ok(Point { x: sub(a.x, b.x)?, y: sub(a.y, b.y)? })
 }
 
-/// The product of complex numbers: scales and rotates.
+/// Multiplies two points as complex numbers, which scales and rotates.
 pub(crate) fn times(a: Point, b: Point) -> PgResult<Point> {
     let product = mul::<f64, f64, f64>;
     Ok(Point {

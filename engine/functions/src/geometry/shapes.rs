@@ -245,7 +245,7 @@ fn bound_box(a: Rect, b: Rect) -> Rect {
     }
 }
 
-/// The smallest box around points.
+/// Returns the smallest box that contains all the points.
 pub(super) fn around(points: &[Point]) -> Rect {
     points.iter().map(|point| point_box(*point)).reduce(bound_box).unwrap_or(point_box(Point::default()))
 }
@@ -367,7 +367,7 @@ fn polygon_path(polygon: Polygon<'_>) -> Geometry {
     Geometry::Path { closed: true, points: polygon.0.to_vec() }
 }
 
-/// The circle around the average of the points, with their average distance as the radius.
+/// Returns the circle centered on the average of the points, with their average distance from it as the radius.
 fn polygon_circle(polygon: Polygon<'_>) -> PgResult<Circle> {
     let count = polygon.0.len() as f64;
     let sum = polygon.0.iter().try_fold(Point::default(), |sum, point| plus(sum, *point))?;

@@ -14,11 +14,12 @@ const EXISTS_ALL: i16 = 11;
 const PATH_EXISTS: i16 = 15;
 const PATH_MATCHES: i16 = 16;
 
-/// The first byte of a member's name as a key, and of a string.
+/// The tag bytes that start the index key of an object member's name and of a string value.
 const NAME: u8 = b'k';
 const STRING: u8 = b's';
 
-/// The hash of the names that lead to a value. Arrays on the way leave no trace, so lax mode's unwrapping needs no care.
+/// The hash of the member names on the path to a value. Arrays along the path are ignored, so lax mode's array
+/// unwrapping needs no special handling.
 type Path = u64;
 const ROOT: Path = 0;
 
@@ -26,7 +27,7 @@ const ROOT: Path = 0;
 pub(super) enum JsonbOps {
     /// A key for each name and each scalar, at any depth.
     KeysAndValues,
-    /// A key for each scalar: the hash of it and its path.
+    /// A key for each scalar: the hash of the scalar and its path.
     Paths,
 }
 
@@ -74,7 +75,7 @@ impl JsonbOps {
         (self == JsonbOps::KeysAndValues).then(|| tagged(NAME, name))
     }
 
-    /// Nothing if the key depends on a path that is not known.
+    /// Returns a scalar's index key, or `None` if the key depends on the path and the path is unknown.
     fn scalar_key(self, scalar: &Jsonb, path: Option<Path>) -> Option<Vec<u8>> {
         let key = match scalar {
             Jsonb::Null => vec![b'z'],
@@ -93,7 +94,8 @@ impl JsonbOps {
         }
     }
 
-    /// What a document needs for a predicate to be true. `current` is the path of `@`, unknown after a wildcard.
+    /// Returns the keys that a document must have for a predicate to be true. `current` is the path of `@`, which is
+    /// unknown after a wildcard.
     fn holds(self, predicate: &Chain, current: Option<Path>, depth: usize) -> GinQuery {
         let part = |chain| self.holds(chain, current, depth + 1);
         let yields = |chain, scalar| self.yields(chain, scalar, current, depth + 1);
@@ -109,7 +111,8 @@ impl JsonbOps {
         }
     }
 
-    /// What a document needs for a chain of accessors to yield an item, equal to `scalar` if one is given.
+    /// Returns the keys that a document must have for a chain of accessors to yield an item, equal to `scalar` if one
+    /// is given.
     fn yields(self, chain: &Chain, scalar: Option<Jsonb>, current: Option<Path>, depth: usize) -> GinQuery {
         let (mut path, steps) = match &chain.0[..] {
             [Step::Root, steps @ ..] => (Some(ROOT), steps),
@@ -126,7 +129,7 @@ impl JsonbOps {
                 Step::AnyArray | Step::Subscripts(_) => {}
                 Step::AnyKey | Step::Any { .. } => path = None,
                 Step::Filter(predicate) => needed.push(self.holds(predicate, path, depth + 1)),
-                // A method makes items that are not in the document.
+                // An item method produces items that are not in the document.
                 _ => return GinQuery::and(needed),
             }
         }
@@ -135,7 +138,7 @@ impl JsonbOps {
     }
 }
 
-/// `?` finds strings in an array as well as names in an object.
+/// Returns the query for the `?` operator, which matches strings in an array as well as member names in an object.
 fn exists(name: &Datum) -> PgResult<GinQuery> {
     let name = name.as_str()?;
     Ok(GinQuery::or([NAME, STRING].map(|tag| GinQuery::Key(tagged(tag, name)))))

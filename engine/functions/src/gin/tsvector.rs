@@ -15,7 +15,7 @@ impl GinClass for TsVectorOps {
         Ok(())
     }
 
-    /// Both strategies, `@@` and `@@@`, mean the same.
+    /// Builds the query for `@@` or `@@@`. The two strategies are equivalent.
     fn query(&self, value: &Datum, _: i16, _: &dyn Env) -> PgResult<GinQuery> {
         let Datum::TsQuery(query) = value else { return Err(value.mismatch("tsquery")) };
         Ok(query.0.as_ref().map_or_else(|| GinQuery::or([]), |node| needed(node, 0)))
@@ -32,7 +32,7 @@ fn needed(node: &Node, depth: usize) -> GinQuery {
         Node::Word(word) => GinQuery::Key(word.text.as_bytes().to_vec()),
         Node::Join(join, ..) if depth < MAX_DEPTH => {
             let is_or = *join == Join::Or;
-            // A chain of one operator is one level, however long it is.
+            // Flatten a chain of the same operator, so that it counts as one level of depth however long it is.
             let (mut pending, mut parts) = (vec![node], Vec::new());
             while let Some(next) = pending.pop() {
                 match next {

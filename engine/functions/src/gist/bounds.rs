@@ -1,17 +1,19 @@
-//! A GiST class over any order: a key is the lowest and the highest of the byte strings below it.
+//! A GiST class for any ordered type. A key holds the lowest and the highest of the byte strings in its subtree.
 //!
-//! Stored as the length of the lower bound in one byte, then both bounds; a single value leaves out the upper.
+//! It is stored as the length of the lower bound in one byte, followed by both bounds. For a single value the upper
+//! bound is omitted.
 
 use super::signed::Signed;
 use super::terms::Terms;
 use crate::{Datum, Env, GistClass, Penalty};
 use redoubt_error::PgResult;
 
-/// Longer strings are cut. That keeps their order, but for making some equal: so all bounds are inclusive.
+/// Longer strings are truncated. That preserves their order but can make some of them equal, so all bounds are
+/// inclusive.
 const MAX_BOUND_BYTES: usize = 120;
 
-/// SP-GiST's `text_ops`. Strategies from 11 on are those of collations, which the planner uses only where they order
-/// by code point; the last one is `^@`.
+/// SP-GiST's `text_ops`. Strategies from 11 on are the collation-aware comparisons, which the planner uses only if the
+/// collation orders by code point. The last strategy is `^@`.
 pub(super) static TEXTS: Bounds = Bounds {
     ordered: |value| Ok(value.as_str()?.into()),
     search: |value, strategy| {
@@ -27,27 +29,27 @@ pub(super) static TEXTS: Bounds = Bounds {
     terms: None,
 };
 
-/// Such a class.
+/// A GiST class whose keys are the lower and upper bounds of order-preserving byte strings.
 #[derive(Debug)]
 pub struct Bounds {
-    /// Bytes in the order of the values.
+    /// Encodes a value as bytes that sort in the same order as the values.
     pub ordered: fn(&Datum) -> PgResult<Vec<u8>>,
-    /// What to look for with strategies above the five of B-trees.
+    /// Returns the search for a strategy number above the five B-tree strategies.
     pub search: fn(&Datum, i16) -> PgResult<Sought>,
-    /// See [`GistClass::keeps_values`].
+    /// See [`GistClass::stores_values`].
     pub keeps_values: bool,
-    /// How far apart values are, for searches by distance.
+    /// The distance function, for nearest-neighbour searches.
     pub apart: Option<Apart>,
-    /// What the option `siglen` adds a signature of.
+    /// The terms whose signature is added to keys when the option `siglen` is given.
     pub terms: Option<&'static Terms>,
 }
 
-/// Somewhat less than the distance between the values of a lower and a higher string.
+/// Returns a slight underestimate of the distance between two encoded values, the lower one first.
 pub type Apart = fn(&[u8], &[u8]) -> f64;
 
 type Sought = (Search, Vec<u8>);
 
-/// How the strings that are looked for relate to a given one.
+/// How matching strings relate to the query string.
 #[derive(Clone, Copy)]
 #[allow(missing_docs)] // The variants say it.
 pub enum Search {
@@ -58,7 +60,7 @@ pub enum Search {
     PrefixOf,
 }
 
-/// `inet_ops`: a value lies between the first and the last address of its network.
+/// `inet_ops`: a value's bounds are the first and the last address of its network.
 #[derive(Debug)]
 pub(super) struct Networks;
 
@@ -76,7 +78,7 @@ impl GistClass for Networks {
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], _: bool) -> bool {
         let (key, query) = (bounds(key), bounds(query));
-        // 19 is <>; then come <, <=, > and >=. All others need networks that overlap.
+        // Strategy 19 is `<>`, and 20 to 23 are `<`, `<=`, `>` and `>=`. All others require the networks to overlap.
         (key.0 <= query.1 || matches!(strategy, 19 | 22 | 23))
             && (query.0 <= key.1 || matches!(strategy, 19..=21))
     }
@@ -158,7 +160,7 @@ impl GistClass for Bounds {
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         let mut order: Vec<usize> = (0..keys.len()).collect();
         order.sort_by_key(|at| bounds(keys[*at]));
-        // Equal keys stay together if they can, so that a later column gets to divide them.
+        // Keep equal keys together if possible, so that a later column can split them.
         let (count, half) = (keys.len(), keys.len() / 2);
         let changes =
             (1.max(count / 10)..count - count / 10).filter(|at| keys[order[at - 1]] != keys[order[*at]]);
@@ -183,7 +185,7 @@ fn bounds(key: &[u8]) -> (&[u8], &[u8]) {
     (low, if high.is_empty() { low } else { high })
 }
 
-/// How far `to` lies above `from`, both read as fractions in base 256.
+/// Returns how far `to` is above `from`, with both interpreted as base-256 fractions.
 fn gap(from: &[u8], to: &[u8]) -> f64 {
     if to <= from {
         return 0.0;

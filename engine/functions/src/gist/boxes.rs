@@ -1,7 +1,7 @@
-//! The GiST classes of points, boxes, polygons and circles: an R-tree over the boxes around them.
+//! The GiST classes of points, boxes, polygons and circles: an R-tree of bounding boxes.
 //!
-//! A key is four numbers: right, top, left, bottom. Comparisons leave room for the geometric operators' tolerance and
-//! for rounding; NaN, which is above all numbers, makes a key that fits everything.
+//! A key is four numbers: right, top, left, bottom. Comparisons allow for the geometric operators' tolerance and for
+//! rounding error. NaN sorts above all numbers, and a key that contains it matches every query.
 
 use crate::Datum;
 use crate::compare::cmp_float;
@@ -12,7 +12,7 @@ use crate::gist::{GistClass, Penalty};
 use redoubt_error::PgResult;
 use std::cmp::Ordering;
 
-/// The class.
+/// The operator class for bounding boxes.
 pub(crate) static BOXES: Boxes = Boxes;
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ struct Extent {
     low: [f64; 2],
 }
 
-/// What is left of a damaged key: it says nothing.
+/// An unbounded box, which matches every query. It is used in place of a corrupted key.
 const EVERYTHING: Extent = Extent { high: [f64::INFINITY; 2], low: [f64::NEG_INFINITY; 2] };
 
 const X: usize = 0;
@@ -75,7 +75,7 @@ impl Extent {
         }
     }
 
-    /// Length of a side; endless sides have no length worth comparing.
+    /// Returns the length of a side, or 0 if infinite coordinates make it undefined.
     fn side(self, axis: usize) -> f64 {
         let side = self.high[axis] - self.low[axis];
         if side.is_nan() { 0.0 } else { side }
@@ -95,10 +95,10 @@ impl Extent {
     }
 }
 
-/// Whether `a <= b` may hold for the numbers that these stand for.
+/// Whether `a <= b` may be true, allowing for the operators' tolerance and for rounding error.
 fn may_be_at_most(a: f64, b: f64) -> bool {
     let slack = 2.0 * EPSILON + 1e-12 * a.abs().max(b.abs());
-    // Not-a-number is never refused.
+    // A NaN never excludes a match.
     !matches!(a.partial_cmp(&(b + slack)), Some(Ordering::Greater))
 }
 
@@ -127,7 +127,7 @@ impl GistClass for Boxes {
         let (a, b) = (Extent::read(key), Extent::read(query));
         let [x, y] = [X, Y].map(|axis| (a.low[axis] - b.high[axis]).max(b.low[axis] - a.high[axis]).max(0.0));
         let magnitude: f64 = [a.low, a.high, b.low].as_flattened().iter().map(|number| number.abs()).sum();
-        // What is not a finite number makes it 0.
+        // If any number is not finite, the result is 0.
         (x.hypot(y) - 2.0 * EPSILON - 1e-12 * magnitude).max(0.0)
     }
 
@@ -136,10 +136,10 @@ impl GistClass for Boxes {
         Ok(())
     }
 
-    /// The strategies are PostgreSQL's `stratnum.h`; points have their own from 28 on.
+    /// Strategy numbers are those of PostgreSQL's `stratnum.h`. Those from 28 on are specific to points.
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
         let (key, query) = (Extent::read(key), Extent::read(query));
-        // The least that a value's far side can be, and the most that its near side can.
+        // The lowest possible upper edge, and the highest possible lower edge, of a value under this key.
         let far = |axis: usize| if is_leaf { key.high[axis] } else { key.low[axis] };
         let near = |axis: usize| if is_leaf { key.low[axis] } else { key.high[axis] };
         match strategy {
@@ -171,7 +171,7 @@ impl GistClass for Boxes {
         (more(both.area(), key.area()), more(both.margin(), key.margin()))
     }
 
-    /// In the middle of the centers, along the axis where the two halves overlap least.
+    /// Splits at the median of the centers, along the axis on which the two halves overlap least.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         let extents: Vec<Extent> = keys.iter().map(|key| Extent::read(key)).collect();
         let along = |axis: usize| {

@@ -1,8 +1,8 @@
-//! The GiST class of ranges and multiranges: every key is the smallest range around what it stands for, and whether
-//! an empty one is among that.
+//! The GiST class of ranges and multiranges. A key is the smallest range that covers its values, plus a flag for
+//! whether any of them is empty.
 //!
-//! The ends of a key are index keys (see `range::encode_place`): bytes in the order of places among the bounds'
-//! values. So nothing here needs the type of the bounds, and distances are those of the first bytes.
+//! A key's endpoints are memory-comparable bytes (see `range::encode_position`). So this module does not need the
+//! bounds' type, and distances are computed from the leading bytes.
 
 use crate::Datum;
 use crate::collation::ValueOrder;
@@ -10,19 +10,21 @@ use crate::gist::{GistClass, Penalty};
 use crate::range::{Place, encode_place};
 use redoubt_error::PgResult;
 
-/// The class.
+/// The operator class for ranges and multiranges.
 pub(crate) static RANGES: Ranges = Ranges;
 
 #[derive(Debug)]
 pub(crate) struct Ranges;
 
-/// An empty range is among what the key stands for.
+/// Flag: the key covers an empty range.
 const HAS_EMPTY: u8 = 1;
-/// So is one that is not empty: the length of the lower end, and both ends follow.
+/// Flag: the key covers a non-empty range. The flags are then followed by the length of the lower endpoint and by both
+/// endpoints.
 const HAS_SPAN: u8 = 2;
-/// A query that nothing is known of: everything may satisfy it.
+/// Flag: the query could not be encoded, so any key may match it.
 const UNKNOWN: u8 = 4;
-/// The ends are a collator's sort keys. An element alone does not tell its collator, so it cannot be placed among them.
+/// Flag: the endpoints are a collator's sort keys. A single element does not carry its collator, so it cannot be
+/// compared with them.
 const COLLATED: u8 = 8;
 
 /// Strategy numbers of the operator families.
@@ -39,7 +41,7 @@ mod strategy {
     pub(super) const EQUAL: i16 = 18;
 }
 
-/// A key, read.
+/// A decoded key.
 #[derive(Clone, Copy)]
 struct Hull<'k> {
     flags: u8,
@@ -64,7 +66,7 @@ impl<'k> Hull<'k> {
     fn write(self, out: &mut Vec<u8>) {
         out.push(self.flags);
         if self.has(HAS_SPAN) {
-            // Longer ends do not fit into a page; the limit on entries refuses them.
+            // An endpoint too long for 16 bits does not fit into a page, and the limit on entry size rejects it.
             out.extend_from_slice(&u16::try_from(self.lower.len()).unwrap_or(u16::MAX).to_le_bytes());
             out.extend_from_slice(self.lower);
             out.extend_from_slice(self.upper);
@@ -86,13 +88,13 @@ impl<'k> Hull<'k> {
         }
     }
 
-    /// How far apart the ends are.
+    /// Returns the distance between the endpoints.
     fn width(self) -> f64 {
         distance(self.lower, self.upper)
     }
 }
 
-/// The first bytes of an end as a number.
+/// Returns the first 16 bytes of an endpoint as a number.
 fn position(end: &[u8]) -> u128 {
     let mut bytes = [0; 16];
     let len = end.len().min(bytes.len());
@@ -104,7 +106,8 @@ fn distance(from: &[u8], to: &[u8]) -> f64 {
     position(to).saturating_sub(position(from)) as f64
 }
 
-/// An end without its last byte, which tells just before a value from just after it.
+/// Returns an endpoint without its last byte, which distinguishes the position just before a value from the one just
+/// after it.
 fn value_of(end: &[u8]) -> &[u8] {
     if end.len() > 1 { &end[..end.len() - 1] } else { end }
 }
@@ -126,7 +129,7 @@ impl GistClass for Ranges {
                 encode_place(last.end(), value.order(), &mut upper)?;
                 flags |= if value.collator.is_some() { COLLATED } else { 0 };
             }
-            // Whether blanks at the end count depends on the type, which is not known here.
+            // Whether trailing spaces are significant depends on the type, which is not known here.
             Datum::Text(element) if element.ends_with(' ') => {
                 out.push(UNKNOWN);
                 return Ok(());
@@ -147,7 +150,7 @@ impl GistClass for Ranges {
             return true;
         }
         let query_is_empty = !query.has(HAS_SPAN);
-        // What holds of empty ranges.
+        // Handle empty ranges first.
         match strategy {
             strategy::CONTAINS if query_is_empty => return true,
             strategy::CONTAINED_BY if key.has(HAS_EMPTY) => return true,
@@ -155,7 +158,7 @@ impl GistClass for Ranges {
             _ if query_is_empty || !key.has(HAS_SPAN) => return false,
             _ => {}
         }
-        // The least that the end of a range below the key can be, and the most that its start can.
+        // The lowest possible end, and the highest possible start, of a range under this key.
         let end = if is_leaf { key.upper } else { key.lower };
         let start = if is_leaf { key.lower } else { key.upper };
         match strategy {
@@ -181,7 +184,7 @@ impl GistClass for Ranges {
         *key = both;
     }
 
-    /// How far the ends would move. Empty ranges are kept among themselves as far as that goes.
+    /// The penalty is how far the endpoints would move. Empty ranges are kept together where possible.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
         let (key, added) = (Hull::read(key), Hull::read(added));
         match (key.has(HAS_SPAN), added.has(HAS_SPAN)) {
@@ -195,7 +198,7 @@ impl GistClass for Ranges {
         }
     }
 
-    /// In the middle of the order of the ranges' centers; empty ones come first.
+    /// Splits at the median of the ranges' centers. Empty ranges sort first.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         let center = |key: &[u8]| {
             let hull = Hull::read(key);
@@ -225,7 +228,7 @@ mod tests {
         (strategy::CONTAINED_BY, "range_contained_by"),
     ];
 
-    /// No key refuses a query that a range below it satisfies.
+    /// A key must not exclude a query that a range in its subtree satisfies.
     #[test]
     fn keys_never_refuse_what_is_below_them() {
         let env = PlainEnv::default();

@@ -1,4 +1,4 @@
-//! Bounds with a signature before them, for what an order cannot narrow.
+//! A GiST class whose keys are a signature followed by bounds, for searches that bounds alone cannot narrow.
 
 use super::bounds::Bounds;
 use super::terms::Terms;
@@ -6,10 +6,11 @@ use crate::{Datum, Env, GistClass, Penalty};
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
 
-/// What an entry has room for beside the bounds.
+/// The largest signature that fits into an entry together with the bounds.
 const MAX_SIGNATURE_BYTES: usize = 1700;
 
-/// The bounds decide where an entry goes. A query is the length of theirs, theirs, and that of the terms.
+/// Combines a bounds class with a term signature. Only the bounds determine where an entry is inserted. A query is the
+/// length of the bounds query, the bounds query, and the terms query.
 #[derive(Debug)]
 pub(super) struct Signed {
     bounds: &'static Bounds,
@@ -18,7 +19,7 @@ pub(super) struct Signed {
 }
 
 impl Signed {
-    /// Each class is made once for a length, and stays.
+    /// Returns the class for a signature length. Each one is created once and cached for the life of the process.
     pub(super) fn class(
         bounds: &'static Bounds,
         terms: &'static Terms,

@@ -1,69 +1,69 @@
-//! Values as sets of terms (trigrams, keys, labels), and queries as conditions on which terms are present.
+//! Indexes values as sets of terms (trigrams, keys, labels). Queries are conditions on which terms are present.
 //!
-//! GIN has the terms for keys. A GiST key is a signature: one bit for each term, chosen by its CRC-32C.
+//! GIN uses the terms as keys. A GiST key is a signature, with one bit set for each term, chosen by the term's CRC-32C.
 
 use crate::{Datum, Env, GinClass, GinQuery, GistClass, Penalty};
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
 
 const SIGNATURE_BYTES: usize = 128;
-/// What an entry has room for.
+/// The largest signature that fits into an entry.
 const MAX_SIGNATURE_BYTES: usize = 1984;
-/// Parts of a GIN query that are nested deeper are left to the test of the rows.
+/// Parts of a GIN query that are nested deeper than this are left to the recheck.
 const MAX_DEPTH: usize = 64;
 
-/// A part of a value that can be looked for.
+/// A searchable component of a value.
 pub type Term = Vec<u8>;
 
-/// An operator class of both methods.
+/// An operator class based on terms, usable with both GIN and GiST.
 #[derive(Debug)]
 pub struct Terms {
-    /// The terms of a value.
+    /// Extracts the terms of a value.
     pub of_value: fn(&Datum) -> PgResult<Vec<Term>>,
-    /// What every value has that satisfies the operator of a strategy with this right operand.
+    /// Returns a condition that every value meets if it satisfies the strategy's operator with this right operand.
     pub of_query: fn(&Datum, i16, &dyn Env) -> PgResult<Need>,
 }
 
-/// A condition in postfix order. More terms never make it false.
+/// A condition on a value's terms, in postfix order. It is monotonic: adding terms to a value never makes it false.
 pub struct Need(pub Vec<Step>);
 
-/// A part of a condition.
+/// One step of a [`TermCondition`].
 pub enum Step {
     /// The value has this term.
     Has(Term),
-    /// So many of the last results are true.
+    /// Pops `of` results, and is true if at least `needed` of them are true.
     AtLeast {
-        /// How many must be true.
+        /// The number of results that must be true.
         needed: usize,
-        /// How many are taken.
+        /// The number of results to pop.
         of: usize,
     },
 }
 
 impl Need {
-    /// So many of the terms.
+    /// Requires at least `needed` of the terms.
     pub fn at_least(needed: usize, terms: Vec<Term>) -> Need {
         let count = Step::AtLeast { needed, of: terms.len() };
         Need(terms.into_iter().map(Step::Has).chain([count]).collect())
     }
 
-    /// All of the terms.
+    /// Requires all of the terms.
     pub fn all(terms: Vec<Term>) -> Need {
         Need::at_least(terms.len(), terms)
     }
 
-    /// One of the terms.
+    /// Requires at least one of the terms.
     pub fn any(terms: Vec<Term>) -> Need {
         Need::at_least(1, terms)
     }
 
-    /// Any of several conditions.
+    /// Requires at least one of several conditions.
     pub fn either(needs: Vec<Need>) -> Need {
         let count = Step::AtLeast { needed: 1, of: needs.len() };
         Need(needs.into_iter().flat_map(|need| need.0).chain([count]).collect())
     }
 
-    /// Two numbers for each step, with terms as their bits.
+    /// Serializes the condition as two numbers per step, with each term replaced by its signature bit.
     fn compile(&self, out: &mut Vec<u8>) {
         for step in &self.0 {
             let numbers = match step {
@@ -77,7 +77,7 @@ impl Need {
 
 const IS_TERM: usize = usize::MAX;
 
-/// What [`Need::compile`] wrote.
+/// Decodes the steps that [`TermCondition::compile`] wrote.
 fn steps(compiled: &[u8]) -> impl Iterator<Item = [usize; 2]> {
     compiled.as_chunks().0.as_chunks().0.iter().map(|step| step.map(usize::from_ne_bytes))
 }
@@ -134,7 +134,7 @@ impl Terms {
     }
 }
 
-/// A class with the option `siglen`.
+/// A [`TermsClass`] with the signature length given by the option `siglen`.
 #[derive(Debug)]
 struct Resized(&'static Terms, usize);
 
@@ -173,7 +173,7 @@ impl GistClass for Resized {
 }
 
 impl GistClass for Terms {
-    /// Each class is made once for a length, and stays.
+    /// Returns the class for a signature length. Each one is created once and cached for the life of the process.
     fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
         static MADE: Mutex<Vec<&Resized>> = Mutex::new(Vec::new());
         let (mut made, bytes) = (MADE.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
@@ -200,7 +200,8 @@ impl GistClass for Terms {
         true
     }
 
-    /// The share of the query's terms that no value has, less what single precision may round away.
+    /// Returns the fraction of the query's terms that no value under the key has, less a margin for single-precision
+    /// rounding.
     fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let (mut terms, mut missing) = (0, 0);
         for [bit, _] in steps(query).filter(|[_, kind]| *kind == IS_TERM) {
@@ -218,7 +219,7 @@ impl GistClass for Terms {
         (only_in(added, key).into(), only_in(key, added).into())
     }
 
-    /// Halves the keys by which of two distant ones they are nearer to.
+    /// Picks two distant keys as seeds, and splits the keys into halves by which seed they are nearer to.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         let distance = |a, b| i64::from(only_in(a, b) + only_in(b, a));
         let farthest = |from| keys.iter().copied().max_by_key(|key| distance(from, *key)).unwrap_or(from);
@@ -236,7 +237,7 @@ fn bit_of(term: &[u8]) -> usize {
     crc32c::crc32c(term) as usize
 }
 
-/// The number of bits that `a` has and `b` lacks.
+/// Returns the number of bits that are set in `a` but not in `b`.
 fn only_in(a: &[u8], b: &[u8]) -> u32 {
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks(), b.as_chunks());
     let words =

@@ -7,7 +7,7 @@ use crate::text_search::tsquery::{Join, Node};
 use crate::{Datum, TsQuery, TsVector};
 use redoubt_error::PgResult;
 
-/// The strategy of `@>`. The other one, `<@`, requires no word of a row.
+/// The strategy number of `@>`. The other strategy, `<@`, does not require a row to have any particular word.
 const CONTAINS: i16 = 7;
 
 pub(super) static VECTORS: Terms = Terms {
@@ -34,7 +34,7 @@ fn terms(query: &Datum) -> PgResult<Vec<Term>> {
     Ok(words(FromDatum::from_datum(query)?).into_iter().map(Term::from).collect())
 }
 
-/// A signature tells nothing of prefixes, or of what is absent.
+/// Converts a `tsquery` to a term condition. Prefixes and negations always match, because a signature cannot test them.
 fn needed(query: &Node) -> Need {
     let (mut steps, mut pending) = (Vec::new(), vec![query]);
     while let Some(node) = pending.pop() {

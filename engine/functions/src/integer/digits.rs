@@ -1,6 +1,6 @@
-//! Decimal digits, appended in pieces of a fixed size, which need no call of `memcpy`.
+//! Fast decimal formatting and parsing. Digits are appended in fixed-size pieces, which avoids calls to `memcpy`.
 
-/// The first number of nine digits.
+/// The smallest number with nine digits.
 const NINE_DIGITS: u64 = 100_000_000;
 const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
 
@@ -30,7 +30,7 @@ pub(crate) fn write_padded(value: u64, width: usize, out: &mut Vec<u8>) {
     write_first(((digits | ZEROS) >> (8 * skipped)).to_le_bytes(), 8 - skipped, out);
 }
 
-/// Appends the six decimals of a fraction, without the zeros at their end.
+/// Appends the six digits of a fraction, without trailing zeros.
 #[inline]
 pub(crate) fn write_millionths(millionths: u32, out: &mut Vec<u8>) {
     let digits = spread(millionths) >> 16;
@@ -66,7 +66,7 @@ pub(crate) fn four_digits(value: u16) -> [u8; 4] {
     (pair(value / 100) | pair(value % 100) << 16).to_le_bytes()
 }
 
-/// The value of one to eighteen digits; nothing for any other text.
+/// Parses one to eighteen decimal digits. Returns `None` for any other text.
 #[inline]
 pub(crate) fn read_digits(digits: &[u8]) -> Option<i64> {
     if !(1..=18).contains(&digits.len()) {
@@ -84,8 +84,8 @@ fn write_long(value: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(&(spread((value % NINE_DIGITS) as u32) | ZEROS).to_le_bytes());
 }
 
-/// The values of eight digits, one in each byte, the first in the lowest. The word is halved three times, and one
-/// multiplication by a reciprocal divides all its parts.
+/// Splits a number into eight decimal digits, one per byte, with the first digit in the lowest byte. The number is
+/// halved in three steps, and in each step one multiplication by a reciprocal divides all parts at once.
 #[inline]
 fn spread(value: u32) -> u64 {
     let halve = |parts: u64, quotients: u64, divisor: u64, bits: u32| {

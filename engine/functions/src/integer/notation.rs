@@ -2,8 +2,8 @@
 
 use redoubt_version::Behavior;
 
-/// The radix of a number without a sign, and its text without prefix and underscores. `None` for a number that has
-/// neither, or has them in the wrong place.
+/// Takes an unsigned number, and returns its radix and its digits without the prefix and underscores. Returns `None` if
+/// the number has neither, or if they are misplaced.
 pub(crate) fn plain_digits(text: &[u8]) -> Option<(u32, Vec<u8>)> {
     if !Behavior::ExtendedNumbers.is_on() {
         return None;
@@ -24,7 +24,7 @@ pub(crate) fn plain_digits(text: &[u8]) -> Option<(u32, Vec<u8>)> {
         .then(|| (radix, body.iter().copied().filter(|byte| *byte != b'_').collect()))
 }
 
-/// The value of digits; `None` when it does not fit, or one is no digit.
+/// Parses digits in a radix. Returns `None` on overflow or an invalid digit.
 pub(crate) fn value_of(digits: &[u8], radix: u32) -> Option<i128> {
     digits.iter().try_fold(0_i128, |value, digit| {
         value.checked_mul(radix.into())?.checked_add(char::from(*digit).to_digit(radix)?.into())

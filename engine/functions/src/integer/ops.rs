@@ -6,7 +6,7 @@ use crate::compare::generic as op;
 use redoubt_error::{PgError, PgResult, code};
 use std::ops::{BitAnd, BitOr, BitXor, Not};
 
-/// `22012`.
+/// The `22012` error.
 #[cold]
 pub(crate) fn division_by_zero() -> PgError {
     PgError::new(code::DIVISION_BY_ZERO, "division by zero")
@@ -18,7 +18,7 @@ pub(crate) fn out_of_range(type_name: &str) -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("{type_name} out of range"))
 }
 
-/// What the three integer types have in common.
+/// Checked arithmetic shared by the three integer types.
 pub(crate) trait Integer: Copy + Ord + Into<i64> + TryFrom<i64> {
     const NAME: &'static str;
     const ZERO: Self;
@@ -64,7 +64,8 @@ macro_rules! integer {
             fn rem(self, other: Self) -> Option<Self> {
                 self.checked_rem(other)
             }
-            /// x86 shifts `int2` as `int`, then truncates, and takes the count modulo the width.
+            /// Shifts left as C does on x86: `int2` is shifted as an `int` and then truncated, and the count is taken
+            /// modulo the width.
             #[inline]
             fn shl(self, by: i32) -> Self {
                 if size_of::<Self>() == 8 {
@@ -114,7 +115,7 @@ fn div<A: Into<R>, B: Into<R>, R: Integer>(a: A, b: B) -> PgResult<R> {
     a.into().div(divisor).ok_or_else(R::overflow)
 }
 
-/// The remainder has the dividend's sign; the least value modulo -1 is 0.
+/// `a % b`. The remainder has the dividend's sign, and the minimum value modulo -1 is 0.
 #[inline]
 fn rem<T: Integer>(a: T, b: T) -> PgResult<T> {
     if b == T::ZERO {
@@ -146,7 +147,7 @@ fn dec<T: Integer>(a: T) -> PgResult<T> {
     a.add(T::MINUS_ONE).ok_or_else(T::overflow)
 }
 
-/// `count(x)`'s transition: the second argument has been checked by strictness.
+/// The transition function of `count(x)`. It is strict, so the second argument is known not to be NULL.
 fn inc_any(a: i64, _: &Datum) -> PgResult<i64> {
     inc(a)
 }
@@ -189,7 +190,7 @@ fn widen<A: Into<R>, R>(a: A) -> R {
     a.into()
 }
 
-/// Euclid's algorithm on magnitudes; only the magnitude of the least value overflows.
+/// Euclid's algorithm on absolute values. The result overflows only if it is the absolute value of the type's minimum.
 fn gcd<T: Integer>(a: T, b: T) -> PgResult<T> {
     let magnitude = unsigned_gcd(a.into().unsigned_abs(), b.into().unsigned_abs());
     i64::try_from(magnitude).ok().and_then(|value| T::try_from(value).ok()).ok_or_else(T::overflow)
@@ -238,7 +239,7 @@ pub(crate) fn invalid_frame_offset() -> PgError {
     )
 }
 
-/// The difference, as PostgreSQL returns it, not just its sign.
+/// Compares two `int2` values. Like PostgreSQL, returns their difference rather than only its sign.
 fn int2_cmp(a: i16, b: i16) -> i32 {
     i32::from(a) - i32::from(b)
 }

@@ -54,7 +54,7 @@ impl<'a> BinaryReader<'a> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// What is not yet read.
+    /// Returns the bytes that have not been read yet.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -64,7 +64,7 @@ impl<'a> BinaryReader<'a> {
         self.rest.len()
     }
 
-    /// Ends the value.
+    /// Checks that all bytes have been read.
     ///
     /// # Errors
     /// `22P03` when bytes are left over.
@@ -83,7 +83,7 @@ pub(crate) fn incorrect() -> PgError {
     PgError::new(code::INVALID_BINARY_REPRESENTATION, "incorrect binary data format")
 }
 
-/// Reads text from a client: valid UTF-8 without a zero byte.
+/// Validates text from a client, which must be UTF-8 without a zero byte.
 pub(crate) fn client_text(bytes: &[u8]) -> PgResult<&str> {
     let invalid = |at: usize, len: usize| {
         let shown: Vec<String> =
@@ -103,7 +103,8 @@ pub(crate) fn client_text(bytes: &[u8]) -> PgResult<&str> {
     }
 }
 
-/// The length that a sequence's first byte announces; PostgreSQL shows that many bytes.
+/// Returns the length of a UTF-8 sequence according to its first byte. PostgreSQL's error message shows that many
+/// bytes.
 pub(crate) fn utf8_sequence_len(first: u8) -> usize {
     match first {
         0xC0..=0xDF => 2,

@@ -1,12 +1,14 @@
-//! Input, output and send functions under their own symbols, for SQL that calls them directly.
+//! Input, output and send functions under their `pg_proc` symbols, for SQL that calls them directly.
 //!
-//! Receive functions take the protocol's buffers, which SQL cannot make: they are there to be named by CREATE TYPE.
+//! Receive functions take a protocol buffer, which SQL cannot construct. They exist only so that CREATE TYPE can name
+//! them.
 
 use crate::args::arg;
 use crate::{CallContext, Datum, Oid, ScalarFn, io, types};
 use redoubt_error::{PgError, PgResult};
 
-/// Arguments are the text, and for some types the element type and the modifier.
+/// Calls a type's input function. The arguments are the text and, for some types, the element type and the type
+/// modifier.
 fn input(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let typmod = if args.len() > 2 { arg::<i32>(args, 2)? } else { -1 };
     io::input(type_oid, typmod, arg(args, 0)?, ctx.env)
@@ -22,14 +24,14 @@ fn send(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
     Ok(Datum::Bytea(out.into()))
 }
 
-/// Arrays, rows and enums: the element type or row type comes as the second argument.
+/// The input function of arrays, rows and enums, which takes the element type or row type as its second argument.
 fn typed_input(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let type_oid = arg::<crate::args::OidArg>(args, 1)?.0;
     let typmod = if args.len() > 2 { arg::<i32>(args, 2)? } else { -1 };
     io::input(type_oid, typmod, arg(args, 0)?, ctx.env)
 }
 
-/// It is not strict: a domain may refuse NULL.
+/// `domain_in`. It is not strict, because a domain may reject NULL.
 fn domain_input(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(crate::args::OidArg(domain)) = arg(args, 1)? else { return Ok(Datum::Null) };
     if ctx.env.type_info(domain)?.is_none_or(|info| info.typtype != 'd') {
@@ -57,7 +59,8 @@ fn typed_send(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     send(ctx.arg_types.first().copied().unwrap_or(types::RECORD), ctx, args)
 }
 
-/// Strict functions are never called with NULL, and there is no other value of the type `internal`.
+/// A stub for all receive functions. SQL cannot reach it, because they are strict and NULL is the only SQL value of
+/// type `internal`.
 fn receive(_: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     Err(PgError::unsupported("calling a receive function"))
 }
@@ -76,7 +79,7 @@ macro_rules! io_functions {
             }
         }
 
-        /// This family's functions by `pg_proc.prosrc`.
+        /// This module's functions by `pg_proc.prosrc`.
         pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[
             $(
                 ($input, |ctx, args| input(types::$type, ctx, args)),

@@ -54,7 +54,7 @@ pub(crate) fn input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum>
     Ok(Datum::Record(RecordValue { type_oid, desc, fields: fields.into() }.into()))
 }
 
-/// One column's text without quotes and escapes, and what follows it.
+/// Parses one column. Returns its text without quotes and escapes, and the remaining input.
 fn read_column(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut in_quotes = false;
@@ -80,7 +80,7 @@ fn read_column(text: &str) -> Option<(String, &str)> {
 /// Appends a row's text form.
 ///
 /// # Errors
-/// Those of the columns' output functions.
+/// Fails if a column's output function fails.
 pub(crate) fn output(record: &RecordValue, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     out.push(b'(');
     let mut is_first = true;
@@ -121,7 +121,7 @@ pub(crate) fn output(record: &RecordValue, env: &dyn Env, out: &mut Vec<u8>) -> 
 /// Parses a row's binary form.
 ///
 /// # Errors
-/// `22P03` and `08P01` for malformed bytes, `42804` for other columns.
+/// `22P03` and `08P01` for malformed bytes, `42804` if the columns do not match the type's.
 pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
     if type_oid == types::RECORD {
         return Err(PgError::new(
@@ -171,7 +171,7 @@ pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum
 /// Appends a row's binary form.
 ///
 /// # Errors
-/// Those of the columns' send functions.
+/// Fails if a column's send function fails.
 pub(crate) fn send(record: &RecordValue, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let live = record.desc.attrs.iter().filter(|attr| !attr.dropped).count();
     out.extend_from_slice(&(live as i32).to_be_bytes());
@@ -202,7 +202,7 @@ fn row_order(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResul
     compare_rows(ctx, a, b, compare::check_ordered)
 }
 
-/// Compares rows column by column, as far as both have them. Each column's type has to pass the check.
+/// Compares rows column by column. `check` verifies that each column's type supports the comparison.
 fn compare_rows(
     ctx: &CallContext<'_>,
     a: &RecordValue,
@@ -218,7 +218,8 @@ fn compare_rows(
     })
 }
 
-/// The order of `*<`: by the fields' binary forms, so that 1.0 is not 1.00 and no type needs an order of its own.
+/// The comparison behind `*<`. It compares the fields' binary forms, so 1.0 differs from 1.00 and the field types need
+/// no ordering.
 fn image_cmp(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResult<i32> {
     let image = |value: &Datum, type_oid| -> PgResult<_> {
         let mut bytes = Vec::new();
@@ -231,7 +232,7 @@ fn image_cmp(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResul
         as i32)
 }
 
-/// Whether that order is, or is not, `ORDER`.
+/// Whether the result of [`image_cmp`] equals `ORDER` (if `IS` is true) or differs from it (if `IS` is false).
 fn image_test<const IS: bool, const ORDER: i32>(
     ctx: &CallContext<'_>,
     a: &RecordValue,

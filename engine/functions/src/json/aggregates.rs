@@ -12,7 +12,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::collections::HashSet;
 
-/// The keys of an object WITH UNIQUE KEYS, those of members that were left out included.
+/// The keys seen so far for an object WITH UNIQUE KEYS, including those of omitted members.
 #[derive(Clone, Default)]
 pub(crate) struct SeenKeys(HashSet<Box<str>>);
 
@@ -31,15 +31,15 @@ pub(crate) fn duplicate_key(key: Option<&str>) -> PgError {
     PgError::new(code::DUPLICATE_JSON_OBJECT_KEY_VALUE, message)
 }
 
-/// What the `json` aggregates have written so far.
+/// The state of the `json` aggregates: the text written so far.
 #[derive(Clone)]
 struct Written(String, SeenKeys);
 
-/// The elements of `jsonb_agg`.
+/// The state of `jsonb_agg`: the elements collected so far.
 #[derive(Clone)]
 struct Items(Vec<Jsonb>);
 
-/// The members of `jsonb_object_agg`.
+/// The state of `jsonb_object_agg`: the members collected so far.
 #[derive(Clone)]
 struct Members(Vec<(Box<str>, Jsonb)>, SeenKeys);
 
@@ -50,7 +50,7 @@ macro_rules! internal_states {
                 Box::new(self.clone())
             }
 
-            // What is behind the parts would have to be added up.
+            // The elements' own heap memory is not counted, because that would require visiting each one.
             fn grown_bytes(&self) -> usize {
                 self.0.capacity() * size_of::<$unit>()
             }

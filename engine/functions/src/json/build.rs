@@ -1,4 +1,4 @@
-//! JSON out of SQL values: `to_json`, `json_build_object`, `row_to_json`, and the same for `jsonb`.
+//! Conversion of SQL values to JSON: `to_json`, `json_build_object`, `row_to_json`, and their `jsonb` equivalents.
 
 use crate::args::{arg, builtins};
 use crate::datetime::format::{self as format, Style};
@@ -15,7 +15,7 @@ pub(super) fn invalid(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
-/// How a value of a type becomes JSON.
+/// How values of a type are converted to JSON.
 pub(super) enum Category {
     Bool,
     Number,
@@ -29,7 +29,7 @@ pub(super) enum Category {
     Text,
 }
 
-/// The category of a type and, for a domain, the type below it.
+/// Returns a type's category and its OID, which for a domain is the OID of the base type.
 pub(super) fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(Category, Oid)> {
     let mut oid = type_oid;
     let category = loop {
@@ -60,7 +60,7 @@ pub(super) fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(Category, Oi
     Ok((category, oid))
 }
 
-/// Dates and times as XML Schema writes them, whatever `DateStyle` says.
+/// Formats a date or timestamp in XML Schema's format, regardless of `DateStyle`.
 pub(crate) fn datetime_text(value: &Datum, env: &dyn Env) -> PgResult<String> {
     let style = Style { format: DateFormat::Iso, order: DateOrder::Mdy };
     let mut out = Vec::with_capacity(40);
@@ -108,7 +108,7 @@ fn key_not_scalar() -> PgError {
     invalid("key value must be scalar, not array, composite, or json")
 }
 
-/// The columns of a row value. A row that was stored knows only its type.
+/// Returns the columns of a row value. They come from the catalog, because a stored row records only its type.
 fn columns(record: &RecordValue, env: &dyn Env) -> PgResult<TupleDesc> {
     if matches!(record.type_oid, 0 | types::RECORD) {
         return Ok(record.desc.clone());
@@ -119,7 +119,7 @@ fn columns(record: &RecordValue, env: &dyn Env) -> PgResult<TupleDesc> {
     Ok(if is_newer { record.desc.clone() } else { desc })
 }
 
-/// Appends JSON text. `lines` asks for a line break between the outermost parts.
+/// Appends a value as JSON text. With `lines`, the outermost elements are separated by line breaks.
 pub(super) fn write_json(
     value: &Datum,
     type_oid: Oid,
@@ -209,7 +209,7 @@ fn write_key(value: &Datum, type_oid: Oid, env: &dyn Env, out: &mut String) -> P
     write_long_string(&key_text(value, type_oid, env)?, out)
 }
 
-/// Escapes can make a string six times as long.
+/// Writes a JSON string after reserving memory for it, because escapes can make it six times as long.
 #[inline]
 fn write_long_string(text: &str, out: &mut String) -> PgResult<()> {
     crate::memory::reserve_copies(text.len()).map(|()| write_string(text, out))
@@ -228,7 +228,7 @@ pub(crate) fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<
     }
 }
 
-/// The `jsonb` form of a value.
+/// Converts a value to `jsonb`.
 pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Jsonb> {
     if value.is_null() {
         return Ok(Jsonb::Null);
@@ -329,7 +329,7 @@ fn even(values: &[(Datum, Oid)], function: &str) -> PgResult<()> {
     Err(invalid("argument list must have even number of elements").hint(hint))
 }
 
-/// The error for a NULL as the key of a member, counted from 0.
+/// The error for a NULL key. `member` is zero-based.
 pub(crate) fn null_key(member: usize, is_jsonb: bool) -> PgError {
     let number = member * 2 + 1;
     if is_jsonb {
@@ -441,7 +441,7 @@ fn pair<'a>(key: &'a Datum, value: &'a Datum) -> PgResult<(&'a str, Option<&'a s
     Ok((key.as_str()?, if value.is_null() { None } else { Some(value.as_str()?) }))
 }
 
-/// Keys and values in turn, or in two columns.
+/// Returns the key-value pairs of an array that either alternates keys and values or has two columns.
 fn alternating(array: &ArrayValue) -> PgResult<Pairs<'_>> {
     match &array.dims[..] {
         [] => {}
@@ -483,7 +483,7 @@ fn object_text(pairs: Pairs<'_>) -> PgResult<String> {
 }
 
 fn object_jsonb(pairs: Pairs<'_>) -> PgResult<Jsonb> {
-    // The elements may share one string, and each member gets a copy.
+    // Reserve memory per member: the array elements may share one string, but each member gets its own copy.
     let member = |(key, value): (&str, Option<&str>)| {
         crate::limits::claim_copy(key.len() + value.map_or(0, str::len))?;
         Ok((key.into(), value.map_or(Ok(Jsonb::Null), Jsonb::string)?))

@@ -1,7 +1,7 @@
-//! Parts of `json` and `jsonb` values: operators `->`, `->>`, `#>`, `#>>`, `json_each` and its kin.
+//! Extraction from `json` and `jsonb` values: the operators `->`, `->>`, `#>` and `#>>`, and `json_each` and related
+//! functions.
 //!
-//! Over `json` a part is a slice of the text as it was written; of members with the same key the
-//! last one is found.
+//! For `json`, the result is a slice of the original text. If an object has duplicate keys, the last one is used.
 
 use crate::JsonbValue;
 use crate::args::{arg, builtins};
@@ -15,7 +15,7 @@ fn invalid(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
-/// An integer as C's `strtol` reads a whole string.
+/// Parses a path step as an array index, like C's `strtol` applied to the whole string.
 pub(crate) fn path_index(text: &str) -> Option<i32> {
     let text = text.trim_start_matches(crate::text::is_c_space);
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -42,12 +42,12 @@ impl Node {
         items.get(usize::try_from(at).ok()?)
     }
 
-    /// The value as it is written.
+    /// Returns the value's original text.
     pub(crate) fn slice<'t>(&self, text: &'t str) -> &'t str {
         &text[self.span.clone()]
     }
 
-    /// The decoded string, nothing for `null`, anything else as it is written.
+    /// Returns the decoded text of a string, `None` for `null`, and the original text of any other value.
     pub(crate) fn as_text(&self, text: &str) -> Option<String> {
         match &self.kind {
             NodeKind::Null => None,
@@ -103,7 +103,8 @@ fn jsonb_field_text(value: &JsonbValue, key: &str) -> Option<String> {
     value.field(key)?.as_text()
 }
 
-/// To `->` and `->>` a scalar is an array of itself, as PostgreSQL stores it. `->> 0` is a common way to its text.
+/// Returns an array element. `->` and `->>` treat a scalar as a one-element array, because PostgreSQL stores it that
+/// way, and `->> 0` is a common idiom for getting a scalar's text.
 fn element_or_scalar(value: &Jsonb, index: i32) -> Option<&Jsonb> {
     match value {
         Jsonb::Array(_) | Jsonb::Object(_) => value.element(index.into()),
@@ -120,7 +121,7 @@ fn jsonb_element_text(value: &Jsonb, index: i32) -> Option<String> {
 }
 
 impl Jsonb {
-    /// One step of a path: the member of an object, or the element of an array when the step is an integer.
+    /// Follows one step of a path: to the member of an object, or to the element of an array if the step is an integer.
     pub fn at_step(&self, step: &str) -> Option<&Jsonb> {
         match self {
             Jsonb::Object(_) => self.member(step),
@@ -201,7 +202,7 @@ fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datu
     Ok(Datum::text(out))
 }
 
-/// A row of `json_each` and its kin.
+/// Builds the `(key, value)` rows of `json_each` and related functions.
 fn pairs(members: impl Iterator<Item = [Datum; 2]>, value_type: Oid) -> PgResult<Rows> {
     let desc = TupleDesc::new(vec![Attribute::new("key", types::TEXT), Attribute::new("value", value_type)]);
     rows(members.map(|fields| {

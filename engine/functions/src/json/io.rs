@@ -6,7 +6,7 @@ use crate::json::parse::{Escapes, parse};
 use crate::{Datum, Env, Jsonb, json};
 use redoubt_error::{PgError, PgResult};
 
-/// `json`: the text itself, once it has been checked.
+/// I/O functions of `json`, which stores its input text unchanged after validating it.
 pub(crate) static JSON_IO: TypeIo = TypeIo {
     input: |text, _, env| json_input(text).map_err(|error| with_setting(error, env)),
     output: |datum, _, out| {
@@ -20,7 +20,7 @@ pub(crate) static JSON_IO: TypeIo = TypeIo {
     },
 };
 
-/// The parser does not know the session's `max_stack_depth`, which its error names.
+/// Rewrites a nesting depth error to show the session's `max_stack_depth`, which the parser does not have access to.
 fn with_setting(error: PgError, env: &dyn Env) -> PgError {
     match env.real_parameter("max_stack_depth") {
         Ok(limit_kb) if error.code() == redoubt_error::code::STATEMENT_TOO_COMPLEX => {
@@ -48,7 +48,7 @@ pub(crate) static JSONB_IO: TypeIo = TypeIo {
     },
 };
 
-/// First byte of the binary form; text follows.
+/// The version byte that starts the binary form of `jsonb`. The JSON text follows it.
 const BINARY_VERSION: u8 = 1;
 
 fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {

@@ -1,29 +1,29 @@
-//! JSON text to a tree that remembers where in the text each value stands, with the errors of
-//! PostgreSQL's parser (`src/common/jsonapi.c`).
+//! Parses JSON text into a tree that records each value's position in the text, with the same errors as PostgreSQL's
+//! parser (`src/common/jsonapi.c`).
 //!
-//! `json` keeps its text, so functions over it answer with slices of that text; `jsonb` keeps
-//! only what the tree says. Both start here.
+//! Both types use this parser. `json` keeps its text, so its functions return slices of that text. `jsonb` keeps only
+//! the parsed values.
 
 use redoubt_error::{PgError, PgResult, code};
 use std::ops::Range;
 
-/// Deeper values are refused, as PostgreSQL refuses them when its stack ends.
+/// The maximum nesting depth. Deeper values are rejected, as PostgreSQL rejects them when it reaches its stack limit.
 pub(crate) const MAX_DEPTH: usize = 2000;
 
 /// One value of a JSON text.
 #[derive(Debug)]
 pub(crate) struct Node {
-    /// Bytes of the text that the value takes, without the blanks around it.
+    /// The value's byte range in the text, without surrounding whitespace.
     pub(crate) span: Range<usize>,
     pub(crate) kind: NodeKind,
 }
 
-/// What a value is.
+/// The kind and contents of a JSON value.
 #[derive(Debug)]
 pub(crate) enum NodeKind {
     Null,
     Bool(bool),
-    /// A number; its digits are the span.
+    /// A number. Its digits are the text at the node's span.
     Number,
     /// A string without its escapes (see [`Escapes`]).
     String(String),
@@ -32,13 +32,13 @@ pub(crate) enum NodeKind {
     Object(Vec<(String, Node)>),
 }
 
-/// Whether strings are decoded. PostgreSQL's `json_in` does not decode them, so `json` may hold
-/// `\u0000` and lone surrogates, which decoding refuses.
+/// Whether string escapes are decoded. PostgreSQL's `json_in` does not decode them, so `json` may hold `\u0000` and
+/// lone surrogates, which decoding rejects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Escapes {
-    /// Strings of the tree have their escapes replaced.
+    /// The tree's strings contain the decoded text.
     Decode,
-    /// Strings of the tree are empty.
+    /// Escapes are only checked for syntax, and the tree's strings are left empty.
     Keep,
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn parse(text: &str, escapes: Escapes) -> PgResult<Node> {
     Ok(node)
 }
 
-/// `54001` in the words of PostgreSQL's stack check.
+/// The `54001` error in the wording of PostgreSQL's stack depth check.
 #[cold]
 pub(crate) fn too_deep() -> PgError {
     too_deep_for(2048)
@@ -69,15 +69,15 @@ pub(super) fn too_deep_for(limit_kb: i64) -> PgError {
     ))
 }
 
-/// Length of the number at the start of `text`, when a JSON number is all of it.
+/// Whether the whole of `text` is a valid JSON number.
 pub(crate) fn is_number(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text);
     let (end, valid) = scan_number(digits.as_bytes(), 0);
     valid && end == digits.len()
 }
 
-/// Where the number that starts at `at` (behind its sign) ends, and whether it is one.
-/// Letters and digits that touch it belong to it, for the error's sake.
+/// Scans the number that starts at `at` (after its sign). Returns its end and whether it is valid. Adjacent letters and
+/// digits are included, so that the error message shows the whole token.
 fn scan_number(bytes: &[u8], mut at: usize) -> (usize, bool) {
     let digits_from = |from: usize| bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let mut valid = true;
@@ -104,7 +104,7 @@ fn scan_number(bytes: &[u8], mut at: usize) -> (usize, bool) {
     (at + rest, valid && rest == 0)
 }
 
-/// Bytes that belong to a word in error reports.
+/// Whether a byte is part of a word token, for the purpose of error messages.
 fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || byte >= 0x80
 }
@@ -125,7 +125,7 @@ enum Token {
     End,
 }
 
-/// What the grammar wanted where it found something else.
+/// What the parser expected when it found an unexpected token.
 #[derive(Clone, Copy)]
 enum Expected {
     End,
@@ -267,7 +267,7 @@ impl<'a> Parser<'a> {
             b',' => Token::Comma,
             b':' => Token::Colon,
             b'"' => {
-                // The kind matters to error reports from inside the string.
+                // Set the token kind first, because errors raised inside the string depend on it.
                 self.token = Token::String;
                 self.string_token()?;
                 Token::String
@@ -334,7 +334,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Reads the escape whose letter is at `at`; answers where the text goes on.
+    /// Parses the escape whose letter is at `at`. Returns the position after it.
     fn escape(&mut self, at: usize, decoded: &mut String, high: &mut Option<u32>) -> PgResult<usize> {
         let Some(&letter) = self.text.as_bytes().get(at) else {
             self.end = at;
@@ -440,7 +440,7 @@ impl<'a> Parser<'a> {
         self.locate(PgError::new(code::INVALID_TEXT_REPRESENTATION, message).detail(detail))
     }
 
-    /// Adds the line of the text up to where the error was seen, at most some 50 bytes of it.
+    /// Adds the error's context: the current line up to the error position, limited to about 50 bytes.
     fn locate(&self, error: PgError) -> PgError {
         let mut from = self.line_start;
         while self.end - from >= 50 {
@@ -458,7 +458,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Bytes of the UTF-8 character that starts with this one.
+/// Returns the length of the UTF-8 character that starts with this byte.
 fn char_len(first: u8) -> usize {
     match first {
         0..0xC0 => 1,

@@ -1,4 +1,4 @@
-//! Rows out of JSON: `json_populate_record`, `json_to_recordset` and their kin.
+//! Conversion of JSON to rows: `json_populate_record`, `json_to_recordset` and related functions.
 
 use crate::args::arg;
 use crate::composite::Dimension;
@@ -8,14 +8,14 @@ use crate::set_returning::{Family, Rows};
 use crate::{ArrayValue, CallContext, Datum, Env, Jsonb, Oid, RecordValue, ScalarFn, TupleDesc, io, types};
 use redoubt_error::{PgError, PgResult, code};
 
-/// A value of either type, in place.
+/// A borrowed `json` or `jsonb` value.
 #[derive(Clone, Copy)]
 enum Source<'a> {
     Json(&'a Node, &'a str),
     Jsonb(&'a Jsonb),
 }
 
-/// The shape of a value.
+/// The structural kind of a JSON value.
 enum Shape<'a> {
     Null,
     Scalar,
@@ -72,7 +72,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// What the input function of a type reads.
+    /// Returns the text to pass to the input function of `type_oid`.
     fn input_text(self, type_oid: Oid) -> String {
         let quoted = matches!(type_oid, types::JSON | types::JSONB);
         match self {
@@ -91,7 +91,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Where a value goes, for errors.
+/// The target column or element: its type, and its name for error messages.
 #[derive(Clone, Copy)]
 struct Column<'a> {
     type_oid: Oid,
@@ -99,7 +99,7 @@ struct Column<'a> {
     name: Option<&'a str>,
 }
 
-/// Makes one column or element. `None` stands for a key that is not there, which is as good as null.
+/// Builds one column or element. A `source` of `None` means a missing key, which is treated like null.
 fn field(source: Option<Source<'_>>, column: Column<'_>, former: &Datum, env: &dyn Env) -> PgResult<Datum> {
     let Some(info) = env.type_info(column.type_oid)? else {
         return Err(PgError::internal(format!("cache lookup failed for type {}", column.type_oid)));
@@ -136,7 +136,7 @@ fn field(source: Option<Source<'_>>, column: Column<'_>, former: &Datum, env: &d
     array(source, Column { type_oid: info.elem, ..column }, env)
 }
 
-/// A whole document as a value of a type that is no domain. Unlike in a field, a string keeps its quotes.
+/// Converts a whole document to a value of a non-domain type. Unlike for a field, a string keeps its quotes.
 pub(crate) fn converted(value: &Jsonb, type_oid: Oid, typmod: i32, env: &dyn Env) -> PgResult<Datum> {
     match env.type_info(type_oid)? {
         _ if type_oid == types::JSONB => Ok(value.clone().into_datum()),
@@ -156,11 +156,12 @@ fn array(source: Source<'_>, element: Column<'_>, env: &dyn Env) -> PgResult<Dat
     array.finish()
 }
 
-/// Collects the elements of nested JSON arrays. The first branch decides how many dimensions there are.
+/// Collects the elements of nested JSON arrays. The nesting depth of the first element determines the number of
+/// dimensions.
 struct ArrayMaker<'a> {
     element: Column<'a>,
     env: &'a dyn Env,
-    /// The length of each dimension, once known; empty until the number of dimensions is.
+    /// The length of each dimension, once known. Empty until the number of dimensions is known.
     dims: Vec<Option<i32>>,
     /// The elements seen so far in the array that is open at each level.
     counts: Vec<i32>,
@@ -179,7 +180,7 @@ impl ArrayMaker<'_> {
         }
     }
 
-    /// Reads an array that stands at a level counted from 1.
+    /// Reads the array at a one-based nesting level.
     fn level(&mut self, source: Source<'_>, level: usize) -> PgResult<()> {
         let Shape::Array(items) = source.shape() else { return Err(self.expected_array(level - 1)) };
         let is_innermost = !items.first().is_some_and(|item| matches!(item.shape(), Shape::Array(_)));
@@ -201,7 +202,7 @@ impl ArrayMaker<'_> {
         Ok(())
     }
 
-    /// Ends an array inside the one of this level.
+    /// Finishes a sub-array of the array at this level, and checks that its length matches that of its siblings.
     fn close(&mut self, level: usize) -> PgResult<()> {
         let count = std::mem::take(&mut self.counts[level]);
         if *self.dims[level].get_or_insert(count) != count {
@@ -224,7 +225,7 @@ impl ArrayMaker<'_> {
     }
 }
 
-/// Makes a row; columns without a key keep what the former row has.
+/// Builds a row from a JSON object. Columns without a matching key keep their value from `base_row`.
 fn record(
     source: Source<'_>,
     type_oid: Oid,
@@ -255,11 +256,11 @@ fn record(
     Ok(Datum::Record(value.into()))
 }
 
-/// The row type that a call makes.
+/// The row type that a call returns.
 struct RowType {
     oid: Oid,
     desc: TupleDesc,
-    /// The domain over it that was asked for.
+    /// The domain over the row type, if the call's type is a domain.
     domain: Option<Oid>,
 }
 
@@ -277,7 +278,7 @@ fn from_query(ctx: &CallContext<'_>, function: &str) -> PgResult<RowType> {
     }
 }
 
-/// Refuses a row that has not the columns of the query's column definition list.
+/// Checks that a row's columns match the query's column definition list.
 fn check_expected(desc: &TupleDesc, ctx: &CallContext<'_>) -> PgResult<()> {
     let Some(expected) = ctx.result_desc else { return Ok(()) };
     let mismatch = |detail: String| {
@@ -303,7 +304,7 @@ fn check_expected(desc: &TupleDesc, ctx: &CallContext<'_>) -> PgResult<()> {
     Ok(())
 }
 
-/// The row type of `json_populate_record(set)`: that of the first argument.
+/// Returns the row type of `json_populate_record(set)`, which is the type of its first argument.
 fn from_argument(ctx: &CallContext<'_>, former: &Datum, function: &str) -> PgResult<RowType> {
     let mut oid = ctx.arg_type(0)?;
     let mut domain = None;
@@ -341,7 +342,7 @@ impl RowType {
     }
 }
 
-/// Lends the JSON argument as a source.
+/// Calls `body` with the JSON argument as a [`Source`].
 fn with_source<T>(datum: &Datum, body: impl FnOnce(Source<'_>) -> PgResult<T>) -> PgResult<T> {
     match datum {
         Datum::Text(text) => body(Source::Json(&parse(text, Escapes::Decode)?, text)),
@@ -364,7 +365,7 @@ fn to_record(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<
     with_source(arg(args, 0)?, |source| row.make(source, &Datum::Null, ctx.env))
 }
 
-/// The rows of an array of objects.
+/// Converts a JSON array of objects to rows.
 fn record_set(
     ctx: &CallContext<'_>,
     row: &RowType,
@@ -406,7 +407,7 @@ fn to_set(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Row
     record_set(ctx, &row, &Datum::Null, arg(args, 0)?, function)
 }
 
-/// This family's functions by `pg_proc.prosrc`.
+/// This module's functions by `pg_proc.prosrc`.
 pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[
     ("json_populate_record", |ctx, args| populate_record(ctx, args, "json_populate_record")),
     ("jsonb_populate_record", |ctx, args| populate_record(ctx, args, "jsonb_populate_record")),

@@ -10,7 +10,7 @@ pub(crate) fn write_string(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// The same of bytes that are known to be UTF-8.
+/// Like [`write_string`], for bytes that are known to be valid UTF-8.
 #[inline(always)]
 pub(crate) fn write_utf8(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
@@ -22,7 +22,7 @@ pub(crate) fn write_utf8(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// How many bytes at the start stand for themselves in a string literal.
+/// Returns the number of leading bytes that need no escaping in a string literal.
 #[inline]
 pub(super) fn plain_bytes(text: &[u8]) -> usize {
     static IS_ESCAPED: [bool; 256] = {
@@ -70,7 +70,8 @@ pub(crate) fn write_pretty(value: &Jsonb, out: &mut Vec<u8>) {
     write(value, Some(0), out);
 }
 
-/// What [`write_pretty`] adds to a value at a level. It grows with the parts times their depth.
+/// Returns the bytes of line breaks and indentation that [`write_pretty`] adds to a value at a level. This grows with
+/// the number of elements times their depth.
 pub(crate) fn indentation_bytes(value: &Jsonb, level: usize) -> usize {
     let line_bytes = |level| 1 + 4 * level;
     let of_part = |part| line_bytes(level + 1) + indentation_bytes(part, level + 1);
@@ -83,7 +84,7 @@ pub(crate) fn indentation_bytes(value: &Jsonb, level: usize) -> usize {
     }
 }
 
-/// A line break and the indentation of a level, where there is any.
+/// Writes a line break and the indentation for a level, or nothing if `level` is `None`.
 fn indent(level: Option<usize>, out: &mut Vec<u8>) {
     if let Some(level) = level {
         out.push(b'\n');

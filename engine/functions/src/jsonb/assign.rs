@@ -1,15 +1,16 @@
-//! `SET j['a'][0] = value`: what is missing on the way to the place is made, as objects for keys and as arrays, filled
-//! up with nulls, for indexes (PostgreSQL's `jsonb_set_element`).
+//! Subscript assignment, `SET j['a'][0] = value` (PostgreSQL's `jsonb_set_element`). Missing containers along the path
+//! are created: objects for keys, and arrays padded with nulls for indexes.
 
 use crate::Jsonb;
 use crate::json::get::path_index;
 use crate::jsonb::key_order;
 use redoubt_error::{PgError, PgResult, code};
 
-/// `old` with `new` at the end of a path. Without an old value one is made: an array if `starts_with_index`.
+/// Returns `old` with `new` assigned at `path`. If there is no old value, starts from an empty array if
+/// `starts_with_index`, and otherwise from an empty object.
 ///
 /// # Errors
-/// `22023` when the path goes through a scalar or before the start of an array, `22P02` for a key into an array.
+/// `22023` when the path goes through a scalar or before the start of an array, `22P02` for a key used on an array.
 pub fn assign_jsonb(
     old: Option<&Jsonb>,
     path: &[String],
@@ -55,7 +56,8 @@ fn set(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgResult<Jso
     }
 }
 
-/// Most elements that one assignment fills up with nulls: PostgreSQL's memory for one array in the making ends there.
+/// The maximum number of elements that one assignment pads with nulls. It matches PostgreSQL's memory limit for an
+/// array under construction.
 const MAX_FILLED: usize = 1 << 25;
 
 fn check_filled(elements: usize) -> PgResult<()> {
@@ -66,7 +68,7 @@ fn check_filled(elements: usize) -> PgResult<()> {
     Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message))
 }
 
-/// The place in an array that a step names; negative ones count from the end.
+/// Returns the array index that a path step refers to. Negative indexes count from the end.
 fn element(step: &str, level: usize, len: usize) -> PgResult<usize> {
     let position = level + 1;
     let index = path_index(step).ok_or_else(|| {
@@ -80,7 +82,7 @@ fn element(step: &str, level: usize, len: usize) -> PgResult<usize> {
     })
 }
 
-/// The containers that the rest of a path asks for, around the value.
+/// Wraps `new` in the containers that the remaining path steps require.
 fn made(path: &[String], new: Jsonb) -> PgResult<Jsonb> {
     path.iter().rev().try_fold(new, |inner, step| match path_index(step) {
         Some(index) => {

@@ -47,10 +47,10 @@ fn hash_extended(value: &Jsonb, seed: i64) -> i64 {
     value.hash(Width::Long(seed as u64)) as i64
 }
 
-/// Whether `whole` holds everything in `part`. An array holds a scalar that is one of its elements.
+/// Whether `whole` contains `part` (the `@>` operator). An array also contains a scalar that is one of its elements.
 fn contains(whole: &JsonbValue, part: &Jsonb) -> PgResult<bool> {
     if let (true, Jsonb::Object(members)) = (whole.is_object(), part) {
-        // Only these members are decoded.
+        // Decode only the members that `part` names.
         return crate::interrupts::all(members, |(key, value)| {
             whole.field(key).map_or(Ok(false), |found| contains_nested(&found, value))
         });
@@ -99,7 +99,7 @@ fn exists_all(value: &JsonbValue, keys: &ArrayValue) -> PgResult<bool> {
     crate::interrupts::all(&keys.elems, |key| Ok(!matches!(key, Datum::Text(key) if !exists(value, key))))
 }
 
-/// Objects merge, everything else becomes one array.
+/// The `||` operator: two objects are merged, and any other operands are concatenated into one array.
 fn concat(a: &Jsonb, b: &Jsonb) -> PgResult<Jsonb> {
     crate::limits::check_jsonb(a.memory_bytes() + b.memory_bytes())?;
     if let (Jsonb::Object(a), Jsonb::Object(b)) = (a, b) {
@@ -145,7 +145,7 @@ fn without_nulls(value: &Jsonb, in_arrays: bool) -> Jsonb {
     }
 }
 
-/// The error of a cast between `jsonb` and a type that its value is not of.
+/// The error for casting a `jsonb` value to a type that does not match its kind.
 fn cannot_cast(value: &Jsonb, target: &str) -> PgError {
     let kind = match value {
         Jsonb::Null => "null",
@@ -158,7 +158,7 @@ fn cannot_cast(value: &Jsonb, target: &str) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, format!("cannot cast jsonb {kind} to type {target}"))
 }
 
-/// Whether a cast makes SQL's NULL of it.
+/// Whether a cast converts this value to SQL NULL.
 fn casts_to_null(value: &Jsonb) -> bool {
     matches!(value, Jsonb::Null) && redoubt_version::Behavior::JsonbNullCastsToNull.is_on()
 }

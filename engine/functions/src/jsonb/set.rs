@@ -14,7 +14,8 @@ fn delete_scalar() -> PgError {
     invalid("cannot delete from scalar")
 }
 
-/// Keeps the members and the elements of an array for which `keep` holds; `None` of it is no string.
+/// Keeps the object members whose key, or the array elements whose string value, satisfies `keep`. Elements that are
+/// not strings are always kept.
 fn filtered(value: &Jsonb, keep: impl Fn(&str) -> bool) -> PgResult<Jsonb> {
     match value {
         Jsonb::Object(members) => {
@@ -69,9 +70,9 @@ fn one_dimension(path: &ArrayValue) -> PgResult<()> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Change {
     Delete,
-    /// Replace what is there.
+    /// Replace the existing value.
     Replace,
-    /// Replace what is there or create it.
+    /// Replace the existing value, or create it if it is missing.
     Create,
     InsertBefore,
     InsertAfter,
@@ -138,7 +139,7 @@ impl Edit<'_> {
             let message = format!("path element at position {position} is not an integer: \"{step}\"");
             PgError::new(code::INVALID_TEXT_REPRESENTATION, message)
         })?;
-        // None stands for a place before the first element.
+        // `None` means a position before the first element.
         let at = match usize::try_from(index) {
             Ok(at) => Some(at),
             Err(_) => items.len().checked_sub(index.unsigned_abs() as usize),
@@ -174,7 +175,8 @@ fn steps(path: &ArrayValue) -> PgResult<Vec<Option<&str>>> {
     path.elems.iter().map(Option::<&str>::from_datum).collect()
 }
 
-/// Applies a change; an empty path and, unless it creates, an empty container leave the value alone.
+/// Applies a change. The value is returned unchanged if the path is empty, or if the container is empty and the change
+/// does not create anything.
 fn edit(value: &Jsonb, path: &ArrayValue, new: &Jsonb, change: Change, verb: &str) -> PgResult<Jsonb> {
     let path = steps(path)?;
     if value.is_scalar() {
@@ -203,7 +205,7 @@ fn insert(value: &Jsonb, path: &ArrayValue, new: &Jsonb, after: bool) -> PgResul
     edit(value, path, new, if after { Change::InsertAfter } else { Change::InsertBefore }, "set")
 }
 
-/// `jsonb_set_lax`: says what a NULL as the new value means. Not strict.
+/// `jsonb_set_lax`, whose last argument says how to treat a NULL new value. It is not strict.
 fn set_lax(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (Some(value), Some(path), Some(create)) = (
         arg::<Option<&Jsonb>>(args, 0)?,

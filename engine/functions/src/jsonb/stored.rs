@@ -1,5 +1,5 @@
-//! Reading the stored form. A value from a table stays in that form until a function needs all of it, so that one
-//! field of a large document costs a binary search and not a tree of allocations.
+//! Reading the stored form of `jsonb`. A value from a table stays in that form until a function needs all of it, so
+//! fetching one field of a large document costs a binary search rather than a tree of allocations.
 
 use super::*;
 use crate::json::get::path_index;
@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 /// A `jsonb` datum; it dereferences to the decoded value.
 pub struct JsonbValue {
-    /// Checked when it was read; none for a computed value.
+    /// The stored form, validated when it was read. `None` for a computed value.
     stored: Option<Box<[u8]>>,
     decoded: OnceLock<Jsonb>,
 }
@@ -37,16 +37,17 @@ impl Deref for JsonbValue {
 }
 
 impl JsonbValue {
-    /// Takes the stored form; `None` when the bytes are damaged.
+    /// Validates and copies the stored form. Returns `None` if the bytes are corrupted.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         Stored { kind: ENTRY_CONTAINER, bytes }.check(0)?;
         Some(JsonbValue { stored: Some(bytes.into()), decoded: OnceLock::new() })
     }
 
-    /// For a value that was just read: decoding it cannot fail, so the memory for that is claimed now.
+    /// Reserves the memory needed to decode a value that was just read. It is done now because decoding later cannot
+    /// return an error.
     ///
     /// # Errors
-    /// As [`crate::memory::claim`].
+    /// Fails if the memory limit does not allow it.
     #[inline]
     pub fn claim_decoding(&self) -> PgResult<()> {
         const SHORT_BYTES: usize = 256 << 10;
@@ -75,7 +76,7 @@ impl JsonbValue {
         }
     }
 
-    /// Bytes of memory in the form that the value came in.
+    /// Returns the memory used by the value's original form, stored or computed.
     pub(crate) fn held_bytes(&self) -> usize {
         size_of::<Self>() + self.stored.as_ref().map_or_else(|| self.memory_bytes(), |bytes| bytes.len())
     }
@@ -92,7 +93,7 @@ impl JsonbValue {
         }
     }
 
-    /// Whether it is an object, which takes no decoding to tell.
+    /// Whether the value is an object. This does not decode it.
     pub(crate) fn is_object(&self) -> bool {
         match self.root() {
             Some(root) => root.container().is_some_and(|root| root.is_object()),
@@ -108,7 +109,7 @@ impl JsonbValue {
         }
     }
 
-    /// What a path of keys and indexes leads to.
+    /// Returns the value at a path of keys and indexes.
     pub(crate) fn part(&self, path: &[&str]) -> Option<Cow<'_, Jsonb>> {
         match self.root() {
             Some(root) => path
@@ -128,10 +129,10 @@ struct Stored<'a> {
     bytes: &'a [u8],
 }
 
-/// An array, an object, or a scalar that is the whole value.
+/// A stored array or object, or a top-level scalar.
 struct Container<'a> {
     header: u32,
-    /// Elements, or members.
+    /// The number of elements or members.
     count: usize,
     entries: &'a [[u8; 4]],
     data: &'a [u8],
@@ -148,7 +149,7 @@ impl<'a> Stored<'a> {
         Some(Container { header, count, entries: entries.as_chunks().0, data })
     }
 
-    /// Weight, sign, scale and digits of a number.
+    /// Returns the weight, sign, scale and digits of a number.
     #[inline]
     fn fields(self) -> Option<(i16, u16, u16, &'a [u8])> {
         let (header, digits) = self.bytes.split_first_chunk::<8>()?;
@@ -162,7 +163,7 @@ impl<'a> Stored<'a> {
         Numeric::from_fields(weight, sign, scale, digits).ok()
     }
 
-    /// Whether [`Stored::decode`] will succeed, and keys can be searched.
+    /// Validates the entry, so that [`StoredEntry::decode`] will succeed and keys can be binary-searched.
     #[inline]
     fn check(self, depth: usize) -> Option<()> {
         let is_sound = match self.kind {
@@ -222,7 +223,7 @@ impl<'a> Stored<'a> {
         Some(())
     }
 
-    /// Itself and all keys and values below it.
+    /// Counts this entry and all keys and values nested in it.
     fn count_parts(self) -> usize {
         let below = |container: Container<'_>| container.parts(0).flatten().map(Stored::count_parts).sum();
         1 + self.container().map_or(0, below)
@@ -249,7 +250,7 @@ impl<'a> Container<'a> {
         self.header & SCALAR_FLAG != 0 && self.count == 1
     }
 
-    /// The parts from one on; `None` for a part beyond the data.
+    /// Iterates over the entries starting at index `first`. Yields `None` for an entry that extends past the data.
     #[inline]
     fn parts(&self, first: usize) -> impl Iterator<Item = Option<Stored<'a>>> {
         let mut start = 0;
@@ -304,7 +305,8 @@ impl<'a> Container<'a> {
         (bytes == self.data.len()).then_some(())
     }
 
-    /// Returns their bytes. Keys are short, so they are checked as one text, and compared without a call.
+    /// Validates the keys and returns their total length. Keys are short, so their UTF-8 is checked as one text, and
+    /// they are compared without calling `memcmp`.
     fn check_keys(&self, count: usize) -> Option<usize> {
         let (mut last, mut bytes): (Option<&[u8]>, _) = (None, 0);
         for key in self.parts(0).take(count) {

@@ -1,4 +1,4 @@
-//! The item methods that convert to another type: `.integer()`, `.string()`, `.timestamp_tz()` and their kin.
+//! The item methods that convert to another type: `.integer()`, `.string()`, `.timestamp_tz()` and the like.
 
 use super::datetime::{DateTime, needs_zone};
 use super::exec::{Evaluation, Fault, Outcome, fault};
@@ -10,14 +10,14 @@ use redoubt_error::{PgError, PgResult, SqlState, code, unless_transient};
 const NOT_NUMERIC: SqlState = code::NON_NUMERIC_SQL_JSON_ITEM;
 const NOT_DATETIME: SqlState = code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION;
 
-/// One such method.
+/// A type conversion item method.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Conversion {
     pub(crate) name: &'static str,
     target: Oid,
-    /// The target as errors and the names of cast functions spell it.
+    /// The target type's name, as written in error messages and in the names of cast functions.
     type_name: &'static str,
-    /// How many modifiers it takes at most.
+    /// The maximum number of type modifiers that the method takes.
     pub(crate) modifiers: usize,
 }
 

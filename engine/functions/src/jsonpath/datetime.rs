@@ -1,4 +1,4 @@
-//! `.datetime()` of `jsonpath`: strings read as dates and times, which compare as such.
+//! The `.datetime()` method of `jsonpath`: parses strings into dates and times, which then compare as dates and times.
 
 use crate::datetime::format::{self as format, Style};
 use crate::format::datetime_scan::parse_datetime;
@@ -8,7 +8,7 @@ use crate::{
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
-/// What is tried without a template: ISO 8601, its `T` between date and time or a blank.
+/// The formats tried when no template is given: ISO 8601, with a `T` or a space between date and time.
 const DATE: &str = "yyyy-mm-dd";
 const TIMES: &[&str] = &[
     "HH24:MI:SS.USTZH:TZM",
@@ -20,22 +20,22 @@ const TIMES: &[&str] = &[
 ];
 const TIMES_WITH_ABBREVIATIONS: &[&str] = &["HH24:MI:SS.USTZ", "HH24:MI:SSTZ", "HH24:MI:SS.US", "HH24:MI:SS"];
 
-/// A date or time that was read.
+/// A parsed date or time.
 #[derive(Clone, Debug)]
 pub(crate) struct DateTime {
     pub(super) value: Datum,
-    /// The zone that it was said in, which it is shown in.
+    /// The zone offset given in the input, in seconds east of UTC. The value is also printed in it.
     pub(super) east_s: i32,
 }
 
-/// The error of the functions that must not look at the session's time zone.
+/// The error raised when a function without the `_tz` suffix would need the session's time zone.
 pub(super) fn needs_zone(from: &str, to: &str) -> PgError {
     let message = format!("cannot convert value from {from} to {to} without time zone usage");
     PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint("Use *_tz() function for time zone support.")
 }
 
 impl DateTime {
-    /// Reads a string by a template, or by the forms of ISO 8601.
+    /// Parses a string with a template, or else with the ISO 8601 formats.
     pub(crate) fn read(text: &str, template: Option<&str>, env: &dyn crate::Env) -> PgResult<DateTime> {
         let made = |(value, east_s)| DateTime { value, east_s };
         if let Some(template) = template {
@@ -58,7 +58,7 @@ impl DateTime {
         })
     }
 
-    /// An SQL value, if it is a date or time.
+    /// Converts an SQL value, if it is a date or time.
     pub(crate) fn of(value: &Datum) -> Option<DateTime> {
         let east_s = match value {
             Datum::TimeTz(time) => -time.zone_s,
@@ -78,12 +78,12 @@ impl DateTime {
         }
     }
 
-    /// As its SQL type prints it.
+    /// Returns the text that the value's SQL type outputs.
     pub(crate) fn output(&self, env: &dyn Env) -> PgResult<String> {
         crate::io::output_string(&self.value, self.type_oid(), env)
     }
 
-    /// What `.type()` calls it.
+    /// The name that `.type()` returns.
     pub(crate) fn type_name(&self) -> &'static str {
         match self.value {
             Datum::Date(_) => "date",
@@ -94,7 +94,7 @@ impl DateTime {
         }
     }
 
-    /// As JSON has it: ISO 8601, in the zone that it was said in.
+    /// Returns the JSON text: ISO 8601, in the zone that the input specified.
     pub(crate) fn to_text(&self) -> PgResult<String> {
         let style = Style { format: DateFormat::Iso, order: DateOrder::Mdy };
         let mut out = Vec::new();
@@ -126,11 +126,11 @@ impl DateTime {
         crate::io::into_string(out)
     }
 
-    /// How two of them compare; nothing if they do not. Values with and without a zone compare by the session's, which
-    /// only the functions for that look at.
+    /// Compares two values, or returns `None` if they are not comparable. Comparing a value that has a zone with one
+    /// that has none uses the session's time zone, which only the `_tz` functions may do.
     ///
     /// # Errors
-    /// `0A000` where a zone would have to be used and may not.
+    /// `0A000` if the session's time zone is needed and `use_zone` is false.
     pub(crate) fn compare(
         &self,
         other: &DateTime,

@@ -1,7 +1,7 @@
-//! Evaluating a `jsonpath` over a `jsonb` (PostgreSQL's `jsonpath_exec.c`).
+//! Evaluation of a `jsonpath` over a `jsonb` (PostgreSQL's `jsonpath_exec.c`).
 //!
-//! In lax mode arrays are unwrapped where a single item is wanted, single items count as arrays of
-//! one, and structural errors end in nothing found. Predicates turn errors into *unknown*.
+//! In lax mode, arrays are unwrapped where a single item is expected, single items count as one-element arrays, and
+//! structural errors yield no results. Predicates turn errors into *unknown*.
 
 use crate::jsonpath::datetime::DateTime;
 use crate::jsonpath::item::Item;
@@ -10,11 +10,11 @@ use crate::numeric::Numeric;
 use crate::{CallContext, Datum, Jsonb};
 use redoubt_error::{PgError, SqlState, code};
 
-/// Why an evaluation stopped.
+/// An error during evaluation.
 pub(crate) enum Fault {
     /// An error that predicates and the argument `silent` suppress.
     Suppressible(PgError),
-    /// An error that nothing suppresses.
+    /// An error that cannot be suppressed.
     Hard(PgError),
 }
 
@@ -28,25 +28,25 @@ impl From<PgError> for Fault {
 }
 
 impl Fault {
-    /// For an error of a computation, which may also be a cancel or a lack of memory.
+    /// Wraps an error from a computation. It is suppressible unless it is transient, such as a cancel or out of memory.
     pub(crate) fn unless_transient(error: PgError) -> Self {
         if error.is_transient() { Fault::Hard(error) } else { Fault::Suppressible(error) }
     }
 
-    /// For an error of converting a value.
+    /// Wraps an error from converting a value. It is suppressible if it is a soft input error.
     pub(crate) fn of_input(error: PgError) -> Self {
         if crate::io::is_soft(&error) { Fault::Suppressible(error) } else { Fault::Hard(error) }
     }
 }
 
-/// What `$name` means.
+/// The source of the values of `$name` variables.
 #[derive(Clone, Copy)]
 pub(crate) enum Variables<'a> {
-    /// Null, whatever the name.
+    /// There are no variables, and every name evaluates to null.
     None,
-    /// A member of this.
+    /// Variables are the members of this object.
     Object(&'a Jsonb),
-    /// One of a PASSING clause.
+    /// Variables come from a PASSING clause.
     Passed(&'a [(&'a str, Item<'a>)]),
 }
 
@@ -54,10 +54,11 @@ pub(super) fn fault<T>(code: SqlState, message: impl Into<String>) -> Outcome<T>
     Err(Fault::Suppressible(PgError::new(code, message)))
 }
 
-/// Where results go; `None` when only their existence is asked for, which may end the work early.
+/// The vector that collects results. `None` if the caller only tests whether a result exists, which may end the
+/// evaluation early.
 pub(crate) type Found<'f, 'a> = Option<&'f mut Vec<Item<'a>>>;
 
-/// One evaluation.
+/// The state of one path evaluation.
 pub(crate) struct Evaluation<'a, 'c> {
     pub(crate) ctx: &'c CallContext<'c>,
     vars: Variables<'a>,
@@ -66,22 +67,23 @@ pub(crate) struct Evaluation<'a, 'c> {
     pub(crate) use_zone: bool,
     ignore_structural_errors: bool,
     root: Item<'a>,
-    /// What `@` means.
+    /// The item that `@` refers to.
     current: Item<'a>,
     /// The length of the array whose subscript is evaluated, for `last`.
     array_len: Option<usize>,
     next_object_id: i64,
-    /// Steps under way.
+    /// The current recursion depth.
     depth: usize,
 }
 
-/// Each step runs within the one before.
+/// The recursion limit. Each step is evaluated inside the call for the previous one.
 const MAX_DEPTH: usize = 25_000;
 
-/// Evaluates a path; `use_zone` lets dates and times with and without a zone be compared. Results go to `found`; without it the answer says whether there is any.
+/// Evaluates a path, appending results to `found` if it is given, and returns whether there is any result. `use_zone`
+/// allows comparing dates and times that have a zone with those that have none.
 ///
 /// # Errors
-/// [`Fault`]; what was found before it stays in `found`.
+/// Returns a [`PathError`]. Results found before the error remain in `found`.
 pub(crate) fn evaluate<'a, 'c>(
     ctx: &'c CallContext<'c>,
     path: &JsonPath,
@@ -113,7 +115,7 @@ pub(crate) fn evaluate<'a, 'c>(
         depth: 0,
     };
     if !path.lax && found.is_none() {
-        // In strict mode everything is looked at, since an error may come late.
+        // Strict mode must evaluate everything, because a later item may raise an error.
         let mut all = Vec::new();
         evaluation.execute(&path.expr.0, &root, Some(&mut all))?;
         return Ok(!all.is_empty());
@@ -126,7 +128,7 @@ impl<'a> Evaluation<'a, '_> {
         self.take_step(steps, item, found, self.lax)
     }
 
-    /// Goes on behind the current step, or delivers the item when that was the last.
+    /// Continues with the step after the current one, or emits the item if there is none.
     fn next(&mut self, steps: &[Step], item: Item<'a>, found: Found<'_, 'a>) -> Outcome<bool> {
         match (&steps[1..], found) {
             ([], Some(found)) => found.push(item),
@@ -154,7 +156,7 @@ impl<'a> Evaluation<'a, '_> {
         outcome
     }
 
-    /// Applies the first step to an item, or to its elements if it is an array and `unwrap` says so.
+    /// Applies the first step to an item, or to its elements if it is an array and `unwrap` is set.
     fn execute_unwrapping(
         &mut self,
         steps: &[Step],
@@ -276,7 +278,7 @@ impl<'a> Evaluation<'a, '_> {
         }
     }
 
-    /// An error about a value's structure, where those count.
+    /// Raises a structural error, or yields no result if structural errors are being ignored.
     fn structural(&self, code: SqlState, message: &str) -> Outcome<bool> {
         if self.ignore_structural_errors { Ok(false) } else { fault(code, message) }
     }
@@ -302,7 +304,7 @@ impl<'a> Evaluation<'a, '_> {
         })
     }
 
-    /// Applies the steps, if any, to every part of a container.
+    /// Applies the steps, if any, to every element or member value of a container.
     fn elements(
         &mut self,
         steps: &[Step],
@@ -313,7 +315,7 @@ impl<'a> Evaluation<'a, '_> {
         self.levels(steps, item, found, 1, &Levels { first: 1, last: 1, ignore: false, unwrap })
     }
 
-    /// Applies the steps to the parts of a container on a range of levels.
+    /// Applies the steps to the values nested in a container at a range of depths.
     fn levels(
         &mut self,
         steps: &[Step],
@@ -401,7 +403,7 @@ impl<'a> Evaluation<'a, '_> {
         )
     }
 
-    /// The items of an operand; in lax mode arrays among them give their elements.
+    /// Evaluates an operand to its items. With `unwrap`, in lax mode, arrays are replaced by their elements.
     pub(crate) fn operand(&mut self, chain: &Chain, item: &Item<'a>, unwrap: bool) -> Outcome<Vec<Item<'a>>> {
         let mut values = Vec::new();
         self.execute(&chain.0, item, Some(&mut values))?;
@@ -538,13 +540,13 @@ impl<'a> Evaluation<'a, '_> {
     }
 }
 
-/// Which levels of a value `.**` and its kin look at.
+/// The range of depths that `.**` and the other wildcards visit.
 struct Levels {
     first: u32,
     last: u32,
-    /// Structural errors do not count.
+    /// Whether structural errors are ignored.
     ignore: bool,
-    /// The step behind unwraps arrays.
+    /// Whether the next step unwraps arrays.
     unwrap: bool,
 }
 

@@ -1,4 +1,4 @@
-//! `jsonb_path_exists`, `jsonb_path_query` and their kin.
+//! `jsonb_path_exists`, `jsonb_path_query` and related functions.
 
 use crate::args::{arg, builtins};
 use crate::jsonpath::JsonPath;
@@ -8,13 +8,13 @@ use crate::set_returning::{Family, Rows};
 use crate::{CallContext, Datum, Jsonb};
 use redoubt_error::{PgError, PgResult, code};
 
-/// The arguments of every function of this family. The operators have only two and suppress errors.
+/// The arguments shared by all these functions. The operators have only the first two, and suppress errors.
 struct Call<'a> {
     value: &'a Jsonb,
     path: &'a JsonPath,
     vars: Variables<'a>,
     silent: bool,
-    /// It is one of the functions whose names end in `_tz`.
+    /// Whether the function is a `_tz` variant, which may use the session's time zone.
     use_zone: bool,
 }
 
@@ -68,7 +68,8 @@ fn query_array<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResul
     Jsonb::array(items.into_iter().map(copied).collect::<PgResult<_>>()?).map(Jsonb::into_datum)
 }
 
-/// Items can contain each other, so their copies can be far larger than the document.
+/// Copies an item's value, checking for interrupts. Items can contain each other, so their copies can be far larger
+/// than the document.
 fn copied(item: Item<'_>) -> PgResult<Jsonb> {
     crate::interrupts::check_if_large().map(|()| item.into_value())
 }

@@ -1,8 +1,8 @@
 //! The values that a `jsonpath` evaluation passes from step to step.
 //!
-//! `.keyvalue()` shows an identifier of each object: the number of its base object (the root, the
-//! variables, an object that the path made) and its offset in PostgreSQL's stored form of that base.
-//! So an item knows its offset, which [`end_of`] computes by the rules of `jsonb_util.c`.
+//! `.keyvalue()` reports an identifier for each object: the number of its base object (the root, the variables, or an
+//! object that the path created) and its offset in PostgreSQL's stored form of that base. So each item carries its
+//! offset, which [`end_of`] computes by the rules of `jsonb_util.c`.
 
 use crate::Jsonb;
 use crate::jsonpath::datetime::DateTime;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Identifiers of objects in different base objects are this far apart.
 const OBJECT_ID_UNIT: i64 = 10_000_000_000;
 
-/// A value and where it stands.
+/// A JSON value and its position within its base object.
 #[derive(Clone, Debug)]
 pub(crate) struct Item<'a> {
     value: Cow<'a, Jsonb>,
@@ -22,38 +22,38 @@ pub(crate) struct Item<'a> {
     base: i64,
     /// Bytes from the start of the base object.
     offset: usize,
-    /// The date or time that the value, a string, stands for.
+    /// The date or time that the value represents, if any. The value itself is then its string form.
     datetime: Option<Arc<DateTime>>,
 }
 
 impl<'a> Item<'a> {
-    /// The whole of a base object.
+    /// Returns the item for a whole base object.
     pub(crate) fn root(value: &'a Jsonb, base: i64) -> Self {
         Item { value: Cow::Borrowed(value), base, offset: 0, datetime: None }
     }
 
-    /// A value that the path computed.
+    /// Returns an item for a value that the path computed.
     pub(crate) fn made(value: Jsonb) -> Self {
         Self::made_base(value, 0)
     }
 
-    /// An object that the path made, which is a base object of its own.
+    /// Returns an item for an object that the path created, which is a new base object.
     pub(crate) fn made_base(value: Jsonb, base: i64) -> Self {
         Item { value: Cow::Owned(value), base, offset: 0, datetime: None }
     }
 
-    /// A date or time.
+    /// Returns an item for a date or time.
     pub(crate) fn of_datetime(datetime: DateTime) -> PgResult<Self> {
         let text = Jsonb::string(datetime.to_text()?)?;
         Ok(Item { datetime: Some(Arc::new(datetime)), ..Self::made(text) })
     }
 
-    /// The date or time, if it is one and no mere string.
+    /// Returns the date or time, if the item is one rather than a plain string.
     pub(crate) fn datetime(&self) -> Option<&DateTime> {
         self.datetime.as_deref()
     }
 
-    /// What `.type()` calls it.
+    /// The name that `.type()` returns.
     pub(crate) fn type_name(&self) -> &'static str {
         self.datetime().map_or_else(|| self.value.type_name(), DateTime::type_name)
     }
@@ -89,7 +89,7 @@ impl<'a> Item<'a> {
         self.base * OBJECT_ID_UNIT + self.offset as i64
     }
 
-    /// The parts of a container: elements, or the values of members.
+    /// Returns the children of a container: its elements, or its members' values.
     pub(crate) fn parts(&self) -> Vec<Item<'a>> {
         let mut end = values_start(&self.value, self.offset);
         let placed = |at| {
@@ -119,7 +119,7 @@ impl<'a> Item<'a> {
             Cow::Borrowed(value) => Cow::Borrowed(part_of(value, at)?),
             Cow::Owned(value) => Cow::Owned(part_of(value, at)?.clone()),
         };
-        // Only containers ever show where they are.
+        // Only the offsets of containers are ever visible.
         let offset = if value.is_scalar() { 0 } else { offset() };
         Some(Item { value, base: self.base, offset, datetime: None })
     }
@@ -141,7 +141,7 @@ fn part_of(value: &Jsonb, at: usize) -> Option<&Jsonb> {
     }
 }
 
-/// Where a container's first value would go: behind the header, the entries and the keys.
+/// Returns the offset of a container's first value, after the header, the entries and the keys.
 fn values_start(value: &Jsonb, start: usize) -> usize {
     match value {
         Jsonb::Object(members) => {
@@ -155,13 +155,13 @@ fn aligned(at: usize) -> usize {
     at.next_multiple_of(4)
 }
 
-/// Where a part of a container that starts at `start` starts.
+/// Returns the offset of child number `part` in a container that starts at `start`.
 fn offset_of(container: &Jsonb, start: usize, part: usize) -> usize {
     let before = (0..part).filter_map(|at| part_of(container, at));
     aligned(before.fold(values_start(container, start), |at, value| end_of(value, at)))
 }
 
-/// Where a value ends that is stored at `at`, or behind the padding that it needs.
+/// Returns the end offset of a value stored at `at`, including any alignment padding before it.
 fn end_of(value: &Jsonb, at: usize) -> usize {
     match value {
         Jsonb::Null | Jsonb::Bool(_) => at,

@@ -6,7 +6,7 @@ use redoubt_version::Behavior;
 /// One token.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Token {
-    /// A word: a key, a key word or a method, without escapes.
+    /// An unquoted word (a key, keyword or method name), with escapes decoded.
     Word(String),
     String(String),
     Integer(String),
@@ -18,15 +18,16 @@ pub(crate) enum Token {
     End,
 }
 
-/// A token and what an error message shows of it.
+/// A token, with the text that an error message shows for it.
 #[derive(Clone, Debug)]
 pub(crate) struct Lexeme {
     pub(crate) token: Token,
-    /// Empty at the end of the input, and where PostgreSQL's scanner believes itself there.
+    /// The text shown in error messages. It is empty at the end of the input, and wherever PostgreSQL's scanner reports
+    /// the end of the input.
     pub(crate) shown: String,
 }
 
-/// Longer symbols come before their beginnings.
+/// The operator and punctuation symbols. Each is listed before any symbol that is a prefix of it.
 const SYMBOLS: [&str; 32] = [
     "&&", "||", "**", "<=", "==", "<>", "!=", ">=", "!", "<", ">", "?", "%", "$", ".", "[", "]", "{", "}",
     "(", ")", "|", "&", "=", "@", "#", ",", "*", ":", "-", "+", "/",
@@ -40,12 +41,12 @@ fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | 0x0C)
 }
 
-/// Bytes that words are made of.
+/// Whether a byte can be part of an unquoted word.
 fn is_other(byte: u8) -> bool {
     !is_special(byte) && !is_blank(byte) && !matches!(byte, b'\\' | b'"')
 }
 
-/// `42601`, with the text at which it was seen.
+/// The `42601` syntax error, quoting the text at which it occurred.
 pub(crate) fn error_at(message: &str, shown: &str) -> PgError {
     let text = if shown.is_empty() {
         format!("{message} at end of jsonpath input")
@@ -55,7 +56,7 @@ pub(crate) fn error_at(message: &str, shown: &str) -> PgError {
     PgError::new(code::SYNTAX_ERROR, text)
 }
 
-/// `22P02` with a detail.
+/// The "invalid input syntax" error with the given SQLSTATE and detail.
 pub(crate) fn invalid(code: redoubt_error::SqlState, detail: impl Into<String>) -> PgError {
     PgError::new(code, "invalid input syntax for type jsonpath").detail(detail)
 }
@@ -79,10 +80,10 @@ impl<'a> Lexer<'a> {
         self.text.as_bytes()[from..].iter().take_while(|byte| belongs(**byte)).count()
     }
 
-    /// The next token.
+    /// Returns the next token.
     ///
     /// # Errors
-    /// `42601` for malformed tokens, `22P02` and `22P05` for escapes that make no character.
+    /// `42601` for malformed tokens, `22P02` and `22P05` for escapes that do not denote a valid character.
     pub(crate) fn next(&mut self) -> PgResult<Lexeme> {
         loop {
             self.at += self.run(self.at, is_blank);
@@ -134,7 +135,7 @@ impl<'a> Lexer<'a> {
         (from..).take_while(|at| is_digit(*at) || separates(*at) && Behavior::ExtendedNumbers.is_on()).count()
     }
 
-    /// A word that is a hexadecimal, octal or binary integer.
+    /// Scans a hexadecimal, octal or binary integer.
     fn prefixed_integer(&mut self) -> Option<Lexeme> {
         let radix = match (self.byte(self.at)?, self.byte(self.at + 1)?.to_ascii_lowercase()) {
             (b'0', b'x') => 16,
@@ -151,7 +152,7 @@ impl<'a> Lexer<'a> {
         Some(Lexeme { token: Token::Integer(shown.clone()), shown })
     }
 
-    /// A number, unless a longer word starts here.
+    /// Scans a number. Returns `None` if a longer word starts here.
     fn number(&mut self) -> PgResult<Option<Lexeme>> {
         if Behavior::ExtendedNumbers.is_on()
             && let Some(lexeme) = self.prefixed_integer()
@@ -184,7 +185,7 @@ impl<'a> Lexer<'a> {
         }
         if self.byte(end).is_some_and(is_other) {
             let char_len = self.text[end..].chars().next().map_or(1, char::len_utf8);
-            // PostgreSQL's scanner goes by bytes, and the longest token wins.
+            // PostgreSQL's scanner matches bytes, and the longest token wins.
             if self.run(start, is_other) > end + 1 - start {
                 return Ok(None);
             }
@@ -210,7 +211,8 @@ impl<'a> Lexer<'a> {
                 _ => break,
             }
         }
-        // The scanner has just read the blanks behind the word, or has put a symbol back.
+        // PostgreSQL's error shows the whitespace that its scanner read after the word, or nothing if it pushed a
+        // symbol back.
         let blanks = self.run(self.at, is_blank);
         let shown = self.text[self.at..self.at + blanks].to_owned();
         Ok(Lexeme { token: Token::Word(value), shown })
@@ -242,7 +244,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// Reads the escape at the current place.
+    /// Parses the escape at the current position.
     fn escape(&mut self, value: &mut String) -> PgResult<()> {
         let start = self.at;
         let Some(letter) = self.text[start + 1..].chars().next() else {
@@ -282,7 +284,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// A run of `\uXXXX` and `\u{X...}`, which surrogate pairs may not leave.
+    /// Parses a run of `\uXXXX` and `\u{X...}` escapes. Both halves of a surrogate pair must be in the same run.
     fn unicode(&mut self, value: &mut String) -> PgResult<()> {
         let start = self.at;
         let mut high: Option<u32> = None;

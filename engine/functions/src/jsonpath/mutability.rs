@@ -5,14 +5,14 @@ use crate::format::datetime_scan::has_zone;
 use crate::{Oid, types};
 use redoubt_error::{PgError, PgResult};
 
-/// What the items of an operand may be.
+/// Whether an operand's items are dates or times, and whether they have a time zone.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Items {
-    /// No dates or times.
+    /// The items are not dates or times.
     Plain,
     Zoned,
     Unzoned,
-    /// Dates or times of either sort.
+    /// Dates or times that may or may not have a time zone.
     Either,
 }
 
@@ -23,10 +23,10 @@ enum Stop {
 }
 
 impl JsonPath {
-    /// Whether it means the same in every time zone, given the names and types of its variables.
+    /// Whether the path gives the same result in every time zone, given the names and types of its variables.
     ///
     /// # Errors
-    /// An interrupt, while it reads a long template.
+    /// Fails if it is interrupted while parsing a long template.
     pub fn is_immutable(&self, variables: &[(&str, Oid)]) -> PgResult<bool> {
         match self.items(&self.expr, Items::Plain, variables) {
             Err(Stop::Failed(error)) if error.is_transient() => Err(error),

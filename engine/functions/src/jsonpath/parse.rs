@@ -9,13 +9,13 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// How deeply parentheses, filters and subscripts may nest.
 const MAX_DEPTH: usize = 1000;
-/// A chain of operators is a tree as high as it is long.
+/// The maximum number of operators. A chain of operators produces a tree as deep as the chain is long.
 const MAX_OPERATORS: usize = 10_000;
 
-/// Reads a path.
+/// Parses a path.
 ///
 /// # Errors
-/// `42601` and `22P02` for malformed text, with PostgreSQL's words.
+/// `42601` and `22P02` for malformed text, with PostgreSQL's messages.
 pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
     let mut parser = Parser {
         lexer: Lexer::new(text),
@@ -46,7 +46,7 @@ pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
     Ok(JsonPath { lax, expr })
 }
 
-/// What was read: PostgreSQL's grammar keeps values and truth values apart.
+/// A parsed expression, and whether it is a predicate. PostgreSQL's grammar distinguishes predicates from values.
 struct Parsed {
     chain: Chain,
     is_predicate: bool,
@@ -67,7 +67,7 @@ struct Parser<'a> {
     operators: usize,
 }
 
-/// Words with a meaning; `true` for those that count in lower case only.
+/// The keywords. The flag is `true` for those that are recognized only in lower case.
 const KEYWORDS: [(&str, bool); 21] = [
     ("is", false),
     ("to", false),
@@ -139,7 +139,8 @@ impl Parser<'_> {
         Err(self.unexpected())
     }
 
-    /// The operand of `op` must be a truth value, or a value, before the operator is taken.
+    /// Checks that an operand is a predicate or a value, as required. Called before the operator is consumed, so that a
+    /// syntax error points at it.
     fn require(&self, operand: &Parsed, is_predicate: bool) -> PgResult<()> {
         if operand.is_predicate == is_predicate { Ok(()) } else { Err(self.unexpected()) }
     }
@@ -300,7 +301,7 @@ impl Parser<'_> {
         Ok(value(Step::Unary(operator, operand.chain)))
     }
 
-    /// `!` stands before parentheses or `exists` only.
+    /// Parses a negation. `!` may only precede parentheses or `exists`.
     fn negation(&mut self) -> PgResult<Parsed> {
         self.advance()?;
         let operand = if self.keyword() == Some("exists") {
@@ -324,7 +325,7 @@ impl Parser<'_> {
         Ok(predicate(Step::Unary(Unary::Exists, operand.chain)))
     }
 
-    /// An operand with its accessors.
+    /// Parses an operand and the accessors that follow it.
     fn accessed(&mut self) -> PgResult<Parsed> {
         let mut parsed = self.primary()?;
         let starts = |parser: &Self| [".", "[", "?"].iter().any(|symbol| parser.is_symbol(symbol));
@@ -497,7 +498,7 @@ impl Parser<'_> {
     }
 }
 
-/// Refuses `@` outside of filters and `last` outside of subscripts.
+/// Rejects `@` outside filters and `last` outside subscripts.
 #[recursive::recursive]
 fn check(chain: &Chain, filters: usize, in_subscript: bool) -> PgResult<()> {
     let refuse = |message: &str| Err(PgError::new(code::SYNTAX_ERROR, message));

@@ -1,4 +1,4 @@
-//! Predicates of `jsonpath`: comparisons, `starts with`, `like_regex`, `exists`, and what joins them.
+//! Predicates of `jsonpath`: comparisons, `starts with`, `like_regex`, `exists`, and the boolean operators.
 
 use crate::Jsonb;
 use crate::jsonpath::exec::{Evaluation, Fault, Outcome};
@@ -10,7 +10,7 @@ use redoubt_error::PgError;
 type Truth = Option<bool>;
 
 impl<'a> Evaluation<'a, '_> {
-    /// The truth of a predicate for an item.
+    /// Evaluates a predicate for an item.
     #[recursive::recursive]
     pub(crate) fn truth(&mut self, step: &Step, item: &Item<'a>) -> Outcome<Truth> {
         let truth_of = |this: &mut Self, chain: &Chain| this.truth(&chain.0[0], item);
@@ -65,7 +65,7 @@ impl<'a> Evaluation<'a, '_> {
         let order = match (left.datetime(), right.datetime()) {
             (None, None) => return Ok(compare(operator, left.value(), right.value())),
             (Some(left), Some(right)) => left.compare(right, self.ctx, self.use_zone)?,
-            // Only null compares with what is of another type.
+            // Only null is comparable with a value of another type.
             _ if matches!(left.value(), Jsonb::Null) || matches!(right.value(), Jsonb::Null) => {
                 return Ok(Some(operator == Binary::NotEqual));
             }
@@ -121,7 +121,7 @@ fn starts_with(whole: &Jsonb, initial: &Jsonb) -> Truth {
     }
 }
 
-/// Compares two scalars; those of different kinds only with null.
+/// Compares two scalars. Scalars of different kinds are comparable only if one is null.
 fn compare(operator: Binary, left: &Jsonb, right: &Jsonb) -> Truth {
     let order = match (left, right) {
         (Jsonb::Null, Jsonb::Null) => std::cmp::Ordering::Equal,

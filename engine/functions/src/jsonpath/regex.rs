@@ -7,7 +7,7 @@ use crate::text::unicode::Letters;
 use redoubt_error::{PgError, PgResult, code};
 use std::rc::Rc;
 
-/// Compiles a pattern, or takes it from the cache. Without `env`, only ASCII has letters.
+/// Compiles a pattern, or takes it from the cache. Without `env`, only ASCII characters count as letters.
 ///
 /// # Errors
 /// `2201B` for a malformed pattern, `0A000` for the flag `x`.

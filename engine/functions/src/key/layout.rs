@@ -1,4 +1,4 @@
-//! Where one column of a key ends, without reading its value.
+//! Finds where one column of a key ends, without decoding its value.
 
 use super::NOT_NULL;
 use crate::{Oid, types};
@@ -6,18 +6,19 @@ use crate::{Oid, types};
 /// How the values of a type are delimited in keys.
 #[derive(Clone, Copy, Debug)]
 pub enum Layout {
-    /// So many bytes.
+    /// A fixed number of bytes.
     Fixed(usize),
-    /// Up to a zero.
+    /// Terminated by a zero byte.
     Text,
-    /// Up to two zeros.
+    /// Terminated by two zero bytes.
     Bytes,
-    /// A class; for a finite number other than zero also a weight, and digits up to a zero one.
+    /// A class byte. For a finite nonzero number it is followed by a weight and by digits, terminated by a zero digit.
     Numeric,
 }
 
 impl Layout {
-    /// That of an operator class's type, if it is one of these. A collator's sort keys are bytes.
+    /// Returns the layout for an operator class's type, if it has a known one. A collator's sort keys use
+    /// [`Layout::Bytes`].
     pub fn of(class_type: Oid, has_collator: bool) -> Option<Layout> {
         Some(match class_type {
             types::BOOL | types::CHAR => Layout::Fixed(1),
@@ -34,7 +35,7 @@ impl Layout {
         })
     }
 
-    /// The length of the column that `key` begins with; `None` if it is cut short.
+    /// Returns the length of the first column of `key`, or `None` if the key is truncated.
     pub fn column_bytes(self, descending: bool, key: &[u8]) -> Option<usize> {
         let (&NOT_NULL, value) = key.split_first()? else { return Some(1) };
         let zero = if descending { 0xff } else { 0 };

@@ -6,10 +6,11 @@ use crate::text::bpchar_key;
 use crate::{Datum, Oid, types};
 use std::cmp::Ordering;
 
-/// The last bit, which says that the key goes on. No key begins with another, so equal beginnings agree in it.
+/// The last bit of a prefix, which is set if the key was truncated. No key is a prefix of another, so equal prefixes
+/// also agree in this bit.
 const IS_CUT: u64 = 1;
 
-/// The beginning of a row's key.
+/// The leading bits of a row's key, used as an abbreviated sort key.
 #[derive(Clone, Copy, Debug)]
 pub struct Prefix {
     high: u64,
@@ -17,10 +18,10 @@ pub struct Prefix {
 }
 
 impl Prefix {
-    /// Says nothing. It may be compared only with itself.
+    /// A prefix that carries no ordering information. It may be compared only with itself.
     pub const UNKNOWN: Prefix = Prefix { high: 0, low: IS_CUT };
 
-    /// The order of two rows, unless only their values can tell.
+    /// Compares two rows by their prefixes. Returns `None` if the full values must be compared.
     #[inline(always)]
     pub fn compare(&self, other: &Prefix) -> Option<Ordering> {
         if self.high != other.high {
@@ -30,7 +31,7 @@ impl Prefix {
     }
 }
 
-/// Takes the values of a key in turn.
+/// Builds a [`Prefix`] from the values of a key, one column at a time.
 #[derive(Default)]
 pub struct PrefixBuilder {
     bits: u128,
@@ -38,7 +39,8 @@ pub struct PrefixBuilder {
 }
 
 impl PrefixBuilder {
-    /// Appends a value that is ordered as by [`crate::compare::cmp`]. After false, nothing more may be appended.
+    /// Appends a value that is ordered as by [`crate::compare::cmp`]. Once it returns false, nothing more may be
+    /// appended.
     #[inline]
     pub fn push(&mut self, type_oid: Oid, value: &Datum, descending: bool, nulls_first: bool) -> bool {
         let has_room = self.append(u128::from(value.is_null() != nulls_first) << 127, 1);
@@ -60,7 +62,8 @@ impl PrefixBuilder {
         }
     }
 
-    /// `is_whole` if all values of the key were appended, each with the answer true.
+    /// Returns the prefix. `is_whole` must be true only if all values of the key were appended and each `push` returned
+    /// true.
     #[inline]
     pub fn finish(self, is_whole: bool) -> Prefix {
         Prefix { high: (self.bits >> 64) as u64, low: self.bits as u64 | if is_whole { 0 } else { IS_CUT } }
@@ -74,7 +77,8 @@ impl PrefixBuilder {
     }
 }
 
-/// A value's key from the highest bit on, and how many bits it has. Whether there is one depends only on the type.
+/// Returns a value's key, left-aligned in 128 bits, and its length in bits. Whether the result is `None` depends only
+/// on the type.
 #[inline]
 fn bits_of(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
     Some(match value {
@@ -88,7 +92,7 @@ fn bits_of(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
         Datum::Uuid(value) => (u128::from_be_bytes(*value), 128),
         Datum::Text(text) => {
             let text = if type_oid == types::BPCHAR { bpchar_key(text) } else { text };
-            // A zero byte ends it.
+            // Count the zero byte that terminates the text.
             let (bits, count) = leading_bits(text.as_bytes());
             (bits, count + 8)
         }
@@ -107,7 +111,8 @@ fn leading_bits(bytes: &[u8]) -> (u128, u32) {
     (u128::from(high) << 64 | u128::from(low), 8 * bytes.len().min(16) as u32)
 }
 
-/// The first eight bytes, filled with zeros. Where two of these differ, they have the order of the strings.
+/// Returns the first eight bytes as a big-endian number, padded with zeros. If two such numbers differ, their order is
+/// that of the strings.
 #[inline(always)]
 pub fn leading_word(bytes: &[u8]) -> u64 {
     if let Some(word) = bytes.first_chunk() {

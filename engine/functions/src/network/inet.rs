@@ -12,11 +12,11 @@ use std::cmp::Ordering;
 /// An `inet` or `cidr`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inet {
-    /// IPv6, else IPv4.
+    /// Whether the address is IPv6 rather than IPv4.
     pub is_v6: bool,
-    /// Bits of the network part.
+    /// The length of the network part (the netmask), in bits.
     pub bits: u8,
-    /// The address from the left; of an IPv4 address the last 12 bytes are 0.
+    /// The address, left-aligned. For IPv4 the last 12 bytes are 0.
     pub address: [u8; 16],
 }
 
@@ -36,7 +36,7 @@ pub(crate) static INET_IO: TypeIo = TypeIo {
     send: |datum, _, out| send(datum, false, out),
 };
 
-/// `cidr`: no bit is set behind the network part.
+/// I/O functions of `cidr`, which has no bits set after the network part.
 pub(crate) static CIDR_IO: TypeIo = TypeIo {
     input: |text, _, _| {
         let value = parse_cidr(text).ok_or_else(|| invalid_syntax("cidr", text))?;
@@ -105,7 +105,7 @@ impl Inet {
         &self.address[..if self.is_v6 { 16 } else { 4 }]
     }
 
-    /// The address as a number, its first bit the most significant of 128.
+    /// Returns the address as a left-aligned 128-bit number.
     fn number(&self) -> u128 {
         u128::from_be_bytes(self.address)
     }
@@ -114,17 +114,17 @@ impl Inet {
         Inet { address: number.to_be_bytes(), ..self }
     }
 
-    /// The bits that an address of this family has.
+    /// Returns a mask of all the bits that an address of this family has.
     fn all_ones(&self) -> u128 {
         leading_ones(self.max_bits())
     }
 
-    /// The same without what is behind the network part.
+    /// Returns the value with all bits after the network part cleared.
     pub(crate) fn masked(self) -> Self {
         self.with_number(self.number() & leading_ones(self.bits))
     }
 
-    /// The least and the greatest value inside its network.
+    /// Returns the lowest and the highest value in this value's network.
     pub fn network_ends(self) -> [Self; 2] {
         [self.masked(), Inet { bits: self.max_bits(), ..broadcast(self) }]
     }
@@ -138,7 +138,8 @@ impl Inet {
         out
     }
 
-    /// By family, then common network bits, then length of the network part, then the whole address.
+    /// Compares by family, then by the common network bits, then by the length of the network part, then by the whole
+    /// address.
     pub(crate) fn order(&self, other: &Self) -> Ordering {
         let common = leading_ones(self.bits.min(other.bits));
         self.is_v6
@@ -148,8 +149,8 @@ impl Inet {
             .then_with(|| self.address.cmp(&other.address))
     }
 
-    /// Appends bytes whose order is [`Inet::order`]'s: every network bit follows a marker that says that
-    /// the network part goes on, so that a shorter network sorts before all longer ones inside it.
+    /// Appends a memory-comparable key that sorts like [`Inet::order`]. Each network bit is encoded as a nonzero byte
+    /// and a zero ends the network part, so a network sorts before all longer networks inside it.
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
         out.push(u8::from(self.is_v6));
         let number = self.number();
@@ -237,7 +238,7 @@ fn host(value: Inet) -> String {
     out
 }
 
-/// The address with the length of its network part, which `inet` output leaves out when it is the whole.
+/// Formats the address with its mask length, even where `inet` output omits it because it covers the whole address.
 fn with_length(value: Inet) -> String {
     format!("{}/{}", host(value), value.bits)
 }
@@ -292,7 +293,7 @@ fn same_family(a: Inet, b: Inet) -> bool {
     a.is_v6 == b.is_v6
 }
 
-/// The smallest network that holds both.
+/// `inet_merge`: the smallest network that contains both.
 fn merge(a: Inet, b: Inet) -> PgResult<Inet> {
     if a.is_v6 != b.is_v6 {
         return Err(invalid("cannot merge addresses from different families"));
@@ -332,7 +333,7 @@ fn plus(value: Inet, addend: i64) -> PgResult<Inet> {
 }
 
 fn minus(value: Inet, addend: i64) -> PgResult<Inet> {
-    // The most negative number has no opposite, and its own value stands in for it, as in PostgreSQL.
+    // The most negative number cannot be negated, and is used unchanged, as in PostgreSQL.
     plus(value, addend.wrapping_neg())
 }
 
@@ -346,7 +347,7 @@ fn difference(a: Inet, b: Inet) -> PgResult<i64> {
     match (a >= b, distance) {
         (true, Ok(distance)) => Ok(distance),
         (false, Ok(distance)) => Ok(-distance),
-        // Only the most negative number is left.
+        // The only remaining difference that fits is the most negative number.
         (false, Err(_)) if b - a == 1 << 63 => Ok(i64::MIN),
         _ => Err(out_of_range()),
     }

@@ -3,7 +3,7 @@
 
 use crate::network::inet::Inet;
 
-/// Reads an `inet`: an address, with a length of the network part or without.
+/// Parses an `inet`: an address with an optional mask length.
 pub(crate) fn parse_inet(text: &str) -> Option<Inet> {
     if text.contains(':') {
         return parse_v6(text);
@@ -14,7 +14,7 @@ pub(crate) fn parse_inet(text: &str) -> Option<Inet> {
         None if octets.len() == 4 => 32,
         None => return None,
     };
-    // Octets may be left out only behind the network part.
+    // Only octets after the network part may be omitted.
     (usize::from(bits / 8) <= octets.len()).then(|| v4(&octets, bits))
 }
 
@@ -39,7 +39,7 @@ fn v4(octets: &[u8], bits: u8) -> Inet {
     Inet { is_v6: false, bits, address }
 }
 
-/// The length of the network part by the classes of old, at least that of the octets given.
+/// Returns the mask length under classful addressing, extended to cover all the given octets.
 fn class_length(octets: &[u8]) -> u8 {
     let class = match octets[0] {
         240.. => 32,
@@ -52,7 +52,7 @@ fn class_length(octets: &[u8]) -> u8 {
     if bits == 8 && octets[0] == 224 { 4 } else { bits }
 }
 
-/// One to four decimal octets and the length behind a slash.
+/// Parses one to four decimal octets and an optional `/length`.
 fn dotted(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
     let (octets, length) = split_length(text, 32)?;
     let mut values = Vec::with_capacity(4);
@@ -78,7 +78,7 @@ fn hex_octets(text: &str) -> Option<(Vec<u8>, Option<u8>)> {
     Some((octets, length))
 }
 
-/// Takes `/length` off.
+/// Splits off and parses an optional `/length`.
 fn split_length(text: &str, most: u8) -> Option<(&str, Option<u8>)> {
     let Some((head, digits)) = text.split_once('/') else { return Some((text, None)) };
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -89,14 +89,15 @@ fn split_length(text: &str, most: u8) -> Option<(&str, Option<u8>)> {
     (length <= most && (length > 0 || is_zero)).then_some((head, Some(length)))
 }
 
-/// A number without leading zeros.
+/// Parses a number, rejecting leading zeros.
 fn strict_number(digits: &str) -> Option<u8> {
     let plain =
         digits.bytes().all(|byte| byte.is_ascii_digit()) && (digits.len() == 1 || !digits.starts_with('0'));
     if plain { digits.parse().ok() } else { None }
 }
 
-/// Groups of four hexadecimal digits, `::` for a run of zeros, and maybe an IPv4 address at the end.
+/// Parses an IPv6 address: groups of up to four hexadecimal digits, `::` for a run of zeros, and an optional IPv4
+/// address at the end.
 fn parse_v6(text: &str) -> Option<Inet> {
     let (head, bits) = match text.split_once('/') {
         Some((head, digits)) => (head, strict_number(digits).filter(|bits| *bits <= 128)?),
@@ -122,7 +123,7 @@ fn parse_v6(text: &str) -> Option<Inet> {
     Some(Inet { is_v6: true, bits, address: address.try_into().ok()? })
 }
 
-/// The bytes of groups between single colons; the last may be an IPv4 address.
+/// Parses colon-separated groups into bytes. The last group may be an IPv4 address.
 fn groups(text: &str, may_end_in_v4: bool) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(16);
     if text.is_empty() {
@@ -157,7 +158,7 @@ fn write_v4(octets: &[u8], out: &mut String) {
     out.push_str(&texts.join("."));
 }
 
-/// Appends the address alone.
+/// Appends the address without its mask length.
 pub(crate) fn write_address(value: &Inet, out: &mut String) {
     if !value.is_v6 {
         return write_v4(value.address_bytes(), out);
@@ -199,7 +200,7 @@ fn longest_zeros(words: &[u16; 8]) -> (usize, usize) {
     if best.1 < 2 { (0, 0) } else { best }
 }
 
-/// Appends a `cidr` without the octets or groups behind its network part (`abbrev`).
+/// Appends a `cidr` without the octets or groups after its network part (`abbrev`).
 pub(crate) fn write_short_cidr(value: &Inet, out: &mut String) {
     let network = value.masked();
     if value.is_v6 {
@@ -219,7 +220,7 @@ fn write_short_v6(network: &Inet, out: &mut String) {
     let all = words(&network.address);
     let count = usize::from(network.bits).div_ceil(16).max(2);
     let shown = &all[..count];
-    // The run of zeros to leave out; a shorter one before it counts only until a longer one ends.
+    // Find the run of zeros to omit. A shorter run is replaced once a longer one ends.
     let (mut start, mut len, mut run_start, mut run) = (0, 0, 0, 0);
     for (at, word) in shown.iter().enumerate() {
         if *word == 0 {

@@ -62,7 +62,7 @@ fn write(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// The notations of a `macaddr`: how many digits a number may have, and what stands between two numbers.
+/// The accepted notations of a `macaddr`: the maximum digits per number, and the separators between the numbers.
 const NOTATIONS: [(usize, [&str; 5]); 7] = [
     (usize::MAX, [":"; 5]),
     (usize::MAX, ["-"; 5]),
@@ -86,7 +86,7 @@ fn parse(text: &str) -> PgResult<Mac> {
     Ok(value)
 }
 
-/// Six hexadecimal numbers, each after optional blanks, and nothing behind them but blanks.
+/// Scans six hexadecimal numbers, each after optional whitespace. Only whitespace may follow them.
 fn scan(text: &str, width: usize, between: &[&str; 5]) -> Option<[u32; 6]> {
     let mut rest = text;
     let mut numbers = [0; 6];
@@ -96,7 +96,7 @@ fn scan(text: &str, width: usize, between: &[&str; 5]) -> Option<[u32; 6]> {
         }
         rest = rest.trim_start_matches(is_c_space);
         let len = rest.bytes().take(width).take_while(u8::is_ascii_hexdigit).count();
-        // More digits than any byte has still make a number, of which the low bits are kept.
+        // A number with too many digits is still accepted, and its low bits are kept.
         *number = match &rest[..len] {
             "" => return None,
             digits => digits.bytes().fold(0_u32, |number, digit| {
@@ -108,7 +108,7 @@ fn scan(text: &str, width: usize, between: &[&str; 5]) -> Option<[u32; 6]> {
     rest.chars().all(is_c_space).then_some(numbers)
 }
 
-/// Pairs of digits, with one kind of separator or none; six pairs are widened to eight.
+/// Parses a `macaddr8`: pairs of digits with one kind of separator or none. Six pairs are widened to eight.
 fn parse8(text: &str) -> Option<Mac8> {
     let mut rest = text.trim_start_matches(is_c_space);
     let mut bytes = Vec::with_capacity(8);

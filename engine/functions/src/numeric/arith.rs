@@ -122,8 +122,8 @@ impl Numeric {
         Ok(self.sub_finite(&product))
     }
 
-    /// The scale of a quotient: at least 16 significant digits, as far as the operands' first
-    /// digits tell, and not less than either operand's scale.
+    /// Chooses the scale of a quotient: enough for at least 16 significant digits, estimated from the operands' first
+    /// digits, and not less than either operand's scale.
     pub(crate) fn quotient_scale(&self, other: &Self) -> i32 {
         let first = |value: &Self| value.digits.first().copied().unwrap_or(0);
         let mut weight = self.weight - other.weight;
@@ -136,7 +136,7 @@ impl Numeric {
             .clamp(0, MAX_PRECISION)
     }
 
-    /// Sum of finite numbers; the larger of the two scales.
+    /// Adds finite numbers. The result has the larger of the two scales.
     pub(crate) fn add_finite(&self, other: &Self) -> Self {
         let dscale = self.dscale.max(other.dscale);
         if self.kind == other.kind {
@@ -149,7 +149,7 @@ impl Numeric {
         }
     }
 
-    /// Difference of finite numbers; the larger of the two scales.
+    /// Subtracts finite numbers. The result has the larger of the two scales.
     pub(crate) fn sub_finite(&self, other: &Self) -> Self {
         let dscale = self.dscale.max(other.dscale);
         if self.kind != other.kind {
@@ -162,13 +162,13 @@ impl Numeric {
         }
     }
 
-    /// Exact product of finite numbers; the sum of the two scales.
+    /// Multiplies finite numbers exactly. The result's scale is the sum of the two scales.
     pub(crate) fn mul_finite(&self, other: &Self) -> Self {
         let dscale = self.dscale + other.dscale;
         if self.digits.is_empty() || other.digits.is_empty() {
             return Self::zero_with_scale(dscale);
         }
-        // Products are below 10^8, so that 64 bits take any number of them without carrying.
+        // Each product is below 10^8, so a 64-bit sum can accumulate all of them without carrying.
         let mut sums: SmallVec<[u64; 16]> = smallvec![0; self.digits.len() + other.digits.len()];
         super::product::add_product(&self.digits, &other.digits, &mut sums[1..]);
         let mut carry = 0u64;
@@ -188,10 +188,10 @@ impl Numeric {
         if product.dscale > scale { product.rounded(scale) } else { product.with_dscale(scale) }
     }
 
-    /// Quotient of finite numbers, rounded (or truncated) to `scale` decimals.
+    /// Divides finite numbers, rounding (or truncating) to `scale` decimals.
     ///
     /// # Errors
-    /// `22012`.
+    /// `22012` for division by zero.
     pub(crate) fn div_finite(&self, other: &Self, scale: i32, round: bool) -> PgResult<Self> {
         if other.digits.is_empty() {
             return Err(division_by_zero());
@@ -213,7 +213,7 @@ impl Numeric {
         Ok(quotient)
     }
 
-    /// Quotient by a small positive integer, truncated near `scale` decimals; for series.
+    /// Divides by a small positive integer, to about `scale` decimals. Used to evaluate series.
     pub(crate) fn div_small(&self, divisor: u32, scale: i32) -> Self {
         let count = self.weight + scale.div_euclid(DEC_DIGITS) + 2;
         if self.digits.is_empty() || count <= 0 {
@@ -285,7 +285,7 @@ fn sub_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Nume
 /// The first `count` base-10000 digits of `a / b`, where both are read as fractions with the
 /// point after their first digit. (D. Knuth, The Art of Computer Programming, 4.3.1, algorithm D.)
 fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
-    /// From a divisor of so many digits on, a division may take long.
+    /// With a divisor of at least this many digits, a division may take long enough to need interrupt checks.
     const LONG_DIGITS: usize = 64;
     let len = b.len();
     if len == 1 {
@@ -327,7 +327,7 @@ fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
     Ok(quotient)
 }
 
-/// `digits * factor` with room for one more digit in front.
+/// Returns `digits * factor`, with one extra leading digit for the carry.
 fn scaled(digits: impl Iterator<Item = i16>, len: usize, factor: i32) -> SmallVec<[i32; 32]> {
     let mut out: SmallVec<[i32; 32]> = smallvec![0; len + 1];
     for (slot, digit) in out[1..].iter_mut().zip(digits) {

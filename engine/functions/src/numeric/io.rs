@@ -53,7 +53,7 @@ fn receive(bytes: &[u8]) -> PgResult<Numeric> {
     Numeric::from_fields(weight, sign, dscale, digits)
 }
 
-/// The fields of `numeric`'s binary form (PostgreSQL's `numeric_send`), of which its stored form is made too.
+/// Access to the fields of `numeric`'s binary form (PostgreSQL's `numeric_send`), which the stored form also uses.
 impl Numeric {
     /// Weight, sign and display scale.
     pub fn header(&self) -> (i16, u16, u16) {
@@ -64,17 +64,17 @@ impl Numeric {
             Kind::PosInf => SIGN_POS_INF,
             Kind::NegInf => SIGN_NEG_INF,
         };
-        // Infinities carry the scale field's maximum in PostgreSQL's binary form.
+        // In PostgreSQL's binary form, infinities have a display scale of 32.
         let dscale = if self.is_infinite() { 0x20 } else { self.dscale as u16 };
         (self.weight as i16, sign, dscale)
     }
 
-    /// Appends the digits to base 10000, two bytes each.
+    /// Appends the base-10000 digits, two bytes each.
     pub fn write_digits(&self, out: &mut Vec<u8>) {
         self.digits.iter().for_each(|digit| out.extend_from_slice(&digit.to_be_bytes()));
     }
 
-    /// What [`Numeric::from_fields`] would object to.
+    /// Returns the name of the field that [`Numeric::from_fields`] would reject, if any.
     #[inline]
     pub(crate) fn malformed_field(sign: u16, dscale: u16, digits: &[u8]) -> Option<&'static str> {
         if !matches!(sign, 0 | SIGN_NEGATIVE | SIGN_NAN | SIGN_POS_INF | SIGN_NEG_INF) {
@@ -86,7 +86,7 @@ impl Numeric {
         digits.as_chunks().0.iter().any(|digit| u16::from_be_bytes(*digit) >= BASE as u16).then_some("digit")
     }
 
-    /// The number that the fields stand for; digits beyond the display scale are cut off.
+    /// Builds a number from its binary fields. Digits beyond the display scale are truncated.
     ///
     /// # Errors
     /// `22P03` when a field is out of its range.
@@ -95,7 +95,7 @@ impl Numeric {
         value.set_fields(weight, sign, dscale, digits).map(|()| value)
     }
 
-    /// The same in place.
+    /// Like [`Numeric::from_fields`], but overwrites `self`.
     ///
     /// # Errors
     /// As [`Numeric::from_fields`].
@@ -129,8 +129,8 @@ impl Numeric {
     }
 }
 
-/// Whether digits are as [`Numeric`] has them, which all are that we have written: no zeros at the ends, and none but zeros
-/// beyond the display scale.
+/// Whether digits are in the normalized form that [`Numeric`] requires: no leading or trailing zero digits, and only
+/// zeros beyond the display scale. All values that Redoubt has written are.
 #[inline]
 fn is_in_form(digits: &[i16], weight: i32, dscale: i32) -> bool {
     let (Some(&first), Some(&last)) = (digits.first(), digits.last()) else { return false };
@@ -145,7 +145,7 @@ fn is_in_form(digits: &[i16], weight: i32, dscale: i32) -> bool {
     first != 0 && last != 0 && has_no_excess
 }
 
-/// Parses a number, or `NaN`, `Infinity`, `inf` with a sign, between blanks.
+/// Parses a number, `NaN`, or an optionally signed `Infinity` or `inf`, with optional surrounding whitespace.
 ///
 /// # Errors
 /// `22P02` for malformed text, `22003` when it does not fit the storage format.
@@ -196,7 +196,7 @@ fn parse_digits(body: &[u8], negative: bool, text: &str) -> PgResult<Numeric> {
         Exponent::TooLarge => format_overflow(),
     })?;
     let dscale = (fraction.len() as i64 - i64::from(exponent)).max(0);
-    // Decimal weight of the first digit given, then its place within a base-10000 digit.
+    // Compute the decimal weight of the first digit, then its position within a base-10000 digit.
     let dweight = point as i64 - 1 + i64::from(exponent);
     let weight = dweight.div_euclid(4);
     let mut place = 3 - dweight.rem_euclid(4) as u32;
@@ -217,18 +217,18 @@ fn parse_digits(body: &[u8], negative: bool, text: &str) -> PgResult<Numeric> {
     Numeric::from_parts(negative, limit(weight)?, limit(dscale)?, digits).checked()
 }
 
-/// Why an exponent was refused.
+/// Why an exponent was rejected.
 enum Exponent {
     Malformed,
     TooLarge,
 }
 
-/// `e` with an optionally signed integer, or nothing at all.
+/// Parses an exponent: `e` and an optionally signed integer. An empty suffix gives 0.
 fn parse_exponent(suffix: &[u8]) -> Result<i32, Exponent> {
     let [b'e' | b'E', rest @ ..] = suffix else {
         return if suffix.is_empty() { Ok(0) } else { Err(Exponent::Malformed) };
     };
-    // C's strtol, which reads the exponent, skips blanks before it.
+    // PostgreSQL reads the exponent with C's `strtol`, which skips leading whitespace.
     let rest = Behavior::NoSpaceInExponent.choose(rest, rest.trim_ascii_start());
     let (negative, digits) = match rest {
         [b'-', digits @ ..] => (true, digits),
@@ -298,7 +298,8 @@ impl Numeric {
         Ok(rounded)
     }
 
-    /// Whether it has the scale and fits the precision, so that [`Numeric::coerced`] would change nothing.
+    /// Whether the value already has the modifier's scale and fits its precision, so that [`Numeric::apply_typmod`]
+    /// would change nothing.
     pub(crate) fn has_typmod(&self, typmod: i32) -> bool {
         unpack_typmod(typmod).is_none_or(|(precision, scale)| {
             self.dscale == scale
@@ -332,7 +333,8 @@ impl Numeric {
         write_magnitude(self.digits.iter().map(|digit| *digit as u16), self.weight, self.dscale, out);
     }
 
-    /// Appends the text form of a finite number from the fields that [`Numeric::header`] and [`Numeric::write_digits`] gave.
+    /// Appends the text form of a finite number, given the fields from [`Numeric::header`] and
+    /// [`Numeric::write_digits`].
     pub(crate) fn write_fields(weight: i16, sign: u16, dscale: u16, digits: &[u8], out: &mut Vec<u8>) {
         if sign == SIGN_NEGATIVE {
             out.push(b'-');
@@ -360,7 +362,7 @@ impl std::fmt::Display for Numeric {
     }
 }
 
-/// Appends digits to base 10000, of which the first has this weight.
+/// Appends base-10000 digits as decimal text. The first digit has the given weight.
 #[inline]
 fn write_magnitude(mut digits: impl Iterator<Item = u16>, weight: i32, dscale: i32, out: &mut Vec<u8>) {
     if weight >= 0
@@ -385,10 +387,10 @@ fn write_magnitude(mut digits: impl Iterator<Item = u16>, weight: i32, dscale: i
     }
 }
 
-/// `numeric(precision, scale)` as a type modifier.
+/// Converts `numeric(precision, scale)` to a type modifier.
 ///
 /// # Errors
-/// `22023`.
+/// `22023` for an invalid precision or scale.
 pub(crate) fn typmod_in(modifiers: &[i32]) -> PgResult<i32> {
     let bad = |message: String| PgError::new(code::INVALID_PARAMETER_VALUE, message);
     let (precision, scale) = match *modifiers {

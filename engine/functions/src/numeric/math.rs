@@ -1,8 +1,7 @@
 //! Roots, exponentials, logarithms and powers of `numeric`.
 //!
-//! PostgreSQL fixes the scale of each result; digits are computed with a few to spare and then
-//! rounded, so that they agree with its own unless the exact value lies within about 10^-8 units
-//! of a rounding boundary.
+//! Each result has the scale that PostgreSQL chooses. It is computed with a few guard digits and then rounded, so it
+//! agrees with PostgreSQL's unless the exact value is within about 10^-8 units of a rounding boundary.
 
 use crate::integer::ops::division_by_zero;
 use crate::numeric::{
@@ -12,16 +11,16 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::f64::consts::{LN_10, LOG10_2, LOG10_E};
 
-/// Spare digits in intermediate results.
+/// The number of extra digits kept in intermediate results.
 const GUARD_DIGITS: i32 = 10;
 
-/// The digits of a square root that a double gives.
+/// The number of correct digits in a square root estimated with a double.
 const ESTIMATED_DIGITS: i32 = 11;
 
-/// From so many digits of a square root on, several products are quicker than a quotient.
+/// For square roots of at least this many digits, iterating with multiplications is faster than with divisions.
 const LONG_ROOT_DIGITS: i32 = 2000;
 
-/// Exponentials beyond this argument overflow or vanish (three times `NUMERIC_MAX_RESULT_SCALE`).
+/// Exponentials beyond this argument overflow or underflow to zero (three times `NUMERIC_MAX_RESULT_SCALE`).
 const MAX_EXP_ARGUMENT: f64 = 6000.0;
 
 fn bad_power(message: &str) -> PgError {
@@ -87,7 +86,7 @@ impl Numeric {
             ..LONG_ROOT_DIGITS => self.root_by_quotients(root, whole, target)?,
             _ => self.root_by_products(&root, whole, target)?,
         };
-        // The exact root truncated there decides the rounding.
+        // Correct the estimate to the exact root truncated at that scale, which determines the rounding.
         let ulp = unit(scale_needed);
         root = root.truncated(scale_needed);
         while root.mul_finite(&root).cmp_abs(self).is_gt() {
@@ -103,7 +102,7 @@ impl Numeric {
         Ok(root.rounded(scale))
     }
 
-    /// Brings an estimate of the square root, which is near `10^whole`, to `target` digits.
+    /// Refines an estimate of the square root, which is near `10^whole`, to `target` digits by Newton's iteration.
     fn root_by_quotients(&self, mut root: Self, whole: i32, target: i32) -> PgResult<Self> {
         let mut correct = ESTIMATED_DIGITS;
         loop {
@@ -117,7 +116,8 @@ impl Numeric {
         }
     }
 
-    /// The same by way of the root's inverse `y`, whose step `y + y * (1 - self * y * y) / 2` needs no long division.
+    /// Like [`Numeric::root_by_quotients`], but iterates on the root's reciprocal `y`, whose step `y + y * (1 - self *
+    /// y * y) / 2` needs no long division.
     fn root_by_products(&self, root: &Self, whole: i32, target: i32) -> PgResult<Self> {
         let before = |correct: &i32| Some(correct / 2 + 2).filter(|fewer| *fewer >= ESTIMATED_DIGITS);
         let steps = Vec::from_iter(std::iter::successors(Some(target), before));
@@ -154,7 +154,8 @@ impl Numeric {
             return if approximate > 0.0 { Err(format_overflow()) } else { Ok(Self::zero_with_scale(scale)) };
         }
         let weight = (approximate * LOG10_E) as i32;
-        // Halving the argument until it is small; squaring the result as often loses digits.
+        // Halve the argument until it is small. The result is then squared the same number of times, which loses
+        // digits.
         let mut halvings = 0;
         let mut size = approximate.abs();
         while size > 0.01 {
@@ -231,8 +232,8 @@ impl Numeric {
         if self.kind == Kind::Negative {
             return Err(bad_log("cannot take logarithm of a negative number"));
         }
-        // Square roots bring the argument near one; each doubles what the logarithm is
-        // multiplied by in the end.
+        // Take square roots until the argument is near one. Each root doubles the factor that the logarithm is
+        // multiplied by at the end.
         let (low, high) = near_one();
         let mut x = self.clone();
         let mut roots = 0;
@@ -261,7 +262,7 @@ impl Numeric {
         Ok(sum.mul_finite(&factor).rounded(scale))
     }
 
-    /// The logarithm of `self` in the given base.
+    /// The logarithm of `value` in the given base.
     ///
     /// # Errors
     /// `2201E` for arguments that are not positive, `22012` for base one.
@@ -377,7 +378,7 @@ impl Numeric {
         if weight + 1.0 < f64::from(-scale) || weight + 1.0 < f64::from(-MAX_PRECISION) {
             return Ok(Self::zero_with_scale(scale));
         }
-        // As many significant digits as the result has, and some for the errors of the way.
+        // Keep as many significant digits as the result has, plus some for accumulated rounding error.
         let significant = 1 + scale + weight as i32 + f64::from(exponent).abs().ln() as i32 + GUARD_DIGITS;
         let mut bits = exponent.unsigned_abs();
         let mut square = self.clone();
@@ -400,7 +401,7 @@ impl Numeric {
         if exponent < 0 { Self::one().div_finite(&result, scale, true) } else { Ok(result.rounded(scale)) }
     }
 
-    /// A power with an exponent that is no small integer: `e^(exponent * ln(self))`.
+    /// Computes a power whose exponent is not a small integer, as `e^(exponent * ln(self))`.
     fn power_fraction(&self, exponent: &Self) -> PgResult<Self> {
         let negative = self.kind == Kind::Negative;
         if negative && !exponent.is_integral() {
@@ -427,7 +428,7 @@ impl Numeric {
     }
 }
 
-/// 0.9 and 1.1.
+/// Returns 0.9 and 1.1, the bounds within which a logarithm's argument counts as near one.
 fn near_one() -> (Numeric, Numeric) {
     let tenth = |tenths: i64| Numeric::from(tenths).mul_finite(&unit(1));
     (tenth(9), tenth(11))

@@ -64,7 +64,7 @@ fn smaller(a: &Arc<Numeric>, b: &Arc<Numeric>) -> Datum {
     Datum::Numeric(if a < b { a.clone() } else { b.clone() })
 }
 
-/// The least integer that is not less.
+/// The smallest integer that is not less than `a`.
 pub(crate) fn ceil(a: &Numeric) -> Numeric {
     let whole = a.clone().truncated(0);
     if a.is_finite() && a.kind == Kind::Positive && *a != whole {
@@ -74,7 +74,7 @@ pub(crate) fn ceil(a: &Numeric) -> Numeric {
     }
 }
 
-/// The greatest integer that is not greater.
+/// The largest integer that is not greater than `a`.
 pub(crate) fn floor(a: &Numeric) -> Numeric {
     let whole = a.clone().truncated(0);
     if a.is_finite() && a.kind == Kind::Negative && *a != whole {
@@ -84,7 +84,7 @@ pub(crate) fn floor(a: &Numeric) -> Numeric {
     }
 }
 
-/// Scales beyond these make no difference to any number that can be stored.
+/// Clamps a rounding scale. Scales outside this range make no difference to any number that can be stored.
 fn clamp_scale(scale: i32) -> i32 {
     scale.clamp(-(MAX_WEIGHT + 1) * DEC_DIGITS - 1, MAX_STORED_SCALE)
 }
@@ -207,7 +207,7 @@ fn int8_to_numeric(a: i64) -> Numeric {
     Numeric::from(a)
 }
 
-/// NaN and infinities are not integers.
+/// Rejects NaN and infinities in a cast to an integer type.
 fn require_finite(a: &Numeric, type_name: &str) -> PgResult<()> {
     let what = match a.kind {
         Kind::NaN => "NaN",
@@ -235,7 +235,7 @@ fn to_int8(a: &Numeric) -> PgResult<i64> {
 }
 
 pub(crate) fn to_float8(a: &Numeric) -> PgResult<f64> {
-    // A division of two exact floats rounds as reading the text would.
+    // Dividing two exactly representable floats rounds the same way as parsing the text would.
     if a.is_finite()
         && let Some((units, scale)) = a.to_units()
         && units.unsigned_abs() < 1 << f64::MANTISSA_DIGITS
@@ -258,7 +258,7 @@ fn float4_to_numeric(a: f32) -> PgResult<Numeric> {
     from_float(f64::from(a), 6)
 }
 
-/// Floats convert through text with only the digits that are certain.
+/// Converts a float through text, keeping only `digits` significant digits, the precision that its type guarantees.
 fn from_float(a: f64, digits: i32) -> PgResult<Numeric> {
     if a.is_nan() {
         Ok(Numeric::nan())
@@ -269,7 +269,8 @@ fn from_float(a: f64, digits: i32) -> PgResult<Numeric> {
     }
 }
 
-/// Which of `count` equal buckets between the bounds holds the operand; 0 below, `count + 1` above.
+/// Returns which of `count` equal-width buckets between the bounds contains the operand: 0 if it is below them,
+/// `count + 1` if above.
 fn width_bucket(operand: &Numeric, low: &Numeric, high: &Numeric, count: i32) -> PgResult<i32> {
     let bad = |message: &str| PgError::new(code::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, message);
     check_bucket_count(count)?;
@@ -316,7 +317,7 @@ fn in_range(value: &Numeric, base: &Numeric, offset: &Numeric, sub: bool, less: 
         return Ok(less);
     }
     let bound = if sub { base.minus(offset)? } else { base.plus(offset)? };
-    // Opposite infinities: the offset reaches everything.
+    // An infinite offset applied to the opposite infinity puts every value in the frame.
     if bound.is_nan() {
         return Ok(true);
     }

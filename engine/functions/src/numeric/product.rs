@@ -1,6 +1,6 @@
-//! The product of two lists of digits, before any carry.
+//! Multiplication of two digit lists, without propagating carries.
 
-/// From so many digits in both factors on, three products of halves are quicker than four.
+/// Karatsuba multiplication is faster once both factors have at least this many digits.
 const KARATSUBA_DIGITS: usize = 64;
 
 /// Adds each `a[i] * b[j]` to `sums[i + j]`.

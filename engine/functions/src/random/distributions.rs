@@ -6,10 +6,10 @@ use crate::args::builtins;
 use crate::numeric::{BASE, DEC_DIGITS, Digits, Numeric};
 use redoubt_error::{PgError, PgResult, code};
 
-/// So many digits of a `numeric` come from one draw.
+/// The number of base-10000 digits of a `numeric` generated from one random number.
 const DRAW_DIGITS: usize = 4;
 
-/// The transform of Box and Muller.
+/// `random_normal`, by the Box-Muller transform.
 fn normal(ctx: &CallContext<'_>, mean: f64, deviation: f64) -> f64 {
     let mut standard = 0.0;
     ctx.env.with_random(&mut |prng| {
@@ -59,7 +59,8 @@ fn numeric(ctx: &CallContext<'_>, min: &Numeric, max: &Numeric) -> PgResult<Nume
     min.plus(&offset)
 }
 
-/// A number with the scale of `width` whose leading digits are at most those of `width`.
+/// Draws a candidate for rejection sampling: a number with the scale of `width` whose leading digits are at most those
+/// of `width`.
 fn candidate(prng: &mut Prng, width: &Numeric) -> Numeric {
     let base = BASE as u64;
     let unused_decimals = (-width.dscale).rem_euclid(DEC_DIGITS);

@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 const EMPTY_WORD: &str = "empty";
 
-/// PostgreSQL's flags of a range, which its binary form and its hash begin with.
+/// PostgreSQL's range flags, which are the first part of a range's binary form and of its hash.
 pub(crate) mod flag {
     pub(crate) const EMPTY: u8 = 0x01;
     pub(crate) const LOWER_INCLUSIVE: u8 = 0x02;
@@ -34,7 +34,7 @@ fn malformed(kind: &str, text: &str, detail: &str) -> PgError {
     PgError::new(code::INVALID_TEXT_REPRESENTATION, message).detail(detail)
 }
 
-/// What follows the word for an empty range, if the text begins with it.
+/// If the text starts with `empty`, returns the text after it.
 fn after_empty_word(text: &str) -> Option<&str> {
     let (word, rest) = text.split_at_checked(EMPTY_WORD.len())?;
     word.eq_ignore_ascii_case(EMPTY_WORD).then_some(rest)
@@ -43,7 +43,7 @@ fn after_empty_word(text: &str) -> Option<&str> {
 /// Parses a range's text form: `[1,10)`, `(,"a b"]`, `empty`.
 ///
 /// # Errors
-/// `22P02` for malformed text, those of the bounds' type, and those of [`span`].
+/// `22P02` for malformed text. Also fails if the subtype's input function or [`canonical_span`] fails.
 pub(crate) fn input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum> {
     let (range, order) = RangeValue::types(type_oid, env)?;
     let spans = parse(text)?.map_or(Ok(None), |(lower, upper)| {
@@ -54,7 +54,7 @@ pub(crate) fn input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum>
     Ok(Datum::Range(RangeValue::new(type_oid, order, spans.into_iter().collect()).into()))
 }
 
-/// A bound as it is written.
+/// A bound of a range literal, before its value is parsed.
 struct WrittenBound {
     text: Option<String>,
     inclusive: bool,
@@ -68,7 +68,7 @@ impl WrittenBound {
     }
 }
 
-/// The two bounds of a range literal; nothing for an empty range.
+/// Splits a range literal into its two bounds. Returns `None` for an empty range.
 fn parse(text: &str) -> PgResult<Option<(WrittenBound, WrittenBound)>> {
     let fail = |detail: &str| Err(malformed("range", text, detail));
     let trimmed = text.trim_start_matches(is_c_space);
@@ -101,7 +101,7 @@ fn parse(text: &str) -> PgResult<Option<(WrittenBound, WrittenBound)>> {
     )))
 }
 
-/// A bound's text without quotes and escapes, none if it is infinite, and what follows it.
+/// Parses one bound. Returns its text without quotes and escapes (`None` if it is infinite), and the remaining input.
 fn read_bound(text: &str) -> Option<(Option<String>, &str)> {
     if text.starts_with([',', ')', ']']) {
         return Some((None, text));
@@ -125,7 +125,7 @@ fn read_bound(text: &str) -> Option<(Option<String>, &str)> {
 /// Parses a multirange's text form: `{[1,2),[5,)}`.
 ///
 /// # Errors
-/// `22P02` for malformed text, and those of its ranges.
+/// `22P02` for malformed text. Also fails if one of its ranges is invalid.
 pub(crate) fn multirange_input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum> {
     let (range, order) = RangeValue::types(type_oid, env)?;
     let mut spans = Vec::new();
@@ -141,8 +141,8 @@ pub(crate) fn multirange(type_oid: Oid, order: ValueOrder, spans: Vec<Span>) -> 
     Datum::Multirange(RangeValue::new(type_oid, order, join(spans, order)).into())
 }
 
-/// Gives the literals of the ranges in a multirange's to `take`, without those that are empty. What is wrong with a range
-/// is said before what is wrong behind it.
+/// Calls `take` with each range literal in a multirange literal, skipping `empty`. An error in a range is therefore
+/// reported before any syntax error after it.
 fn each_range_literal(text: &str, take: &mut dyn FnMut(&str) -> PgResult<()>) -> PgResult<()> {
     let fail = |detail: &str| Err(malformed("multirange", text, detail));
     let skip = |text: &'_ str| text.len() - text.trim_start_matches(is_c_space).len();
@@ -187,7 +187,7 @@ fn each_range_literal(text: &str, take: &mut dyn FnMut(&str) -> PgResult<()>) ->
     Ok(())
 }
 
-/// Bytes up to the parenthesis or bracket that ends a range.
+/// Returns the length of a range literal, including its closing parenthesis or bracket.
 fn range_len(text: &str) -> Option<usize> {
     let (mut in_quotes, mut escaped) = (false, false);
     for (at, byte) in text.bytes().enumerate().skip(1) {
@@ -206,7 +206,7 @@ fn range_len(text: &str) -> Option<usize> {
 /// Appends a range's text form.
 ///
 /// # Errors
-/// Those of the bounds' output function.
+/// Fails if the subtype's output function fails.
 pub(crate) fn output(value: &RangeValue, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     match value.spans.first() {
         None => out.extend_from_slice(EMPTY_WORD.as_bytes()),
@@ -218,7 +218,7 @@ pub(crate) fn output(value: &RangeValue, env: &dyn Env, out: &mut Vec<u8>) -> Pg
 /// Appends a multirange's text form.
 ///
 /// # Errors
-/// Those of the bounds' output function.
+/// Fails if the subtype's output function fails.
 pub(crate) fn multirange_output(value: &RangeValue, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     out.push(b'{');
     for (at, span) in value.spans.iter().enumerate() {
@@ -263,7 +263,7 @@ fn write_bound(bound: &Bound, subtype: Oid, env: &dyn Env, out: &mut Vec<u8>) ->
 /// Parses a range's binary form.
 ///
 /// # Errors
-/// `08P01` and `22P03` for malformed bytes, those of the bounds' type, and those of [`span`].
+/// `08P01` and `22P03` for malformed bytes. Also fails if the subtype's receive function or [`canonical_span`] fails.
 pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
     let (range, order) = RangeValue::types(type_oid, env)?;
     let mut reader = BinaryReader::new(bytes);
@@ -282,7 +282,7 @@ pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum
     Ok(Datum::Range(RangeValue::new(type_oid, order, found.into_iter().collect()).into()))
 }
 
-/// A length and so many bytes.
+/// Reads a length-prefixed byte string.
 fn part<'a>(reader: &mut BinaryReader<'a>) -> PgResult<&'a [u8]> {
     let len = usize::try_from(reader.i32()?).map_err(|_| insufficient())?;
     reader.take(len)
@@ -310,7 +310,7 @@ pub(crate) fn multirange_recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgR
 /// Appends a range's binary form.
 ///
 /// # Errors
-/// Those of the bounds' send function.
+/// Fails if the subtype's send function fails.
 pub(crate) fn send(value: &RangeValue, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     match value.spans.first() {
         None => out.push(flag::EMPTY),
@@ -336,7 +336,7 @@ fn send_span(span: &Span, subtype: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgR
     Ok(())
 }
 
-/// Puts the length of what is written before it.
+/// Appends the output of `write`, preceded by its length.
 fn with_length(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> PgResult<()>) -> PgResult<()> {
     let at = out.len();
     out.extend_from_slice(&[0; 4]);

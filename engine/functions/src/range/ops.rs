@@ -1,6 +1,6 @@
 //! Functions and operators of ranges and multiranges.
 //!
-//! Both are lists of spans (see `range`), so one function stands for an operator with either type on either side.
+//! Both are lists of spans (see `range`), so one function implements an operator for every combination of the two.
 
 use crate::aggregate::{AggState, Finals, InternalState, Transitions};
 use crate::args::{DateArg, TimestampArg, TimestampTzArg, arg, builtins};
@@ -19,7 +19,7 @@ fn data_exception(message: &str) -> PgError {
     PgError::new(code::DATA_EXCEPTION, message)
 }
 
-/// `int4range(1, 10, '[]')` and its like; a NULL bound is infinite.
+/// The range constructors, such as `int4range(1, 10, '[]')`. A NULL bound is infinite.
 fn construct(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (lower_inclusive, upper_inclusive) = match args.get(2) {
         None => (true, false),
@@ -52,7 +52,7 @@ fn bound_flags(text: &str) -> PgResult<(bool, bool)> {
     }
 }
 
-/// `int4multirange()`, and with ranges; `multirange(anyrange)`.
+/// The multirange constructors, such as `int4multirange()` with any number of ranges, and `multirange(anyrange)`.
 fn construct_multirange(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let ranges = match args.first() {
         None => &[],
@@ -139,7 +139,7 @@ fn ge(a: &RangeValue, b: &RangeValue) -> bool {
     order(a, b).is_ge()
 }
 
-/// The span of `spans` that is the first not to end before a place.
+/// Returns the first span of `value` that does not end before the given position.
 fn span_at<'a>(value: &'a RangeValue, place: Place<'_>) -> Option<&'a Span> {
     let before = value.spans.partition_point(|span| span.end().cmp(place, value.order()).is_lt());
     value.spans.get(before)
@@ -174,7 +174,7 @@ fn overlaps(a: &RangeValue, b: &RangeValue) -> bool {
     })
 }
 
-/// The first spans and the last ones of two values, if neither is empty.
+/// Returns the first and last span of each of two values, if neither is empty.
 fn ends<'a>(a: &'a RangeValue, b: &'a RangeValue) -> Option<[(&'a Span, &'a Span); 2]> {
     Some([(a.spans.first()?, a.spans.last()?), (b.spans.first()?, b.spans.last()?)])
 }
@@ -209,7 +209,7 @@ fn union(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
     Ok(merge(a, b))
 }
 
-/// The smallest range with all of both.
+/// `range_merge`: the smallest range that contains both.
 fn merge(a: &RangeValue, b: &RangeValue) -> Datum {
     let spans = a.spans.iter().chain(&b.spans).cloned();
     let both = spans.reduce(|a_span, b_span| cover(&a_span, &b_span, a.order()));
@@ -220,7 +220,7 @@ fn multirange_union(a: &RangeValue, b: &RangeValue) -> Datum {
     multirange(a.type_oid, a.order(), a.spans.iter().chain(&b.spans).cloned().collect())
 }
 
-/// From the start of the first span to the end of the last.
+/// Returns the span from the start of the first span to the end of the last.
 fn hull(value: &RangeValue) -> Option<Span> {
     let (first, last) = (value.spans.first()?, value.spans.last()?);
     Some(Span { lower: first.lower.clone(), upper: last.upper.clone() })
@@ -252,7 +252,8 @@ fn multirange_minus(a: &RangeValue, b: &RangeValue) -> Datum {
     Datum::Multirange(a.with(difference(&a.spans, &b.spans, a.order())).into())
 }
 
-/// The functions behind `rngcanonical`: values have the canonical form from the start.
+/// The built-in `rngcanonical` functions. They return their argument, because values are made canonical when they are
+/// constructed.
 fn canonical(value: &Datum) -> Datum {
     value.clone()
 }
@@ -297,11 +298,11 @@ fn unnest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 
 pub(crate) static SET_RETURNING: Family = &[("multirange_unnest", unnest)];
 
-/// `range_agg`: the spans of all rows so far.
+/// The state of `range_agg`: the spans of all rows so far.
 #[derive(Clone, Default)]
 struct Collected {
     spans: Vec<Span>,
-    /// Some row was not NULL.
+    /// Whether any input was not NULL.
     has_value: bool,
     payload_bytes: usize,
 }

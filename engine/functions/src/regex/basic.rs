@@ -96,7 +96,7 @@ impl Parser {
         Ok((id, false))
     }
 
-    /// `*` or `\{m,n\}` after an atom; none when it repeats no times at all.
+    /// Parses an optional `*` or `\{m,n\}` after an atom. Returns `None` if the atom is repeated exactly zero times.
     fn basic_quantifier(&mut self, atom: NodeId) -> PgResult<Option<NodeId>> {
         self.skip_blanks();
         let (min, max, preference) = if self.eat('*') {

@@ -21,8 +21,8 @@ pub(crate) fn fold_case(mut class: ClassUnicode, letters: Letters) -> ClassUnico
     class
 }
 
-/// The classes that have more in them where all of Unicode's letters count. Digits of other scripts are letters, and
-/// spaces that forbid a line break are punctuation.
+/// The classes that have more members when all Unicode letters count. Digits of other scripts count as letters, and
+/// non-breaking spaces as punctuation.
 const UNICODE_CLASSES: &[(&str, &str)] = &[
     ("alnum", r"\p{Alphabetic}\p{Nd}"),
     ("alpha", r"\p{Alphabetic}\p{Nd}--0-9"),
@@ -35,7 +35,8 @@ const UNICODE_CLASSES: &[(&str, &str)] = &[
     ("word", r"\p{Alphabetic}\p{Nd}_"),
 ];
 
-/// The same for the provider `builtin`, which follows annex C of Unicode Technical Standard #18.
+/// Returns the definition of a class for the provider `builtin`, which follows annex C of Unicode Technical Standard
+/// #18.
 fn builtin_class(name: &str, is_posix: bool) -> Option<&'static str> {
     Some(match (name, is_posix) {
         ("alnum", true) => r"\p{Alphabetic}0-9",
@@ -201,7 +202,7 @@ const CHARACTER_NAMES: &[(&str, char)] = &[
     ("DEL", '\x7F'),
 ];
 
-/// One end of a range, or a whole element.
+/// An element of a bracket expression: a character, which may be a range endpoint, or a class.
 enum Element {
     Char(char),
     Class(ClassUnicode),
@@ -220,7 +221,7 @@ impl Parser {
                 break;
             }
             self.at += 1;
-            // A hyphen is itself first and last; anywhere else it makes a range.
+            // A hyphen is a literal in the first or last position. Anywhere else it must be part of a range.
             if c == '-' && !is_first && self.peek() != Some(']') {
                 return Err(invalid("invalid character range"));
             }
@@ -246,7 +247,8 @@ impl Parser {
         Ok(class)
     }
 
-    /// The end of a range that starts with a character, which may be that character itself.
+    /// Parses an optional `-last` after a character. Returns the end of the range, or `first` itself if there is no
+    /// range.
     fn range_end(&mut self, first: char) -> PgResult<char> {
         let next_is_end = self.chars.get(self.at + 1) == Some(&']');
         if self.peek() != Some('-') || next_is_end {
@@ -283,7 +285,7 @@ impl Parser {
             None => Err(invalid(BAD_BRACKETS)),
             Some(':') => {
                 let name = self.delimited(':')?;
-                // The two cases are one when case does not matter.
+                // When case is ignored, `upper` and `lower` both mean `alpha`.
                 let name = match &*name {
                     "upper" | "lower" if self.flags.ignore_case => "alpha",
                     name => name,

@@ -29,7 +29,7 @@ fn parse_options(text: &str) -> PgResult<Options> {
         if option == 'g' {
             options.global = true;
         } else if option == 'e' {
-            // Unlike the option embedded in an expression, PostgreSQL's argument gives basic ones.
+            // In PostgreSQL, the flag argument `e` selects basic expressions, unlike the embedded option `e`.
             if options.flags.flavor != Flavor::Literal {
                 options.flags.flavor = Flavor::Basic;
             }
@@ -40,7 +40,7 @@ fn parse_options(text: &str) -> PgResult<Options> {
     Ok(options)
 }
 
-/// Options of a function that has no use for `g`.
+/// Parses the options of a function that does not support `g`.
 fn options_without_global(text: &str, function: &str) -> PgResult<Flags> {
     let options = parse_options(text)?;
     if options.global {
@@ -51,10 +51,10 @@ fn options_without_global(text: &str, function: &str) -> PgResult<Flags> {
 
 const IGNORE_CASE: Flags = Flags { ignore_case: true, ..Flags::DEFAULT };
 
-/// An expression with the letters of the call's collation, to be matched with this text.
+/// Compiles a pattern with the character classes of the call's collation, for matching against `text`.
 fn compile_for(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
     check_deterministic(ctx, "regular expressions")?;
-    // All locales agree on ASCII, but for punctuation, and its rules are the cheapest.
+    // All locales agree on ASCII except for punctuation, and the ASCII rules are the fastest.
     let has_punctuation = Behavior::ExtendedCollations.is_on() && pattern.contains("[:punct:]");
     let letters = if text.is_ascii() && pattern.is_ascii() && !has_punctuation {
         Letters::Ascii
@@ -106,7 +106,7 @@ fn append_replacement(out: &mut String, replacement: &str, text: &str, found: &M
             '&' => push_text(out, &text[found.whole.clone()])?,
             '\\' => out.push('\\'),
             _ => {
-                // Any other escape stands for itself.
+                // Any other escape is copied literally.
                 out.push('\\');
                 continue;
             }
@@ -142,7 +142,7 @@ fn replace(text: &str, regex: &Regex, replacement: &str, from: usize, nth: usize
     Ok(out)
 }
 
-/// Where to look for the next match: an empty one advances by a character.
+/// Returns the offset at which to search for the next match. After an empty match it advances by one character.
 fn next_search(text: &str, whole: &std::ops::Range<usize>) -> usize {
     if whole.start < whole.end {
         return whole.end;
@@ -183,7 +183,7 @@ fn invalid_value(parameter: &str, value: i32) -> PgError {
     invalid_parameter(format!("invalid value for parameter \"{parameter}\": {value}"))
 }
 
-/// A start position as a byte offset; beyond the end of the text there is none.
+/// Converts a one-based start position to a byte offset. Returns `None` if it is past the end of the text.
 fn start_offset(text: &str, start: i32) -> PgResult<Option<usize>> {
     if start <= 0 {
         return Err(invalid_value("start", start));
@@ -205,7 +205,7 @@ fn regexp_replace_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
         return Err(invalid_value("n", nth));
     }
     let options = parse_options(if args.len() > 5 { arg(args, 5)? } else { "" })?;
-    // "g" only counts when no number is given.
+    // The flag "g" is ignored if `n` is given.
     let nth = if options.global && args.len() <= 4 { 0 } else { nth };
     let regex = compile_for(ctx, text, pattern, options.flags)?;
     match start {
@@ -218,7 +218,7 @@ fn regexp_like(ctx: &CallContext<'_>, text: &str, pattern: &str, options: &str) 
     compile_for(ctx, text, pattern, options_without_global(options, "regexp_like()")?)?.is_match(text)
 }
 
-/// What a match shows as an array: its groups, or the whole when there are none.
+/// Converts a match to an array of its groups, or of the whole match if there are no groups.
 fn match_array(text: &str, regex: &Regex, found: &Match) -> Datum {
     let elems = if regex.group_count() == 0 {
         vec![Datum::text(&text[found.whole.clone()])]
@@ -423,7 +423,7 @@ fn similar_to_escape(pattern: &str, escape: Option<&str>) -> PgResult<String> {
     let mut out = String::with_capacity(pattern.len() * 3 + 23);
     out.push_str("^(?:");
     let (mut after_escape, mut separators) = (false, 0);
-    // Nesting of brackets, and how far into one: 1 right after it opens, 2 after its caret.
+    // The bracket nesting depth, and the position within a bracket: 1 right after it opens, 2 after its caret.
     let (mut depth, mut place) = (0, 0);
     for c in pattern.chars() {
         if after_escape {
@@ -490,7 +490,7 @@ fn similar_to_escape_2(pattern: &str, escape: &str) -> PgResult<String> {
     similar_to_escape(pattern, Some(escape))
 }
 
-/// The older form: a NULL escape means the default one.
+/// `similar_escape`, the older form, in which a NULL escape means the default one.
 fn similar_escape(pattern: Option<&str>, escape: Option<&str>) -> PgResult<Option<String>> {
     pattern.map(|pattern| similar_to_escape(pattern, escape)).transpose()
 }

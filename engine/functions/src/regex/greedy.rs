@@ -1,7 +1,7 @@
-//! A short way to the groups of a plain sequence: each part takes all that it can, and nothing is given back.
+//! A fast path for finding the groups of a simple sequence: each part matches as much as it can, without backtracking.
 //!
-//! If that comes to the end of the match, no part could have had more, so it is the division that PostgreSQL makes.
-//! If not, it says nothing.
+//! If that reaches the end of the match, no part could have matched more, so the groups are the ones that PostgreSQL
+//! finds. Otherwise the result is inconclusive, and the general algorithm is used.
 
 use crate::regex::Match;
 use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
@@ -11,7 +11,7 @@ use std::ops::Range;
 /// Longer expressions are left to the automata.
 const MAX_STEPS: usize = 256;
 
-/// An expression as steps.
+/// An expression compiled to a list of steps.
 pub(super) struct Greedy {
     steps: Vec<Step>,
     group_count: usize,
@@ -20,20 +20,20 @@ pub(super) struct Greedy {
 enum Step {
     Start,
     End,
-    /// So many characters of a set.
+    /// Matches between `min` and `max` characters of a set.
     Run {
         set: Box<Set>,
         min: usize,
         max: usize,
     },
-    /// The next so many steps, if they match.
+    /// Makes this many following steps optional: they are skipped if they do not match.
     Optional(usize),
     Open(usize),
     Close(usize),
 }
 
 struct Set {
-    /// By byte; false beyond ASCII.
+    /// Membership by byte value; false for non-ASCII bytes.
     ascii: [bool; 256],
     class: ClassUnicode,
 }
@@ -50,7 +50,8 @@ impl Set {
         ranges.get(ranges.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
     }
 
-    /// The bytes of the longest run at the start of a text.
+    /// Returns the byte length of the longest run of up to `max` members at the start of a text, or `None` if there are
+    /// fewer than `min`.
     fn run(&self, text: &str, min: usize, max: usize) -> Option<usize> {
         let (mut bytes, mut count) = (0, 0);
         loop {
@@ -68,18 +69,18 @@ impl Set {
 }
 
 impl Greedy {
-    /// Nothing for an expression that is no such sequence.
+    /// Compiles an expression, or returns `None` if it is not a simple sequence.
     pub(super) fn new(tree: &Tree) -> Option<Greedy> {
         let mut greedy = Greedy { steps: Vec::new(), group_count: tree.groups.len() };
         let parts = match &tree.nodes[tree.root] {
             Node::Concat(parts) => parts,
             _ => std::slice::from_ref(&tree.root),
         };
-        // With two choices in a part, the most of the first need not make the part longest.
+        // If a part has two variable-length steps, maximizing the first does not necessarily make the part longest.
         parts.iter().all(|part| matches!(greedy.add(tree, *part), Some(0 | 1))).then_some(greedy)
     }
 
-    /// Adds a node's steps, and says how many of them have a choice.
+    /// Adds a node's steps, and returns how many of them have a variable length.
     fn add(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
         if self.steps.len() > MAX_STEPS || tree.preference(id) == Preference::Short {
             return None;
@@ -108,7 +109,7 @@ impl Greedy {
         Some(choices)
     }
 
-    /// Only of what has one length, and is not empty.
+    /// Adds an optional node. It must have a fixed, nonzero length.
     fn add_optional(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
         let at = self.steps.len();
         self.steps.push(Step::Optional(0));
@@ -118,14 +119,14 @@ impl Greedy {
         (has_one_length && takes_any).then_some(1)
     }
 
-    /// The match of exactly this part of a text, if the short way finds it.
+    /// Returns the match for exactly the range `whole`, if the fast path finds it.
     pub(super) fn divide(&self, text: &str, whole: Range<usize>) -> Option<Match> {
         let mut groups = vec![None; self.group_count];
         (walk(&self.steps, text, whole.clone(), &mut groups)? == whole.end).then_some(Match { whole, groups })
     }
 }
 
-/// Where the steps end, within a part of the text.
+/// Runs the steps over a range of the text, and returns the offset at which they end.
 fn walk(
     mut steps: &[Step],
     text: &str,

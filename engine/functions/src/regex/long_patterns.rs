@@ -1,4 +1,4 @@
-//! Long patterns: what ends their parsing early, and keeping them for a statement.
+//! Handling of long patterns: limits and interrupt checks during parsing, and a per-statement cache.
 
 use crate::Env;
 use crate::extension::cached;
@@ -12,20 +12,21 @@ use std::cell::RefCell;
 use std::hash::BuildHasher;
 use std::rc::Rc;
 
-/// Parsing a longer pattern looks for interrupts.
+/// Parsing a pattern longer than this checks for interrupts.
 pub(crate) const LONG_PATTERN_BYTES: usize = 64 << 10;
 
-/// A statement keeps so many large patterns.
+/// The maximum number of large patterns that a statement caches.
 const MAX_KEPT: usize = MAX_CACHED;
 
-/// A thread keeps few large patterns, since it outlives its statements. A statement keeps those that it had to compile twice.
+/// A statement's cache of large patterns that it has had to compile twice. The thread's cache holds only a few large
+/// patterns, because it outlives statements.
 #[derive(Default)]
 struct Recurring {
     seen_hashes: FxHashSet<u64>,
     kept: Vec<(String, Flags, Rc<Regex>)>,
 }
 
-/// For a pattern that the thread does not have.
+/// Compiles a pattern that is not in the thread's cache, or takes it from the statement's cache.
 pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc<Regex>> {
     let shared = cached::<RefCell<Recurring>>(env);
     let mut recurring = shared.borrow_mut();
@@ -44,7 +45,7 @@ pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc
 }
 
 impl Parser {
-    /// For each atom that is read.
+    /// Checks the size of the tree, and for long patterns also checks for interrupts. Called for each atom parsed.
     pub(crate) fn check_growth(&self) -> PgResult<()> {
         if self.tree.nodes.len() > 2 * MAX_NODES {
             return Err(super::too_complex());

@@ -1,4 +1,5 @@
-//! The characters that a text must have to match an expression, for indexes.
+//! Derives *outlines* from an expression: sequences of characters that a matching text must contain, for index
+//! searches.
 
 use crate::regex::long_patterns::LONG_PATTERN_BYTES;
 use crate::regex::parse::{Flags, parse};
@@ -6,24 +7,26 @@ use crate::regex::syntax_tree::{Node, NodeId, Tree};
 use crate::text::unicode::Letters;
 use regex_syntax::hir::{ClassUnicode, Look};
 
-/// Alternatives that follow each other are multiplied out up to so many. Each costs a search.
+/// Consecutive alternations are expanded into at most this many combinations. Each costs an index search.
 const MAX_PRODUCT: usize = 16;
-/// A larger class stands for any character. It is below the size of `\s`, `\d` and `\w`, which depend on the locale.
+/// A class with more characters than this is treated as any character. The limit is below the size of `\s`, `\d` and
+/// `\w`, which depend on the locale.
 const MAX_CLASS_CHARS: usize = 4;
-/// Characters that are copied before the attempt is given up.
+/// The maximum number of characters copied before the analysis is abandoned.
 const MAX_WORK: usize = 1 << 20;
 
-/// A text, whatever its case. `None` stands for any number of any characters, and a space also for either end of a line.
+/// A case-insensitive pattern of characters. `None` matches any number of any characters, and a space also matches the
+/// start or end of a line.
 pub type Outline = Vec<Option<char>>;
 
-/// Outlines of which each text that matches has one, under any collation. They tell only of ASCII characters, and
-/// nothing of a malformed expression.
+/// Returns outlines such that every matching text fits at least one of them, under any collation. They constrain only
+/// ASCII characters. A malformed expression gives an outline that fits everything.
 pub fn regex_outlines(pattern: &str, ignore_case: bool) -> Vec<Outline> {
     if pattern.len() > LONG_PATTERN_BYTES {
         return anything();
     }
     let locales = [Letters::Ascii, Letters::Unicode, Letters::BuiltinPosix, Letters::BuiltinStandard];
-    // Only these can make a class that is small in one locale and larger in another.
+    // Only named and negated classes can be small in one locale and larger in another.
     let depends_on_locale = pattern.contains("[:") || pattern.contains("[^");
     let mut all = Vec::new();
     for &letters in if depends_on_locale { &locales[..] } else { &locales[..1] } {
@@ -43,7 +46,7 @@ struct Outliner<'t> {
 }
 
 impl Outliner<'_> {
-    /// Of exactly the text that a node matches; nothing if that is too much work.
+    /// Returns the outlines of exactly the text that a node matches, or `None` if the work limit is exceeded.
     fn of(&mut self, id: NodeId) -> Option<Vec<Outline>> {
         let tree = self.tree;
         match &tree.nodes[id] {
@@ -63,7 +66,7 @@ impl Outliner<'_> {
         }
     }
 
-    /// Each head followed by each tail.
+    /// Concatenates each head with each tail.
     fn joined(&mut self, mut heads: Vec<Outline>, mut tails: Vec<Outline>) -> Option<Vec<Outline>> {
         if heads.len() > 1 && tails.len() > 1 && heads.len() * tails.len() > MAX_PRODUCT {
             tails = anything();

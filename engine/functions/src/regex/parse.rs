@@ -11,7 +11,7 @@ use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, Look};
 const MAX_REPEAT: u32 = 255;
 const MAX_NESTING: usize = 1000;
 
-/// How an expression is to be read and matched.
+/// Options that control how an expression is parsed and matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Flags {
     pub(crate) flavor: Flavor,
@@ -21,11 +21,11 @@ pub(crate) struct Flags {
     pub(crate) newline_stops: bool,
     /// `^` and `$` match at newlines.
     pub(crate) newline_anchors: bool,
-    /// Blanks and comments are ignored.
+    /// Whether whitespace and comments in the pattern are ignored (expanded syntax).
     pub(crate) expanded: bool,
 }
 
-/// Which dialect.
+/// The regular expression syntax.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Flavor {
     Advanced,
@@ -66,7 +66,7 @@ impl Flags {
     }
 }
 
-/// `2201B` with one of the dialect's messages.
+/// The `2201B` error with one of PostgreSQL's regular expression messages.
 #[cold]
 pub(crate) fn invalid(message: &str) -> PgError {
     PgError::new(code::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {message}"))
@@ -82,20 +82,20 @@ const BAD_OPTION: &str = "invalid embedded option";
 pub(crate) const BAD_REFERENCE: &str = "invalid backreference number";
 const BAD_PATTERN: &str = "invalid regexp (reg version 0.8)";
 
-/// Reads an expression from the left.
+/// A recursive descent parser for regular expressions.
 pub(crate) struct Parser {
     pub(crate) chars: Vec<char>,
     pub(crate) at: usize,
     pub(crate) flags: Flags,
     pub(crate) tree: Tree,
-    /// Groups opened so far; a group that is still open cannot be referred to.
+    /// The number of groups opened so far. A back reference to a group that is still open is invalid.
     opened: usize,
     closed: Vec<bool>,
     depth: usize,
     pub(crate) is_long: bool,
 }
 
-/// What an escape stands for.
+/// The meaning of an escape sequence.
 pub(crate) enum Escape {
     Char(char),
     Class(ClassUnicode),
@@ -158,7 +158,7 @@ impl Parser {
         self.flags.flavor == Flavor::Advanced
     }
 
-    /// `***:`, `***=` and embedded options.
+    /// Parses the prefixes `***:` and `***=`, and embedded options.
     fn prefixes(&mut self) -> PgResult<()> {
         if self.flags.flavor == Flavor::Literal {
             return Ok(());
@@ -214,7 +214,7 @@ impl Parser {
         self.tree.push(Node::Class(class))
     }
 
-    /// Skips blanks and comments, where the options say so.
+    /// Skips whitespace and comments, if the options allow them.
     pub(crate) fn skip_blanks(&mut self) {
         loop {
             if self.flags.expanded {
@@ -239,8 +239,8 @@ impl Parser {
         }
     }
 
-    /// Branches up to the end, or to the parenthesis that closes a group. Inside a lookaround
-    /// nothing captures.
+    /// Parses branches up to the end of the pattern, or to the parenthesis that closes a group. Inside a lookaround,
+    /// groups do not capture.
     fn alternation(&mut self, in_group: bool, in_lookaround: bool) -> PgResult<NodeId> {
         let mut branches = vec![self.branch(in_group, in_lookaround)?];
         while self.eat('|') {
@@ -276,7 +276,7 @@ impl Parser {
         })
     }
 
-    /// An atom with its quantifier, or a constraint, which takes none.
+    /// Parses an atom with its optional quantifier, or a constraint, which cannot have one.
     fn quantified(&mut self, c: char, in_lookaround: bool) -> PgResult<Option<NodeId>> {
         let look = |parser: &mut Self, look| Ok(Some(parser.tree.push(Node::Look(look))));
         let atom = match c {
@@ -340,7 +340,7 @@ impl Parser {
         group.checked_sub(1).and_then(|at| self.closed.get(at)) == Some(&true)
     }
 
-    /// A new group around what `parse` reads.
+    /// Wraps the node that `parse` returns in a new capturing group.
     pub(crate) fn capturing(&mut self, parse: impl Fn(&mut Self) -> PgResult<NodeId>) -> PgResult<NodeId> {
         self.opened += 1;
         self.closed.push(false);
@@ -353,7 +353,7 @@ impl Parser {
         Ok(id)
     }
 
-    /// Reads what stands in parentheses.
+    /// Parses the contents of parentheses with `parse`, enforcing the nesting and size limits.
     pub(crate) fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
         self.depth += 1;
         let read = if self.depth <= MAX_NESTING { parse(self)? } else { return Err(super::too_complex()) };
@@ -370,7 +370,7 @@ impl Parser {
         class
     }
 
-    /// A parenthesis has been read.
+    /// Parses a group or lookaround. The opening parenthesis has already been consumed.
     fn group(&mut self, in_lookaround: bool) -> PgResult<GroupKind> {
         if !self.is_advanced() || !self.eat('?') {
             if in_lookaround {
@@ -395,7 +395,7 @@ impl Parser {
         Ok(GroupKind::Around(self.tree.push(Node::Around { node, behind, negated })))
     }
 
-    /// After an opening brace: a digit makes it a bound.
+    /// Whether the opening brace that was just consumed starts a bound, which it does if a digit follows.
     fn starts_bound(&mut self) -> bool {
         let mut at = self.at;
         if self.flags.expanded {
@@ -412,7 +412,7 @@ impl Parser {
             Some('{') => {
                 self.at += 1;
                 if !self.starts_bound() {
-                    // An ordinary brace after all.
+                    // The brace does not start a bound, so it is an ordinary character.
                     self.at -= 1;
                     return Ok(Some(node));
                 }
@@ -432,7 +432,7 @@ impl Parser {
         Ok(self.repeated(node, min, max, preference))
     }
 
-    /// A repetition; none when it matches nothing at all.
+    /// Builds a repetition node. Returns `None` if the maximum count is zero.
     pub(crate) fn repeated(
         &mut self,
         node: NodeId,
@@ -447,7 +447,8 @@ impl Parser {
         }
     }
 
-    /// `m}`, `m,}` or `m,n}`. The bare form passes its operand's preference on.
+    /// Parses the rest of a bound: `m}`, `m,}` or `m,n}`. The flag is false for `m}`, which keeps its operand's
+    /// greediness.
     pub(crate) fn bound(&mut self) -> PgResult<(u32, Option<u32>, bool)> {
         let min = self.count()?;
         self.skip_bound_blanks();
@@ -482,7 +483,7 @@ impl Parser {
         self.skip_bound_blanks();
         let mut value = 0;
         while let Some(digit) = self.peek().and_then(|c| c.to_digit(10)) {
-            // More digits than fit are an error whatever follows.
+            // A count above the maximum is an error regardless of what follows.
             value = value * 10 + digit;
             if value > MAX_REPEAT {
                 return Err(invalid(BAD_COUNT));
@@ -492,7 +493,7 @@ impl Parser {
         Ok(value)
     }
 
-    /// A backslash has been read.
+    /// Parses an escape. The backslash has already been consumed.
     pub(crate) fn escape(&mut self) -> PgResult<Escape> {
         let Some(c) = self.peek() else { return Err(invalid(BAD_ESCAPE)) };
         self.at += 1;
@@ -531,7 +532,7 @@ impl Parser {
         })
     }
 
-    /// A back reference, or else an octal character.
+    /// Parses a back reference or an octal character code.
     fn numeric_escape(&mut self, first: char) -> PgResult<Escape> {
         let start = self.at;
         if first != '0' {
@@ -540,7 +541,8 @@ impl Parser {
                 value = value.saturating_mul(10).saturating_add(digit as usize);
                 self.at += 1;
             }
-            // One digit is always a reference, more of them only if there are as many groups.
+            // A single digit is always a back reference. Several digits are one only if there are at least that many
+            // groups.
             if self.at == start || value <= self.opened {
                 return Ok(Escape::BackReference(value));
             }
@@ -589,7 +591,7 @@ impl Parser {
     }
 }
 
-/// What a parenthesis turned out to be.
+/// Whether a parenthesized construct is an ordinary group or a lookaround.
 enum GroupKind {
     Plain(NodeId),
     Around(NodeId),

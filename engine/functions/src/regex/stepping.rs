@@ -1,5 +1,5 @@
-//! A search that can be cancelled. `regex-automata`'s own runs to its end, in a time of up to the text's length by the
-//! expression's size.
+//! A search that can be cancelled. The search in `regex-automata` always runs to completion, in time proportional to
+//! the text's length times the expression's size at worst.
 
 use super::{MAX_AUTOMATON_BYTES, too_complex};
 use redoubt_error::PgResult;
@@ -9,7 +9,7 @@ use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::{Anchored, Input, MatchKind};
 use regex_syntax::hir::Hir;
 
-/// Interrupts are looked at after so many bytes. One byte may take a pass over the whole automaton.
+/// Interrupts are checked once per this many bytes. One byte may require a pass over the whole automaton.
 pub(super) const BYTES_PER_CHECK: usize = 64;
 
 /// Finds the leftmost match byte by byte: forward to its end, and from there back to its start.
@@ -59,7 +59,8 @@ impl Walker {
         Ok(Self { cache: dfa.create_cache(), dfa })
     }
 
-    /// After how many of the bytes the last match ends. `beyond` is the byte that follows them, unless the text ends.
+    /// Returns the number of bytes consumed when the last match ends. `beyond` is the byte that follows `bytes`, or
+    /// `None` at the end of the text.
     fn longest<'a>(
         &mut self,
         mut state: LazyStateID,
@@ -71,7 +72,7 @@ impl Walker {
             if at.is_multiple_of(BYTES_PER_CHECK) {
                 crate::interrupts::check()?;
             }
-            // A match shows one byte late.
+            // The DFA reports a match one byte late.
             state = dfa.next_state(cache, state, byte).map_err(|_| too_complex())?;
             if state.is_match() {
                 longest = Some(at);

@@ -1,4 +1,4 @@
-//! The syntax tree of PostgreSQL's regular expressions, and how much its nodes like to match.
+//! The syntax tree of PostgreSQL's regular expressions, and the greediness of its nodes.
 
 use crate::text::unicode::Letters;
 use regex_syntax::hir::{ClassUnicode, Look};
@@ -9,7 +9,7 @@ const MAX_HEIGHT: usize = 2500;
 /// Index of a node in its tree.
 pub(crate) type NodeId = usize;
 
-/// Whether a node prefers long or short matches; `None` when it has no say.
+/// Whether a node prefers long matches (greedy) or short ones (non-greedy). `None` means that it has no preference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Preference {
     None,
@@ -17,7 +17,7 @@ pub(crate) enum Preference {
     Short,
 }
 
-/// One node.
+/// A node of the syntax tree.
 #[derive(Clone, Debug)]
 pub(crate) enum Node {
     /// The empty string.
@@ -26,7 +26,8 @@ pub(crate) enum Node {
     Class(ClassUnicode),
     /// A zero-width condition that a DFA can check.
     Look(Look),
-    /// A condition on whether there is a word character before and behind, among Unicode's letters: no DFA checks it.
+    /// A word boundary test that recognizes Unicode letters, given whether there is a word character before and after
+    /// the position. A DFA cannot check it.
     Boundary(fn(bool, bool) -> bool),
     /// Lookahead or lookbehind for another expression.
     Around {
@@ -34,7 +35,7 @@ pub(crate) enum Node {
         behind: bool,
         negated: bool,
     },
-    /// The text that a group has matched.
+    /// A back reference, which matches the text that a group has matched.
     BackReference(usize),
     /// A capturing group; groups count from 1.
     Group {
@@ -43,7 +44,7 @@ pub(crate) enum Node {
     },
     Concat(Vec<NodeId>),
     Alternation(Vec<NodeId>),
-    /// `max` is `None` for no limit.
+    /// A repetition. `max` is `None` for no limit.
     Repeat {
         node: NodeId,
         min: u32,
@@ -52,13 +53,13 @@ pub(crate) enum Node {
     },
 }
 
-/// What the division of each text asks of a node.
+/// Precomputed properties of a node, which dissection needs for every text.
 #[derive(Clone, Copy, Debug)]
 struct Traits {
     preference: Preference,
     is_regular: bool,
     has_groups: bool,
-    /// Nodes and levels, with each reference as large as its group.
+    /// The number of nodes in the subtree; `height` is its depth. A back reference counts as a copy of its group.
     size: usize,
     height: usize,
 }
@@ -67,14 +68,14 @@ struct Traits {
 #[derive(Debug, Default)]
 pub(crate) struct Tree {
     pub(crate) nodes: Vec<Node>,
-    /// By node.
+    /// The properties of each node, by node index.
     traits: Vec<Traits>,
     pub(crate) root: NodeId,
-    /// Node of each group, from group 1.
+    /// The node of each group, starting with group 1.
     pub(crate) groups: Vec<NodeId>,
-    /// The letters whose case back references ignore.
+    /// The case rules that back references use, if the expression ignores case.
     pub(crate) caseless: Option<Letters>,
-    /// The letters that words are made of, where those go beyond ASCII.
+    /// The rules for word characters, if they include non-ASCII letters.
     pub(crate) word_letters: Option<Letters>,
 }
 
@@ -86,7 +87,7 @@ impl Tree {
         self.nodes.len() - 1
     }
 
-    /// Lets the conditions on words know letters beyond ASCII.
+    /// Replaces the ASCII word boundary assertions with ones that recognize non-ASCII letters.
     pub(crate) fn widen_word_boundaries(&mut self) {
         for node in &mut self.nodes {
             *node = Node::Boundary(match node {
@@ -102,8 +103,8 @@ impl Tree {
         }
     }
 
-    /// Long or short: the first part of a sequence that has a preference decides, several
-    /// branches always prefer long matches.
+    /// Returns a node's greediness. A sequence has that of its first part with a preference, and an alternation is
+    /// always greedy.
     pub(crate) fn preference(&self, id: NodeId) -> Preference {
         self.traits[id].preference
     }
@@ -113,12 +114,12 @@ impl Tree {
         self.traits[id].is_regular
     }
 
-    /// Whether the node is small enough for the memory and the stack that it takes to compile.
+    /// Whether the node is small enough to compile within the memory and stack limits.
     pub(crate) fn is_within_limits(&self, id: NodeId) -> bool {
         self.traits[id].size <= MAX_NODES && self.traits[id].height <= MAX_HEIGHT
     }
 
-    /// From those of its parts, which come before it.
+    /// Computes a node's properties from those of its children, which were added to the tree before it.
     fn traits_of(&self, node: &Node) -> Traits {
         let parts = match node {
             Node::Group { node, .. } | Node::Repeat { node, .. } => std::slice::from_ref(node),
@@ -145,7 +146,7 @@ impl Tree {
         }
     }
 
-    /// Calls back for every group in a node.
+    /// Calls `found` with the number of every group in a node.
     pub(crate) fn groups_in(&self, id: NodeId, found: &mut impl FnMut(usize)) {
         match &self.nodes[id] {
             Node::Group { node, index } => {
@@ -192,8 +193,8 @@ impl Tree {
         self.push(copy)
     }
 
-    /// Repeats a node. Where only the last round's groups count, the rounds before it become a
-    /// part of their own, which takes what it can and leaves the rest to the last one.
+    /// Builds a repetition of a node. If only the last iteration's groups matter, the earlier iterations become a
+    /// separate non-capturing part, which matches what it can and leaves the rest to the last iteration.
     pub(crate) fn repeat(
         &mut self,
         node: NodeId,

@@ -52,7 +52,7 @@ fn object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (mut seen, mut kept) = (SeenKeys::default(), Vec::new());
     for (at, pair) in typed(ctx, args, 2).chunks_exact(2).enumerate() {
         let ((key, key_type), (value, value_type)) = (&pair[0], &pair[1]);
-        // An object of `jsonb` leaves JSON's nulls out too.
+        // For `jsonb`, ABSENT ON NULL also omits JSON nulls.
         let is_left_out = absent
             && (value.is_null() || is_jsonb && make_jsonb(value, *value_type, ctx.env)? == Jsonb::Null);
         if key.is_null() && (is_jsonb || unique || !is_left_out) {
@@ -76,7 +76,7 @@ fn array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if ctx.result_type == types::JSONB { jsonb_array_of(ctx, &values) } else { array_of(ctx, &values) }
 }
 
-/// Without WITH UNIQUE KEYS the argument is a `json` already.
+/// JSON(). The argument is already a valid `json`, so only WITH UNIQUE KEYS needs checking.
 fn checked(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if arg(args, 1)? && !has_unique_keys(&parse(arg(args, 0)?, Escapes::Decode)?) {
         return Err(duplicate_key(None));

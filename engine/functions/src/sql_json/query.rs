@@ -15,10 +15,11 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY, |ctx, args| {
     call.search(0)?.value(call.document)
 })];
 
-/// For the arguments of a query function: true if ON EMPTY applies, false if ON ERROR does, else NULL.
+/// Takes the arguments of a query function, and returns true if ON EMPTY applies, false if ON ERROR does, and otherwise
+/// NULL.
 ///
 /// # Errors
-/// Those that ON ERROR does not handle.
+/// Returns errors that ON ERROR cannot handle.
 pub fn fallback_needed(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let call = Call::of(ctx, args)?;
     match call.search(0)?.find(call.document) {
@@ -60,7 +61,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// The clause at a position, ready to be applied.
+    /// Prepares the clause at a position for evaluation.
     pub(super) fn search(&self, at: usize) -> PgResult<Search<'_>> {
         let (clause, types) = (&self.clauses[at], &self.types[at]);
         let (mut base_type, mut typmod) = (*types.typed, clause.typmod.as_int4()?);
@@ -84,22 +85,22 @@ fn optional<'a, T: FromDatum<'a>>(value: &'a Datum) -> PgResult<Option<T>> {
     (!value.is_null()).then(|| T::from_datum(value)).transpose()
 }
 
-/// One clause of a call.
+/// One clause of a call, prepared for evaluation.
 pub(super) struct Search<'a> {
     call: &'a Call<'a>,
     pub(super) clause: &'a Clause<&'a Datum>,
     types: &'a Clause<&'a Oid>,
     pub(super) kind: &'a str,
     path: Option<&'a JsonPath>,
-    /// The result's type, below any domains.
+    /// The result's type, or its base type if it is a domain.
     base_type: Oid,
     typmod: i32,
-    /// ERROR ON ERROR.
+    /// Whether the clause has ERROR ON ERROR.
     pub(super) raises: bool,
 }
 
 impl Search<'_> {
-    /// The result for a document.
+    /// Returns the clause's result for a document, applying ON EMPTY and ON ERROR.
     pub(super) fn value(&self, document: Option<&Jsonb>) -> PgResult<Datum> {
         match self.find(document) {
             Ok(Some(value)) => Ok(value),
@@ -122,7 +123,7 @@ impl Search<'_> {
         evaluate(self.call.ctx, path, document, Variables::Passed(&self.call.variables), true, found)
     }
 
-    /// `None` if the path has no item.
+    /// Evaluates the path and converts its result. Returns `None` if the path yields no item.
     fn find(&self, document: Option<&Jsonb>) -> Outcome<Option<Datum>> {
         let value = match document.filter(|_| self.path.is_some()) {
             None => Ok(Datum::Null),
@@ -180,7 +181,7 @@ impl Search<'_> {
         })
     }
 
-    /// Applies the domain's constraints to the outcome of a conversion.
+    /// Checks the result of a conversion against the domain's constraints, if the result type is a domain.
     fn checked(&self, value: PgResult<Datum>) -> Outcome<Datum> {
         let value = value.map_err(Fault::of_input)?;
         if *self.types.typed != self.base_type {

@@ -1,4 +1,4 @@
-//! JSON_TABLE. A nested path is outer-joined to its parent, and the rows of siblings follow each other.
+//! JSON_TABLE. A nested path is outer-joined to its parent, and the rows of sibling paths are concatenated.
 
 use super::kind;
 use super::query::{Call, Search};
@@ -10,12 +10,12 @@ use redoubt_error::{PgError, PgResult};
 
 pub(crate) static SET_RETURNING: Family = &[(super::TABLE, table)];
 
-/// A path whose items are rows.
+/// A path whose items become rows.
 struct RowPath<'a> {
     search: Search<'a>,
     first_column: usize,
     columns: Vec<Search<'a>>,
-    /// Positions among all paths.
+    /// The indexes of the nested paths in the list of all paths.
     nested: Vec<usize>,
 }
 
@@ -23,7 +23,7 @@ struct Scan<'a> {
     env: &'a dyn Env,
     paths: &'a [RowPath<'a>],
     desc: &'a TupleDesc,
-    /// NULL in the columns of all paths but those being scanned.
+    /// The row being built. Columns of paths that are not currently being scanned are NULL.
     row: Vec<Datum>,
     rows: Vec<Datum>,
 }

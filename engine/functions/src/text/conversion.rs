@@ -1,4 +1,5 @@
-//! Text in other encodings than the database's, which is UTF8: for clients, COPY and the `convert` functions.
+//! Conversion between the database's encoding, which is always UTF8, and other encodings: for clients, COPY and the
+//! `convert` functions.
 
 mod converter;
 mod recoding;
@@ -13,22 +14,22 @@ use std::borrow::Cow;
 use std::sync::OnceLock;
 use tables::{Form, KNOWN, Known, Shape, Table, bytes_of};
 
-/// An encoding of PostgreSQL's.
+/// A PostgreSQL character encoding, identified by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Encoding(u8);
 
 impl Encoding {
-    /// That of every database.
+    /// The encoding of every database.
     pub const UTF8: Encoding = Encoding(6);
     const SQL_ASCII: Encoding = Encoding(0);
     const EUC_JIS_2004: Encoding = Encoding(5);
     const MULE_INTERNAL: Encoding = Encoding(7);
     const BIG5: Encoding = Encoding(36);
     const SHIFT_JIS_2004: Encoding = Encoding(41);
-    /// The first of those in which the second byte of a character may look like ASCII.
+    /// The first of the encodings in which the second byte of a character may look like ASCII.
     const SJIS: Encoding = Encoding(35);
 
-    /// The encoding of a name or an alias, in which case and punctuation do not count.
+    /// Looks up an encoding by name or alias, ignoring case and punctuation.
     pub fn named(name: &str) -> Option<Encoding> {
         fn plain(name: &str) -> impl Iterator<Item = u8> {
             name.bytes().filter(u8::is_ascii_alphanumeric).map(|byte| byte.to_ascii_lowercase())
@@ -38,12 +39,12 @@ impl Encoding {
         KNOWN.iter().position(is_it).map(|number| Encoding(number as u8))
     }
 
-    /// The encoding of a number, as `pg_database.encoding` has them.
+    /// Looks up an encoding by its number, as stored in `pg_database.encoding`.
     pub fn numbered(number: i32) -> Option<Encoding> {
         u8::try_from(number).ok().filter(|number| usize::from(*number) < KNOWN.len()).map(Encoding)
     }
 
-    /// Its number.
+    /// Returns the encoding's number.
     pub fn number(self) -> i32 {
         self.0.into()
     }
@@ -52,17 +53,17 @@ impl Encoding {
         &KNOWN[usize::from(self.0)]
     }
 
-    /// Its name.
+    /// Returns the encoding's canonical name.
     pub fn name(self) -> &'static str {
         self.known().name
     }
 
-    /// The bytes of its longest character.
+    /// Returns the maximum length of a character in bytes.
     pub fn longest_bytes(self) -> i32 {
         self.known().longest_bytes.into()
     }
 
-    /// Whether its bytes are other than UTF8's.
+    /// Whether text in this encoding must be converted to and from UTF8.
     #[inline]
     pub fn is_converted(self) -> bool {
         self != Encoding::UTF8 && self != Encoding::SQL_ASCII
@@ -73,7 +74,7 @@ impl Encoding {
         self.0 >= Encoding::SJIS.0
     }
 
-    /// Itself, if text can be converted to and from it.
+    /// Returns `self` if text can be converted to and from this encoding.
     ///
     /// # Errors
     /// `0A000` otherwise.
@@ -85,7 +86,8 @@ impl Encoding {
         self.shape().map(|_| self)
     }
 
-    /// The characters that it writes as those of ASCII, each with that one. Shift JIS writes `¥` as a backslash.
+    /// Returns the non-ASCII characters that this encoding writes as an ASCII byte, each paired with that ASCII
+    /// character. For example, Shift JIS writes `¥` as a backslash.
     pub fn ascii_aliases(self) -> Vec<(char, char)> {
         self.known().form.ascii_aliases()
     }
@@ -105,10 +107,10 @@ impl Encoding {
         table.as_ref().ok_or_else(|| self.unsupported())
     }
 
-    /// The text that some bytes are.
+    /// Decodes bytes in this encoding to text.
     ///
     /// # Errors
-    /// `22021` for bytes that are no character, or zero; `22P05` for a code that stands for none.
+    /// `22021` for an invalid byte sequence or a zero byte; `22P05` for a code with no Unicode equivalent.
     pub fn decode(self, bytes: &[u8]) -> PgResult<Cow<'_, str>> {
         if !self.is_converted() {
             return client_text(bytes).map(Cow::Borrowed);
@@ -118,11 +120,11 @@ impl Encoding {
         Ok(Cow::Owned(text))
     }
 
-    /// Moves characters from the front of `bytes` to `text`, for an encoding that is converted. The beginning of a
-    /// character stays, unless these bytes are the last.
+    /// Decodes characters from the front of `bytes` into `text`, for an encoding that needs conversion. An incomplete
+    /// character at the end is left in `bytes`, unless `are_last` is set.
     ///
     /// # Errors
-    /// As [`Encoding::decode`]; what came before has been moved.
+    /// As [`Encoding::decode`]. The characters before the error have been consumed.
     pub fn decode_part(self, bytes: &mut &[u8], are_last: bool, text: &mut String) -> PgResult<()> {
         let table = self.table()?;
         while !bytes.is_empty() && (are_last || table.shape.length(bytes) <= bytes.len()) {
@@ -137,7 +139,7 @@ impl Encoding {
         Ok(())
     }
 
-    /// The character that some bytes begin with, if it is well formed.
+    /// Returns the bytes of the first character, or an error if it is malformed.
     #[inline]
     fn first_character(self, shape: Shape, bytes: &[u8]) -> PgResult<&[u8]> {
         let own = &bytes[..shape.length(bytes).min(bytes.len())];
@@ -150,7 +152,7 @@ impl Encoding {
         PgError::new(code::CHARACTER_NOT_IN_REPERTOIRE, message)
     }
 
-    /// How many characters some bytes are, if all are well formed.
+    /// Counts the characters in `bytes`, and fails if any is malformed.
     fn count(self, mut bytes: &[u8]) -> PgResult<usize> {
         if !self.is_converted() {
             let text = client_text(bytes)?;
@@ -164,7 +166,7 @@ impl Encoding {
         Ok(count)
     }
 
-    /// Converts the UTF-8 that `out` has from `start` on.
+    /// Converts the UTF-8 in `out[start..]` to this encoding.
     ///
     /// # Errors
     /// `22P05` for a character that the encoding lacks.
@@ -189,7 +191,8 @@ impl Encoding {
         out
     }
 
-    /// Moves characters from the front of `text` to `out`, up to one that the encoding lacks.
+    /// Encodes characters from the front of `text` into `out`. Stops with an error at the first one that the encoding
+    /// lacks.
     fn encode_part(self, text: &mut &str, out: &mut Vec<u8>) -> PgResult<()> {
         if !self.is_converted() {
             out.extend_from_slice(std::mem::take(text).as_bytes());
@@ -245,7 +248,7 @@ fn convert_from(bytes: &[u8], name: &str) -> PgResult<String> {
 
 fn convert(mut bytes: &[u8], from: &str, to: &str) -> PgResult<Vec<u8>> {
     match (argument(from, "source ")?, argument(to, "destination ")?) {
-        // SQL_ASCII says nothing of what bytes mean: they are only checked.
+        // SQL_ASCII gives bytes no meaning, so they are only validated, not converted.
         (Encoding::SQL_ASCII, other) | (other, Encoding::SQL_ASCII) => {
             other.count(bytes).map(|_| bytes.to_vec())
         }
@@ -299,7 +302,7 @@ mod tests {
         check(from(b"a\0", "LATIN1"), "22021", "invalid byte sequence for encoding \"LATIN1\": 0x00");
         let unknown = "character with byte sequence 0xad 0xa1 in encoding \"EUC_KR\" has no equivalent in encoding \"UTF8\"";
         check(from(b"\xAD\xA1", "EUC_KR"), "22P05", unknown);
-        // A syllable of the web's windows-949 alone.
+        // This syllable exists only in windows-949, the superset of EUC-KR used on the web.
         let alone = "character with byte sequence 0xea 0xb0 0x82 in encoding \"UTF8\" has no equivalent in encoding \"EUC_KR\"";
         check(to("\u{AC02}", "EUC_KR"), "22P05", alone);
         let euro = "character with byte sequence 0xe2 0x82 0xac in encoding \"UTF8\" has no equivalent in encoding \"LATIN1\"";

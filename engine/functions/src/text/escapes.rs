@@ -24,7 +24,7 @@ fn unistr(text: &str) -> PgResult<String> {
     String::from_utf16(&units).map_err(|_| PgError::new(code::SYNTAX_ERROR, "invalid Unicode surrogate pair"))
 }
 
-/// The code point behind a backslash, and the text after it.
+/// Parses the escape after a backslash. Returns its code point and the remaining text.
 fn escape(text: &str) -> PgResult<(u32, &str)> {
     let (start, end) = match text.as_bytes().first() {
         Some(b'\\') => return Ok(('\\'.into(), &text[1..])),

@@ -6,17 +6,18 @@ use crate::collation::search::for_search;
 use crate::collation::{Collation, check_deterministic};
 use redoubt_error::{PgError, PgResult, code};
 
-/// With a pattern up to this length, matching is about as quick as reading the text.
+/// With a pattern up to this length, matching is about as fast as scanning the text, so it needs no interrupt checks.
 const SHORT_PATTERN_BYTES: usize = 32;
 
-/// What matching a text against the rest of a pattern tells.
+/// The result of matching a text against the rest of a pattern.
 enum Outcome<'a> {
     Match,
-    /// Up to a `%`; these are the text and the pattern behind it. No later start can do better.
+    /// The text matched up to a `%`. Holds the remaining text and the pattern after the `%`. Starting later in the text
+    /// cannot do better.
     Percent(&'a [u8], &'a [u8]),
-    /// This start of the text does not match; a later one may.
+    /// There is no match at this position, but there may be one at a later position.
     Mismatch,
-    /// The text ended too early: no later start can match either.
+    /// The text ended too early, so no later position can match either.
     TooShort,
 }
 
@@ -25,7 +26,7 @@ pub(crate) fn dangling_escape() -> PgError {
     PgError::new(code::INVALID_ESCAPE_SEQUENCE, "LIKE pattern must not end with escape character")
 }
 
-/// How bytes compare and how wide a character is.
+/// Matching options: whether case is ignored, and whether characters are UTF-8 or single bytes.
 #[derive(Clone, Copy)]
 struct Rules {
     fold_case: bool,
@@ -38,7 +39,7 @@ impl Rules {
         if self.fold_case { byte.to_ascii_lowercase() } else { byte }
     }
 
-    /// Where a byte first occurs.
+    /// Returns the position of the first occurrence of a byte.
     #[inline]
     fn find(self, byte: u8, text: &[u8]) -> Option<usize> {
         if self.fold_case {
@@ -48,7 +49,7 @@ impl Rules {
         }
     }
 
-    /// Bytes of the first character of a non-empty text.
+    /// Returns the length in bytes of the first character of a non-empty text.
     #[inline]
     fn char_len(self, text: &[u8]) -> usize {
         if !self.utf8 || text[0] < 0x80 {
@@ -57,7 +58,7 @@ impl Rules {
         1 + text[1..].iter().take_while(|byte| (0x80..0xC0).contains(*byte)).count()
     }
 
-    /// Matches by bytes, which is right for UTF-8 because no character is part of another.
+    /// Matches byte by byte. This is correct for UTF-8, because no character's encoding occurs inside another's.
     fn matches<'a>(self, mut text: &'a [u8], mut pattern: &'a [u8]) -> PgResult<Outcome<'a>> {
         if pattern == b"%" {
             return Ok(Outcome::Match);
@@ -88,9 +89,9 @@ impl Rules {
         Ok(if rest.is_none() { Outcome::Match } else { Outcome::TooShort })
     }
 
-    /// `pattern` follows a `%`: tries every place where its next literal occurs.
+    /// Matches a `pattern` that follows a `%`, by trying every position at which its next literal occurs.
     fn matches_after_percent<'a>(self, mut text: &'a [u8], mut pattern: &'a [u8]) -> PgResult<Outcome<'a>> {
-        // Wildcards in a row: each underscore takes one character.
+        // Consume consecutive wildcards. Each underscore matches one character.
         while let Some(&wildcard) = pattern.first() {
             match wildcard {
                 b'%' => {}

@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// What C's `memcmp` tells, as the comparison support functions return it.
+/// Compares bytes like C's `memcmp`, whose result PostgreSQL's comparison support functions return.
 fn byte_difference(a: &[u8], b: &[u8]) -> i32 {
     match a.iter().zip(b).find(|(x, y)| x != y) {
         Some((x, y)) => i32::from(*x) - i32::from(*y),
@@ -124,7 +124,7 @@ pub(crate) fn substring_range(start: i32, length: Option<i32>) -> PgResult<(usiz
     if length < 0 {
         return Err(negative_length());
     }
-    // An end beyond what an integer holds is beyond the end of any string.
+    // If the end overflows an integer, it is past the end of any string.
     let end = start.checked_add(length).map(|end| (end.max(1) as usize - 1).max(first));
     Ok((first, end))
 }
@@ -139,7 +139,7 @@ fn slice(text: &str, start: i32, length: Option<i32>) -> PgResult<&str> {
     })
 }
 
-/// A part of a string as a datum, sharing it when the part is the whole.
+/// Returns a substring as an `Arc<str>`, reusing the original allocation if the substring is the whole string.
 fn share(whole: &Arc<str>, part: &str) -> PgResult<Arc<str>> {
     if part.len() == whole.len() {
         Ok(whole.clone())
@@ -183,7 +183,7 @@ fn left(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
 /// `right(text, n)`: a negative count drops characters from the start.
 fn right(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
     let skip = if count == i32::MIN {
-        // Its negation does not fit, and PostgreSQL drops nothing then.
+        // The negation would overflow, and PostgreSQL then drops nothing.
         0
     } else if count < 0 {
         count.unsigned_abs() as usize
@@ -231,13 +231,13 @@ fn repeat(ctx: &crate::CallContext<'_>, text: &str, count: i32) -> PgResult<Stri
     Ok(text.repeat(count))
 }
 
-/// The text cut to `len` characters, and the padding it lacks.
+/// Returns the text truncated to `len` characters, and the padding needed to reach that length.
 fn padding<'a>(text: &'a str, len: i32, fill: &str) -> PgResult<(&'a str, String)> {
     let len = len.max(0) as usize;
     let kept = &text[..char_offset(text, len)];
     let have = char_count(kept);
     let wanted = if fill.is_empty() { have } else { len };
-    // Four bytes for every character, as PostgreSQL reckons.
+    // Assume four bytes per character, as PostgreSQL does.
     check_size(wanted.checked_mul(4))?;
     Ok((kept, fill.chars().cycle().take(wanted - have).collect()))
 }
@@ -250,7 +250,8 @@ fn rpad(text: &str, len: i32, fill: &str) -> PgResult<String> {
     padding(text, len, fill).map(|(kept, pad)| [kept, &pad].concat())
 }
 
-/// Finds the first place of a character in a set. A long set is hashed, so that the work stays linear.
+/// Returns a function that finds the first position of a character in `set`. A long set is hashed, so that the work
+/// stays linear.
 fn place_in(set: &str) -> impl Fn(char) -> Option<usize> {
     const SHORT_BYTES: usize = 128;
     let mut places = rustc_hash::FxHashMap::default();
@@ -327,7 +328,8 @@ fn replace(ctx: &CallContext<'_>, text: &Arc<str>, from: &str, to: &str) -> PgRe
     Ok(text.replace(from, to).into())
 }
 
-/// Each character of `from` becomes the one at the same place in `to`, or is dropped.
+/// `translate`: replaces each character of `from` with the one at the same position in `to`, or drops it if there is
+/// none.
 fn translate(text: &str, from: &str, to: &str) -> String {
     let to: Vec<char> = to.chars().collect();
     let place = place_in(from);
@@ -339,7 +341,7 @@ fn translate(text: &str, from: &str, to: &str) -> String {
         .collect()
 }
 
-/// The field with this number, counted from the end when negative.
+/// `split_part`: returns the field with this number, counted from the end if it is negative.
 fn split_part(ctx: &CallContext<'_>, text: &Arc<str>, separator: &str, field: i32) -> PgResult<Arc<str>> {
     let collator = for_search(ctx, "substring searches")?;
     if field == 0 {
@@ -355,7 +357,7 @@ fn split_part(ctx: &CallContext<'_>, text: &Arc<str>, separator: &str, field: i3
     } else if field > 0 {
         text.split(separator).nth(index)
     } else {
-        // Fields are cut from the left even when they are counted from the right.
+        // Split from the left, even when fields are counted from the right.
         let fields: Vec<&str> = text.split(separator).collect();
         fields.len().checked_sub(index + 1).map(|at| fields[at])
     };
@@ -399,7 +401,7 @@ fn to_hex64(value: i64) -> String {
     format!("{value:x}")
 }
 
-/// `name || oid`: the name is cut so that the OID stays whole.
+/// `name || oid`: the name is truncated so that the whole OID fits.
 fn name_concat_oid(name: &str, oid: crate::args::OidArg) -> String {
     let suffix = format!("_{}", oid.0);
     let kept = &name[..name.floor_char_boundary((NAME_MAX_BYTES - suffix.len()).min(name.len()))];
@@ -410,7 +412,7 @@ fn database_encoding() -> Arc<str> {
     "UTF8".into()
 }
 
-/// `pg_typeof`: the declared type, of NULL too.
+/// `pg_typeof`: returns the argument's declared type, even if it is NULL.
 fn type_of(ctx: &crate::CallContext<'_>, _args: &[Datum]) -> PgResult<Datum> {
     ctx.arg_type(0).map(Datum::Oid)
 }
@@ -435,16 +437,16 @@ fn num_nonnulls(ctx: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
     count_nulls(ctx, args, false)
 }
 
-/// A value as its type prints it, for functions that take `any`.
+/// Returns a value's text form, for functions that take `any`.
 ///
 /// # Errors
-/// Those of the type's output function.
+/// Fails if the type's output function fails.
 pub(crate) fn value_text<'a>(
     ctx: &crate::CallContext<'_>,
     value: &'a Datum,
     type_oid: Oid,
 ) -> PgResult<Cow<'a, str>> {
-    // All that are kept as text read as they are kept, except what has names in the place of OIDs.
+    // Types stored as text print as they are stored, except `aclitem`, which stores OIDs but prints names.
     if let Datum::Text(text) = value
         && type_oid != types::ACLITEM
     {

@@ -53,8 +53,8 @@ fn quote_nullable(text: Option<&str>) -> String {
     text.map_or_else(|| "NULL".to_owned(), quote_literal)
 }
 
-/// The arguments from `first` on, or the elements of a VARIADIC array, with their types.
-/// `None` for a NULL array.
+/// Returns the arguments from `first` on, or the elements of a VARIADIC array, with their types. Returns `None` for a
+/// NULL array.
 pub(crate) fn spread(
     ctx: &CallContext<'_>,
     args: &[Datum],
@@ -75,7 +75,7 @@ pub(crate) fn spread(
     }
 }
 
-/// Values that are not NULL, joined.
+/// Concatenates the non-NULL values with a separator.
 fn join(ctx: &CallContext<'_>, values: &[(Datum, Oid)], separator: &str) -> PgResult<Datum> {
     let mut out = String::with_capacity(64);
     let mut first = true;
@@ -137,7 +137,7 @@ impl FormatParser<'_> {
         self.rest = &self.rest[len..];
     }
 
-    /// A run of digits, if there is one. A character must follow.
+    /// Parses an optional run of digits. Fails if the format string ends after it.
     fn number(&mut self) -> PgResult<Option<i32>> {
         let mut value = None;
         while let Some(digit) = self.peek()?.to_digit(10) {
@@ -151,7 +151,7 @@ impl FormatParser<'_> {
         Ok(value)
     }
 
-    /// What follows a percent sign.
+    /// Parses the conversion specification after a percent sign.
     fn conversion(&mut self) -> PgResult<Conversion> {
         let check_position = |number: i32| {
             if number == 0 {
@@ -206,7 +206,7 @@ impl FormatParser<'_> {
     }
 }
 
-/// Hands out arguments in order or by position.
+/// Supplies the arguments of `format()`, in order or by position.
 struct Arguments {
     values: Vec<(Datum, Oid)>,
     next: usize,
@@ -356,7 +356,7 @@ fn parse_ident(text: &str, strict: bool) -> PgResult<ArrayValue> {
     }
 }
 
-/// The content of a quoted identifier whose opening quote is gone, and what follows it.
+/// Parses a quoted identifier whose opening quote has been consumed. Returns its content and the remaining text.
 fn quoted_identifier(text: &str) -> Option<(String, &str)> {
     let mut name = String::new();
     let mut rest = text;

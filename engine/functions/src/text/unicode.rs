@@ -1,7 +1,7 @@
 //! `normalize` and `IS NORMALIZED`: Unicode's normal forms (Unicode Standard Annex #15).
 //!
-//! The normal form of a character that is newer than the cluster's version of Unicode is the character itself. Those
-//! of the others never change, so the library may be newer.
+//! Characters newer than the cluster's Unicode version are left unchanged. The normal forms of older characters never
+//! change, so the library may implement a newer version.
 
 mod letters;
 
@@ -62,7 +62,7 @@ fn normalize(text: &str, form: &str) -> PgResult<String> {
 
 fn is_normalized(text: &str, form: &str) -> PgResult<bool> {
     let form = Form::named(form)?;
-    // ASCII is in every form.
+    // ASCII text is normalized in every form.
     Ok(text.is_ascii() || form.of(text) == text)
 }
 
@@ -101,9 +101,9 @@ mod tests {
         check("a\u{308}\u{24D1}c", "NFKC", "\u{E4}bc");
         check("\u{E4}\u{24D1}c", "NFKD", "a\u{308}bc");
         check("plain", "NFC", "plain");
-        // Hangul is composed by arithmetic.
+        // Hangul syllables are composed algorithmically.
         check("\u{1112}\u{1161}\u{11AB}", "NFC", "\u{D55C}");
-        // Added by Unicode 16.0 with a decomposition that PostgreSQL 15 does not know.
+        // Added in Unicode 16.0, with a decomposition that PostgreSQL 15 does not have.
         check("\u{11383}", "NFD", "\u{11383}");
         assert_eq!(
             normalize("abc", "def").map_err(|error| error.message().to_owned()),

@@ -1,4 +1,5 @@
-//! Dictionaries: a token to its lexeme. One is made of its template's symbol and its options, and kept with the catalogs.
+//! Text search dictionaries, which convert a token to lexemes. A dictionary is built from its template's symbol and its
+//! options, and is cached with the catalogs.
 
 use super::files;
 use super::ispell::Ispell;
@@ -12,9 +13,9 @@ use redoubt_error::{PgError, PgResult, code};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::{SmallVec, smallvec};
 
-/// Paragraphs of words; the first of each is the list's name.
+/// The built-in stop word lists, one per paragraph. The first word of each paragraph is the list's name.
 const STOP_WORDS: &str = include_str!("stop_words.txt");
-/// What is longer is no word of any language, and is not stemmed.
+/// Tokens longer than this are not words of any language, and are not stemmed.
 const MAX_STEMMED_BYTES: usize = 1000;
 
 /// A text search dictionary, ready for use.
@@ -34,7 +35,7 @@ enum Template {
         case_sensitive: bool,
     },
     Thesaurus(Box<Thesaurus>),
-    /// An extension's function from `text` to a `text[]` with the changed token, or to NULL.
+    /// A filtering dictionary: an extension's function from `text` to a `text[]` with the changed token, or to NULL.
     Filter(ScalarFn),
 }
 
@@ -42,9 +43,10 @@ enum Template {
 #[derive(Clone)]
 pub(crate) struct Form {
     pub text: String,
-    /// A word may have several readings, and a reading several lexemes, which are neighbours.
+    /// The number of the variant that the lexeme belongs to. A word may have several variants, each with several
+    /// consecutive lexemes.
     pub reading: usize,
-    /// In a query it matches as a prefix.
+    /// Whether the lexeme matches as a prefix in a query.
     pub prefix: bool,
 }
 
@@ -57,21 +59,22 @@ impl Form {
     }
 }
 
-/// What a dictionary says of a token.
+/// The result of looking a token up in a dictionary.
 pub(super) enum Verdict {
     Unknown,
     Known(Forms),
-    /// The dictionaries that follow get this in the token's place.
+    /// The token is replaced by this text, which is passed on to the following dictionaries.
     Changed(String),
-    /// These words replace the token and so many behind it.
+    /// These words replace the token and the given number of following tokens.
     Phrase(Vec<Forms>, usize),
 }
 
 impl TsDictionary {
-    /// `lexize` is the `prosrc` of the template's `tmpllexize`. `other` loads a dictionary by its name.
+    /// Creates a dictionary. `lexize` is the `prosrc` of the template's `tmpllexize`, and `other` loads another
+    /// dictionary by name.
     ///
     /// # Errors
-    /// `22023` for wrong options, `F0000` for missing or malformed files.
+    /// `22023` for invalid options, `F0000` for missing or malformed files.
     pub fn new(lexize: &str, options: &[TsOption], other: &dyn Fn(&str) -> PgResult<Self>) -> PgResult<Self> {
         let (template, stop_list) = match lexize {
             "dsimple_lexize" => {
@@ -117,7 +120,7 @@ impl TsDictionary {
                 let missing =
                     || PgError::unsupported(format!("a text search template with the function {lexize}"));
                 let filter = crate::builtin(lexize).ok_or_else(missing)?;
-                // A filter has its rules built in, under its extension's name.
+                // A filter's rules are built in, and are named after its extension.
                 let name = lexize.split_once(':').map_or(lexize, |(extension, _)| extension);
                 if values(options, name, ["Rules"])? != [Some(name)] {
                     return Err(PgError::unsupported(format!(
@@ -130,7 +133,8 @@ impl TsDictionary {
         Ok(TsDictionary { template, stop_words: stop_words(stop_list.unwrap_or(""))? })
     }
 
-    /// `following` are the words that could form a phrase with the token, each with its distance in tokens.
+    /// Looks a token up. `following` yields the words that could form a phrase with it, each with its distance in
+    /// tokens.
     pub(super) fn lexize<'t>(
         &self,
         ctx: &CallContext<'_>,
@@ -154,7 +158,7 @@ impl TsDictionary {
         })
     }
 
-    /// The lexemes of a word by itself.
+    /// Returns the lexemes of a single word, or `None` if the dictionary does not recognize it.
     pub(super) fn forms(&self, letters: Letters, token: &str) -> Option<Forms> {
         let lower = letters.lower_text(token);
         match &self.template {

@@ -15,7 +15,8 @@ const NUMBERS: u8 = 2;
 const BOOLEANS: u8 = 4;
 const KEYS: u8 = 8;
 
-/// The text of a `jsonb` has its members in their order, so both types are read as text.
+/// Returns the JSON argument as text. The text of a `jsonb` lists its members in their stored order, so both types can
+/// be processed as text.
 fn document(args: &[Datum]) -> PgResult<Cow<'_, str>> {
     Ok(match arg(args, 1)? {
         &Datum::Jsonb(_) => arg::<&Jsonb>(args, 1)?.to_text().into(),
@@ -23,7 +24,7 @@ fn document(args: &[Datum]) -> PgResult<Cow<'_, str>> {
     })
 }
 
-/// Which parts of a document a filter asks for.
+/// Converts a filter argument to flags for the kinds of JSON values to include.
 fn wanted_parts(filter: &Jsonb) -> PgResult<u8> {
     const HINT: &str = "Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\".";
     let flags = match filter {

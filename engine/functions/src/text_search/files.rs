@@ -1,4 +1,4 @@
-//! The files of dictionaries. All lie in one directory, and a name cannot lead out of it.
+//! Access to dictionary files. They are all in one directory, and a file name cannot refer to anything outside it.
 
 use super::dictionary::invalid;
 use redoubt_error::{PgError, PgResult, code};
@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
-/// Says where the files are, once for the process.
+/// Sets the directory of the dictionary files. Calls after the first have no effect.
 pub fn set_directory(path: &str) {
     DIRECTORY.get_or_init(|| path.into());
 }

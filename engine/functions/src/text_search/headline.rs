@@ -1,4 +1,5 @@
-//! `ts_headline`: the stretches of a text that show best why it matches a query, with the query's words marked.
+//! `ts_headline`: selects the excerpts of a text that best show why it matches a query, and highlights the query's
+//! words.
 
 mod covers;
 mod excerpts;
@@ -24,7 +25,7 @@ pub(crate) struct Headliner<'a> {
     ctx: &'a CallContext<'a>,
     config: Oid,
     query: Option<&'a Node>,
-    /// Nothing when the whole text is shown.
+    /// The excerpt limits, or `None` if the whole text is shown.
     limits: Option<Limits>,
     start_mark: String,
     stop_mark: String,
@@ -39,7 +40,8 @@ struct Limits {
     max_fragments: usize,
 }
 
-/// A token. One that several words of the query match stands there once for each, and counts as often towards the limits.
+/// A token of the text. A token that matches several query words appears once for each, and counts that many times
+/// towards the limits.
 #[derive(Clone, Copy)]
 struct Piece<'a> {
     kind: Kind,
@@ -50,7 +52,7 @@ struct Piece<'a> {
 }
 
 impl Piece<'_> {
-    /// Its parts follow it and are shown in its place.
+    /// Whether the token is a compound, whose parts follow it and are shown instead of it.
     fn is_compound(&self) -> bool {
         matches!(self.kind, Kind::Url | Kind::AsciiHyphenated | Kind::Hyphenated | Kind::NumHyphenated)
     }
@@ -81,7 +83,7 @@ impl Document for &[Piece<'_>] {
 }
 
 impl<'a> Headliner<'a> {
-    /// The arguments are configuration, document, query and perhaps options.
+    /// Creates a generator from the arguments: configuration, document, query and optional options.
     pub(crate) fn of_call(ctx: &'a CallContext<'a>, args: &'a [Datum]) -> PgResult<Self> {
         let [mut start_mark, mut stop_mark, mut delimiter] = ["<b>", "</b>", " ... "].map(String::from);
         let (mut min_words, mut max_words, mut short_bytes, mut max_fragments, mut whole) =
@@ -189,7 +191,8 @@ impl<'a> Headliner<'a> {
         Ok(pieces)
     }
 
-    /// From each matched piece, the shortest stretch that satisfies the query, unless it is far too long to be shown.
+    /// Finds the covers: from each matched token, the shortest range of tokens that satisfies the query, unless it is
+    /// far too long to be shown.
     fn covers(&self, pieces: &[Piece<'_>], limits: Limits) -> PgResult<Vec<Range<usize>>> {
         let Some(query) = self.query else { return Ok(Vec::new()) };
         let reach = (limits.max_words * 10).max(100).saturating_mul(limits.max_fragments.max(1));

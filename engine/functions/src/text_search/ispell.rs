@@ -1,4 +1,4 @@
-//! Ispell dictionaries: the stems that a word may be an inflection of, and the words that it may be a compound of.
+//! Ispell dictionaries, which reduce inflected words to their stems and split compound words.
 
 mod affixes;
 
@@ -33,7 +33,7 @@ impl Ispell {
         Ok(Ispell { affixes, words })
     }
 
-    /// Each way to read a word in lower case, as the stems that it consists of.
+    /// Returns every analysis of a lower-case word, each as the list of stems that it consists of.
     pub(super) fn readings(&self, word: &str) -> Vec<Vec<&str>> {
         if word.len() > MAX_WORD_BYTES {
             return Vec::new();
@@ -68,7 +68,8 @@ impl Ispell {
     fn without_prefixes<'s>(&'s self, word: &str, crosses: bool, place: Places, stems: &mut Vec<&'s str>) {
         for (head, tail) in cuts(word) {
             for prefix in usable(self.affixes.prefixes.get(head), place) {
-                // As in PostgreSQL, two affixes that cross need no flag of the stem.
+                // As in PostgreSQL, a cross product of a prefix and a suffix does not require the stem to have the
+                // prefix's flag.
                 let flag = (!(crosses && prefix.crosses)).then_some(prefix.flag);
                 stems.extend(
                     self.known(&[&prefix.stripped, tail].concat(), flag, place)
@@ -78,7 +79,8 @@ impl Ispell {
         }
     }
 
-    /// The ways to read the rest of a compound. `done` has those of shorter rests, by length.
+    /// Returns the ways to split the rest of a compound word. `done` memoizes the results for shorter suffixes, by
+    /// length.
     #[recursive::recursive]
     fn splits<'s>(
         &'s self,

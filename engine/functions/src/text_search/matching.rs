@@ -1,26 +1,26 @@
 //! `tsvector @@ tsquery` (PostgreSQL's `TS_execute` and `TS_phrase_execute`).
 //!
-//! Below a phrase operator the answer is not only whether something matches but where. Such an answer
-//! may be negated: "everywhere but there". Lexemes without positions make it uncertain.
+//! Under a phrase operator, a subquery yields not only whether it matches but at which positions. Such a result may be
+//! negated, meaning every position except the listed ones. Lexemes without positions make the result uncertain.
 
 use crate::text_search::tsquery::{Join, Node, QueryWord};
 use crate::text_search::tsvector::{Lexeme, TsVector};
 use redoubt_error::{PgError, PgResult};
 use std::cell::OnceCell;
 
-/// Where a part of a query matches.
+/// The positions at which a subquery matches.
 #[derive(Default)]
 pub(crate) struct Places {
     /// The last position of each match, ascending.
     pub(super) positions: Vec<i32>,
-    /// It matches everywhere else.
+    /// Whether the subquery matches at every position except those listed.
     pub(super) negated: bool,
-    /// How many places before its last position a match begins.
+    /// The distance from the first position of a match to its last.
     pub(super) width: i32,
 }
 
 impl Places {
-    /// Where one word stands.
+    /// Builds the match positions of a single word.
     pub(crate) fn of_word(mut positions: Vec<i32>) -> Places {
         positions.sort_unstable();
         positions.dedup();
@@ -31,20 +31,21 @@ impl Places {
 pub(crate) enum Found {
     No,
     Yes(Places),
-    /// Positions would be needed and are not there.
+    /// The result is unknown, because it depends on positions that the document lacks.
     Maybe,
 }
 
-/// What the words of a query are looked for in.
+/// A document in which the words of a query can be looked up.
 pub(crate) trait Document {
-    /// Whether a word is there at all.
+    /// Whether the document contains the word.
     fn has(&self, word: &QueryWord) -> bool;
 
-    /// Where it is.
+    /// Returns the positions at which the word occurs.
     fn find(&self, word: &QueryWord) -> Found;
 }
 
-/// A vector that has no more words once the statement is interrupted. Each prefix of a query may stand for all its lexemes.
+/// A `tsvector` that checks for interrupts, and reports no more matches once one is pending. The check is needed
+/// because each prefix in a query may match all of its lexemes.
 struct SearchedVector<'v> {
     vector: &'v TsVector,
     interrupt: OnceCell<PgError>,
@@ -72,10 +73,10 @@ impl Document for SearchedVector<'_> {
     }
 }
 
-/// [`matches`] for a vector.
+/// Like [`matches`], for a `tsvector`.
 ///
 /// # Errors
-/// An interrupt.
+/// Fails if the statement is interrupted.
 pub(crate) fn vector_satisfies(vector: &TsVector, node: &Node) -> PgResult<bool> {
     let searched = SearchedVector { vector, interrupt: OnceCell::new() };
     let is_match = matches(&searched, node);
@@ -90,12 +91,12 @@ pub(crate) fn matches(document: &impl Document, node: &Node) -> bool {
         Node::Not(operand) => !matches(document, operand),
         Node::Join(Join::And, left, right) => matches(document, left) && matches(document, right),
         Node::Join(Join::Or, left, right) => matches(document, left) || matches(document, right),
-        // What is uncertain for want of positions counts as no match.
+        // A result that is uncertain because positions are missing counts as no match.
         Node::Join(Join::Phrase(_), ..) => matches!(find(document, node), Found::Yes(_)),
     }
 }
 
-/// The lexemes that a word may stand for.
+/// Returns the lexemes whose text matches a query word, exactly or by prefix.
 pub(crate) fn candidates<'v>(vector: &'v TsVector, word: &QueryWord) -> impl Iterator<Item = &'v Lexeme> {
     let text = word.text.as_bytes();
     let start = vector.lexemes.partition_point(|lexeme| lexeme.text.as_bytes() < text);
@@ -109,7 +110,8 @@ pub(crate) fn candidates<'v>(vector: &'v TsVector, word: &QueryWord) -> impl Ite
     vector.lexemes[start..start + len].iter()
 }
 
-/// Whether a lexeme has one of the wanted weights somewhere. One without positions has them all.
+/// Whether a lexeme has one of the query word's weights at any position. A lexeme without positions matches every
+/// weight.
 fn has_weight(lexeme: &Lexeme, word: &QueryWord) -> bool {
     word.weights == 0
         || lexeme.positions.is_empty()
@@ -132,7 +134,7 @@ fn find_word(vector: &TsVector, word: &QueryWord) -> Found {
     Found::Yes(Places::of_word(positions))
 }
 
-/// Which positions of two lists to keep.
+/// Which positions to keep when two lists are merged.
 #[derive(Clone, Copy)]
 struct Keep {
     both: bool,
@@ -145,7 +147,7 @@ const LEFT_ONLY: Keep = Keep { both: false, left_only: true, right_only: false }
 const RIGHT_ONLY: Keep = Keep { both: false, left_only: false, right_only: true };
 const ALL: Keep = Keep { both: true, left_only: true, right_only: true };
 
-/// Merges two lists of positions, each moved by an offset.
+/// Merges two lists of positions, each shifted by an offset.
 fn merge(left: &Places, right: &Places, keep: Keep, left_offset: i32, right_offset: i32) -> Vec<i32> {
     let mut lefts = left.positions.iter().map(|at| at + left_offset).peekable();
     let mut rights = right.positions.iter().map(|at| at + right_offset).peekable();
@@ -174,7 +176,7 @@ fn merge(left: &Places, right: &Places, keep: Keep, left_offset: i32, right_offs
     }
 }
 
-/// Matches at these positions; none of them unless negated.
+/// Builds a result from a list of positions. An empty list that is not negated means no match.
 fn places(positions: Vec<i32>, negated: bool, width: i32) -> Found {
     if positions.is_empty() && !negated {
         Found::No
@@ -217,7 +219,7 @@ pub(super) fn find(document: &impl Document, node: &Node) -> Found {
     }
 }
 
-/// How far the positions of two operands move so that both end where the wider one does.
+/// Returns the offsets that align two operands' positions with the end of the wider one, and the resulting width.
 fn alignment(left: &Places, right: &Places) -> (i32, i32, i32) {
     let width = left.width.max(right.width);
     (width - left.width, width - right.width, width)

@@ -1,6 +1,6 @@
-//! A box for trees that may be deeper than the stack.
+//! A box for the children of trees that may be too deep to clone or drop on the normal stack.
 
-/// Cloning and dropping it grow the stack as needed. It is empty only while it goes.
+/// A box whose `Clone` and `Drop` grow the stack as needed. It is empty only while it is being dropped or consumed.
 #[derive(Debug)]
 pub(crate) struct Operand<T>(Option<Box<T>>);
 

@@ -20,7 +20,7 @@ impl IntoDatum for TsQuery {
     }
 }
 
-/// Comparisons of a type by its order.
+/// Defines a type's comparison functions from its `order` method.
 macro_rules! comparisons {
     ($($type:ty: $cmp:ident $eq:ident $ne:ident $lt:ident $le:ident $gt:ident $ge:ident;)*) => {$(
         fn $cmp(a: &$type, b: &$type) -> i32 {
@@ -61,7 +61,7 @@ fn length(vector: &TsVector) -> i32 {
     vector.lexemes.len() as i32
 }
 
-/// Joins two vectors; the positions of the second come behind the last of the first.
+/// Concatenates two vectors. The positions of the second are shifted past the last position of the first.
 fn concat(a: &TsVector, b: &TsVector) -> PgResult<TsVector> {
     let all = a.lexemes.iter().flat_map(|lexeme| &lexeme.positions);
     let last = all.map(|position| position.at).max().unwrap_or(0);
@@ -168,7 +168,7 @@ fn from_array(texts: &ArrayValue) -> PgResult<TsVector> {
     TsVector::from_lexemes(lexemes)
 }
 
-/// One row for each lexeme: the lexeme, its positions, their weights.
+/// `unnest(tsvector)`: one row for each lexeme, with its positions and their weights.
 fn unnest(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let vector: &TsVector = arg(args, 0)?;
     let desc = TupleDesc::new(vec![
@@ -196,7 +196,7 @@ fn unnest(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
-/// The empty query finds nothing.
+/// `tsvector @@ tsquery`. The empty query matches nothing.
 fn vector_matches(vector: &TsVector, query: &TsQuery) -> PgResult<bool> {
     query.0.as_ref().map_or(Ok(false), |node| vector_satisfies(vector, node))
 }
@@ -209,7 +209,7 @@ fn node_count(query: &TsQuery) -> i32 {
     query.count() as i32
 }
 
-/// Joins two queries; the empty one disappears.
+/// Combines two queries with an operator. If one is empty, returns the other.
 fn join(a: &TsQuery, b: &TsQuery, join: Join) -> PgResult<TsQuery> {
     let (Some(a), Some(b)) = (&a.0, &b.0) else { return Ok(TsQuery(a.0.clone().or_else(|| b.0.clone()))) };
     above(a.height().max(b.height()))?;

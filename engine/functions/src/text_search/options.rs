@@ -1,23 +1,23 @@
-//! Lists of `name = value`, as `ts_headline` takes them and `pg_ts_dict.dictinitoption` holds them.
+//! Lists of `name = value` options, as passed to `ts_headline` and stored in `pg_ts_dict.dictinitoption`.
 
 use crate::text::is_c_space;
 use redoubt_error::{PgError, PgResult, code};
 
-/// One item of a list.
+/// One `name = value` option.
 pub struct TsOption {
-    /// Its name, in the case that it was written in.
+    /// The option's name, with its original case.
     pub name: String,
-    /// Its value, without quotes.
+    /// The option's value, without quotes.
     pub value: String,
     /// Whether the value is written in quotes.
     pub quoted: bool,
 }
 
 impl TsOption {
-    /// Reads a list whose items are parted by commas or blanks.
+    /// Parses a list of options separated by commas or whitespace.
     ///
     /// # Errors
-    /// `42601` for a malformed one.
+    /// `42601` for a malformed list.
     pub fn parse_list(text: &str) -> PgResult<Vec<TsOption>> {
         let (mut rest, mut options) = (text.trim_start_matches(is_separator), Vec::new());
         while !rest.is_empty() {
@@ -45,7 +45,7 @@ fn item(text: &str) -> Option<(TsOption, &str)> {
     Some((TsOption { name, value, quoted }, rest))
 }
 
-/// The first character belongs to the word whatever it is.
+/// Parses an unquoted word up to a character for which `ends` is true. The first character is always part of the word.
 fn bare(text: &str, ends: impl Fn(char) -> bool) -> Option<(String, &str)> {
     let first = text.chars().next()?.len_utf8();
     let (word, rest) = text.split_at(text[first..].find(ends).map_or(text.len(), |at| first + at));

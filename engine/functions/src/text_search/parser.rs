@@ -1,8 +1,8 @@
-//! The parser `default`: text to tokens of 23 kinds.
+//! The text search parser `default`, which splits text into tokens of 23 kinds.
 //!
-//! At each place the kinds that can begin there are tried in a fixed order, and the first that fits is taken at its
-//! greatest length. A URL and a hyphenated word are followed by their parts. A try that reads far and fails notes how
-//! far, so that the time is linear in the text.
+//! At each position, the kinds that can start there are tried in a fixed order, and the first that matches is taken at
+//! its greatest length. A URL or a hyphenated word is followed by its parts. An attempt that scans far ahead and fails
+//! records how far it got, so that the total time is linear in the text.
 
 mod addresses;
 mod markup;
@@ -57,15 +57,15 @@ kinds! {
 /// A token's kind and the offset at which it ends.
 type Found = (Kind, usize);
 
-/// The tokens of a text.
+/// An iterator over the tokens of a text.
 pub(crate) struct Tokens<'a> {
     text: &'a str,
     letters: Letters,
     at: usize,
-    /// The parts of the URL that was given last.
+    /// The remaining parts of the URL that was returned last.
     parts: VecDeque<Found>,
     in_hyphenated: bool,
-    /// In a `script` or `style` element all but tags is blank.
+    /// Whether the parser is inside a `script` or `style` element, where everything except tags is a blank token.
     in_script: bool,
     no_host_before: usize,
     no_file_before: usize,
@@ -175,7 +175,7 @@ impl<'a> Tokens<'a> {
         Some(self.by_characters(end, [Kind::AsciiHyphenated, Kind::Hyphenated, Kind::NumHyphenated]))
     }
 
-    /// Digits alone are no part of a hyphenated word.
+    /// Returns the end of the hyphenated word part at `start`. Digits alone do not count as a part.
     fn part_end(&self, start: usize) -> Option<usize> {
         self.char(start).filter(|c| self.is_alphanumeric(*c))?;
         Some(self.end_of(start, |c| self.is_in_word(c))).filter(|end| self.digits(start) != Some(*end))
@@ -186,7 +186,7 @@ impl<'a> Tokens<'a> {
             return None;
         }
         let found = match self.behind(self.at, "-") {
-            // The hyphen behind the last part is no sign either.
+            // A hyphen after the last part is a separator too, not a minus sign.
             Some(end) => self.char(end).filter(|c| self.is_in_word(*c)).map(|_| (Kind::Blank, end))?,
             None => self.by_characters(self.part_end(self.at)?, [Kind::AsciiPart, Kind::Part, Kind::NumPart]),
         };
@@ -202,7 +202,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// In the locale `C` whatever is no ASCII counts as a letter.
+    /// Whether a character is a letter or digit. In the locale `C`, every non-ASCII character counts as a letter.
     fn is_alphanumeric(&self, c: char) -> bool {
         if c.is_ascii() {
             return c.is_ascii_alphanumeric();
@@ -210,7 +210,7 @@ impl<'a> Tokens<'a> {
         self.letters == Letters::Ascii || self.letters.is_alphanumeric(c)
     }
 
-    /// A combining mark continues a word but begins none.
+    /// Whether a character can continue a word. Combining marks can, although they cannot start one.
     fn is_in_word(&self, c: char) -> bool {
         self.is_alphanumeric(c) || !c.is_ascii() && is_combining_mark(c) && !PARTING_MARKS.contains(c)
     }
@@ -220,7 +220,7 @@ impl<'a> Tokens<'a> {
         c.is_whitespace() && (c.is_ascii() || self.letters != Letters::Ascii && breaks)
     }
 
-    /// Zero at the end; text holds no such byte.
+    /// Returns the byte at `at`, or zero at the end. Text never contains a zero byte.
     fn byte(&self, at: usize) -> u8 {
         self.text.as_bytes().get(at).copied().unwrap_or(0)
     }
@@ -237,7 +237,7 @@ impl<'a> Tokens<'a> {
         self.text.len() - self.text[at..].trim_start_matches(belongs).len()
     }
 
-    /// As `end_of`, over one character at least.
+    /// Like `skip_while`, but returns `None` unless at least one character matches.
     fn some(&self, at: usize, belongs: impl Fn(char) -> bool) -> Option<usize> {
         Some(self.end_of(at, belongs)).filter(|end| *end > at)
     }

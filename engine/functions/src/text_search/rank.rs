@@ -1,8 +1,9 @@
 //! `ts_rank` and `ts_rank_cd`: how well a vector satisfies a query (PostgreSQL's `tsrank.c`).
 //!
-//! `ts_rank` weighs how often words occur and, for AND, how close together. `ts_rank_cd` is cover density ranking
-//! (Clarke, Cormack and Tudhope, "Relevance Ranking for One to Three Term Queries", 1999): shortest stretches of the
-//! text that satisfy the query. Both compute in the same mixture of `f32` and `f64` as PostgreSQL, digit for digit.
+//! `ts_rank` scores how often words occur and, for AND, how close together they are. `ts_rank_cd` is cover density
+//! ranking (Clarke, Cormack and Tudhope, "Relevance Ranking for One to Three Term Queries", 1999), based on the
+//! shortest ranges of the text that satisfy the query. Both use the same mixture of `f32` and `f64` as PostgreSQL, so
+//! that results match exactly.
 
 use crate::args::builtins;
 use crate::text_search::matching::{Document, Found, Places, candidates, matches};
@@ -12,7 +13,7 @@ use crate::{ArrayValue, Datum, interrupts};
 use redoubt_error::{PgError, PgResult, code};
 use std::ptr;
 
-/// What positions of the weights D, C, B and A count.
+/// The default scores of the weights D, C, B and A.
 const WEIGHTS: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
 
 /// Bits of the argument `normalization`.
@@ -27,11 +28,11 @@ mod method {
     pub(super) const LEXEMES: i32 = 8;
     /// Divide by 1 + the logarithm of the number of lexemes.
     pub(super) const LOG_LEXEMES: i32 = 16;
-    /// Divide by itself + 1.
+    /// Divide the rank by itself + 1.
     pub(super) const ITSELF: i32 = 32;
 }
 
-/// The weights that a caller gives; a negative one stands for the usual one.
+/// Reads the weights array argument. A negative entry selects the default weight.
 fn weights_of(array: &ArrayValue) -> PgResult<[f32; 4]> {
     let wrong = |message: &str| Err(PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message));
     if array.dims.len() != 1 {
@@ -56,12 +57,12 @@ fn weights_of(array: &ArrayValue) -> PgResult<[f32; 4]> {
     Ok(weights)
 }
 
-/// Positions, or lexemes where those are unknown.
+/// Returns the document's length: the number of positions, counting a lexeme without positions as one.
 fn text_length(vector: &TsVector) -> usize {
     vector.lexemes.iter().map(|lexeme| lexeme.positions.len().max(1)).sum()
 }
 
-/// The words of a query in the order in which PostgreSQL keeps them: right operands first.
+/// Collects the words of a query in PostgreSQL's storage order, with right operands first.
 #[recursive::recursive]
 fn words_of<'q>(node: &'q Node, words: &mut Vec<&'q QueryWord>) {
     match node {
@@ -74,7 +75,7 @@ fn words_of<'q>(node: &'q Node, words: &mut Vec<&'q QueryWord>) {
     }
 }
 
-/// The words of a query, sorted, each text once.
+/// Returns the words of a query, sorted and without duplicates.
 fn unique_words(node: &Node) -> Vec<&QueryWord> {
     let mut words = Vec::new();
     words_of(node, &mut words);
@@ -83,7 +84,7 @@ fn unique_words(node: &Node) -> Vec<&QueryWord> {
     words
 }
 
-/// How much two words count that stand so far from each other.
+/// Returns the score factor for two words at the given distance.
 fn word_distance(distance: i32) -> f32 {
     if distance > 100 {
         return 1e-30;
@@ -96,7 +97,7 @@ fn rank_all(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32>
     if words.len() < 2 {
         return rank_any(weights, vector, node);
     }
-    /// Where a word without positions is taken to stand: nowhere near the others.
+    /// The position assumed for a word without positions, far from all others.
     const UNKNOWN: [Position; 1] = [Position { at: MAX_POSITION, weight: 0 }];
     let weight = |position: &Position| weights[usize::from(position.weight)];
     let mut result = -1.0_f32;
@@ -136,7 +137,7 @@ fn rank_all(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32>
 }
 
 fn rank_any(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32> {
-    /// The sum of 1/n², to which the weights of a word's occurrences add up at most.
+    /// The sum of 1/n², which is the upper limit of the summed weights of a word's occurrences.
     const LIMIT: f64 = 1.644_934_066_85;
     let words = unique_words(node);
     let mut result = 0.0_f32;
@@ -191,16 +192,16 @@ fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i
     Ok(result)
 }
 
-/// A place of the text where words of the query stand.
+/// A position in the text at which query words occur.
 struct Entry {
     position: Position,
-    /// Numbers of the query's words that it is an occurrence of.
+    /// The indexes of the query words that occur at this position.
     words: Vec<usize>,
 }
 
-/// The words of a query as far as a stretch of the text has them.
+/// The query words that occur in a range of the text, with their positions.
 struct Stretch<'q> {
-    /// The words with their numbers, by address.
+    /// The query words with their indexes, sorted by address.
     words: Vec<(&'q QueryWord, usize)>,
     /// Positions per word, unordered.
     seen: Vec<Vec<i32>>,
@@ -236,7 +237,7 @@ impl Document for Stretch<'_> {
     }
 }
 
-/// Every place of the text where a word of the query stands, in order.
+/// Returns every position in the text at which a query word occurs, in order.
 fn entries_of(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<Entry>> {
     let mut found: Vec<(Position, *const Lexeme, usize)> = Vec::new();
     for (number, word) in words.iter().enumerate() {
@@ -260,22 +261,22 @@ fn entries_of(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<Entry>> {
     Ok(entries)
 }
 
-/// A shortest stretch that satisfies the query: its first and last entries.
+/// A minimal range of the text that satisfies the query, given by its first and last entries.
 struct Cover {
     first: usize,
     last: usize,
-    /// Where the search for the next one starts.
+    /// The entry at which the search for the next cover starts.
     next: usize,
 }
 
-/// The first cover that begins at an entry from `start` on.
+/// Finds the first cover that begins at or after entry `start`.
 fn cover(
     entries: &[Entry],
     node: &Node,
     stretch: &mut Stretch<'_>,
     mut start: usize,
 ) -> PgResult<Option<Cover>> {
-    // The first of these entries at which they satisfy the query together.
+    // Adds entries in the given order, and returns the first one at which they together satisfy the query.
     let mut satisfied_at = |places: &mut dyn Iterator<Item = usize>| -> PgResult<Option<usize>> {
         stretch.clear();
         for at in places {
@@ -317,7 +318,7 @@ fn rank_covers(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normaliza
         let density = inside.len() as f64 / inverse_weights;
         let width = place(found.last) - place(found.first);
         let steps = found.last - found.first;
-        // Where positions are at their limit, half of the cover is taken for noise.
+        // If positions are clamped at their maximum, half of the cover is assumed to be noise words.
         let noise = if width < steps as f64 { (steps / 2) as f64 } else { width - steps as f64 };
         result += density / (1.0 + noise);
         let centre = (place(found.last) + place(found.first)) / 2.0;
@@ -403,7 +404,7 @@ mod tests {
         io::output_string(&rank, types::FLOAT4, &PlainEnv::default()).expect("a number")
     }
 
-    /// Expectations are PostgreSQL 15.18's answers.
+    /// The expected values are from PostgreSQL 15.18.
     #[test]
     fn by_words() {
         for (vector, query, method, expect) in [

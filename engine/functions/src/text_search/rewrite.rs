@@ -1,7 +1,7 @@
 //! `ts_rewrite`, which replaces parts of a query, and `querytree`.
 //!
-//! `&` and `|` match whatever the order and nesting of their operands, so chains of them become sorted lists first.
-//! The order is PostgreSQL's, because it shows in the result.
+//! `&` and `|` match regardless of the order and nesting of their operands, so chains of them are first converted to
+//! sorted lists. The sort order is PostgreSQL's, because it is visible in the result.
 
 use super::tsquery::{Join, Node, QueryWord, TsQuery, legacy_crc};
 use crate::args::builtins;
@@ -9,15 +9,15 @@ use crate::{CallContext, io, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::{Ordering, Reverse};
 
-/// The most words and operators of a rewritten query: each rule may multiply them.
+/// The maximum number of words and operators in a rewritten query. Each rule may multiply their number.
 const MAX_NODES: usize = 1 << 20;
-/// The highest query that is rewritten.
+/// The maximum tree height of a query that is rewritten.
 const MAX_HEIGHT: usize = 10_000;
 
-/// Operands stand from right to left.
+/// A query tree with n-ary operators, whose operands are listed from right to left.
 enum Term {
     Word(QueryWord),
-    /// No `Join` is `!`.
+    /// An operator and its operands. A `Join` of `None` means `!`.
     Operator(Option<Join>, Vec<Term>),
 }
 
@@ -46,7 +46,7 @@ impl Term {
         }
     }
 
-    /// No less than the height of its node.
+    /// Returns an upper bound on the height of the equivalent [`Node`].
     #[recursive::recursive]
     fn height(&self) -> usize {
         let Term::Operator(_, operands) = self else { return 0 };
@@ -77,7 +77,7 @@ impl Term {
         Term::Operator(join, operands)
     }
 
-    /// Weights and prefixes do not count.
+    /// Compares two terms in PostgreSQL's order, ignoring weights and prefix flags.
     #[recursive::recursive]
     fn order(&self, other: &Term) -> Ordering {
         let rank = |join: &Option<Join>| match join {
@@ -109,7 +109,7 @@ fn commutes(join: Option<Join>) -> bool {
 struct Rule<'a> {
     target: Term,
     substitute: &'a TsQuery,
-    /// How many more nodes substitutes may bring.
+    /// The number of nodes that substitutions may still add.
     room: &'a mut usize,
 }
 
@@ -121,7 +121,8 @@ impl Rule<'_> {
         Ok(self.substitute.0.as_ref().map(Term::of))
     }
 
-    /// What has been put in is not searched again. An operator goes with its last operand.
+    /// Applies the rule to a term. Substituted parts are not searched again, and an operator is removed when its last
+    /// operand is.
     #[recursive::recursive]
     fn apply(&mut self, term: Term) -> PgResult<Option<Term>> {
         if term.order(&self.target).is_eq() {
@@ -143,7 +144,7 @@ impl Rule<'_> {
         })
     }
 
-    /// Takes the target's operands out of a longer list of the same operator, if all are there.
+    /// Removes the target's operands from a longer operand list of the same operator, if all of them are present.
     fn take_target(&self, join: Option<Join>, operands: &mut Vec<Term>) -> bool {
         let Term::Operator(own, wanted) = &self.target else { return false };
         let mut rest = operands.iter();
@@ -156,7 +157,7 @@ impl Rule<'_> {
     }
 }
 
-/// Applies rules, pairs of a target and its substitute, one after the other.
+/// Applies rules, each a target and its substitute, one after the other.
 ///
 /// # Errors
 /// `54000` and `54001` when the query grows too large or too deep.
@@ -205,7 +206,7 @@ fn ts_rewrite(query: &TsQuery, target: &TsQuery, substitute: &TsQuery) -> PgResu
     Ok(TsQuery(term.and_then(Term::into_node)))
 }
 
-/// The part of a query that names words which must be there.
+/// Returns the part of a query that consists of words that must be present, as `querytree` shows it.
 #[recursive::recursive]
 fn required(node: &Node) -> Option<Node> {
     match node {

@@ -1,9 +1,10 @@
-//! The share of documents that a query matches, if its words occur independently.
+//! Estimates the fraction of documents that a query matches, assuming that its words occur independently.
 
 use super::tsquery::{Join, Node, TsQuery};
 
 impl TsQuery {
-    /// `of_word` gives the share of documents that have a lexeme, or with true one that begins so.
+    /// Estimates the query's selectivity. `word_selectivity` returns the fraction of documents that contain a lexeme,
+    /// or, if its flag is true, a lexeme with that prefix.
     pub fn selectivity(&self, of_word: &dyn Fn(&str, bool) -> f64) -> f64 {
         self.0.as_ref().map_or(0.0, |node| share(node, of_word))
     }

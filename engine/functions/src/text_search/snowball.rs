@@ -1,7 +1,8 @@
-//! The stemmers of Snowball 2.2, which PostgreSQL 15 has.
+//! The stemmers of Snowball 2.2, the version in PostgreSQL 15.
 //!
-//! Stems are stored, so they must not follow later versions of the algorithms. One crate here is older than 2.2 and one is
-//! newer; each language takes the one that agrees with PostgreSQL on Snowball's vocabulary of it.
+//! Stems are stored, so they must not change with later versions of the algorithms. One of the two crates used here is
+//! older than 2.2 and one is newer. Each language uses the one that agrees with PostgreSQL on Snowball's test
+//! vocabulary for it.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
@@ -22,7 +23,7 @@ impl Stemmer {
             "english" => Stemmer::Older(Older::English),
             "french" => Stemmer::Older(Older::French),
             "german" => Stemmer::Older(Older::German),
-            // The older one panics on some words.
+            // The older crate's Greek stemmer panics on some words.
             "greek" => Stemmer::Newer(Newer::Greek),
             "hungarian" => Stemmer::Older(Older::Hungarian),
             "italian" => Stemmer::Older(Older::Italian),
@@ -57,10 +58,10 @@ impl Stemmer {
         })
     }
 
-    /// The stem of a word in lower case; the word itself where nothing would be left.
+    /// Returns the stem of a lower-case word, or the word itself if the stem would be empty.
     pub(crate) fn stem(self, word: String) -> String {
         let stem = match self {
-            // The rules for the diaeresis are all that 2.2 has beyond the older French stemmer.
+            // The rules for the diaeresis are the only difference between 2.2 and the older French stemmer.
             Stemmer::Older(Older::French) if word.contains(['ë', 'ï']) => {
                 newer::Stemmer::create(Newer::French).stem(&word)
             }

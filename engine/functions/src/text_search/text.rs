@@ -1,4 +1,4 @@
-//! Text to lexemes by a configuration, which names the dictionaries for each kind of token.
+//! Converts text to lexemes using a text search configuration, which lists the dictionaries for each kind of token.
 
 use super::dictionary::{Forms, TsDictionary, Verdict};
 use super::parser::{Kind, TOKEN_TYPES, Tokens};
@@ -16,13 +16,13 @@ use std::sync::Arc;
 
 /// `pg_ts_parser.oid` of `default`, the only parser.
 pub const DEFAULT_PARSER: Oid = 3722;
-/// Positions that a document gives one lexeme: one less than a `tsvector` can hold, as in PostgreSQL.
+/// The maximum number of positions recorded per lexeme: one less than a `tsvector` can hold, as in PostgreSQL.
 const MAX_POSITIONS: usize = 255;
 
 /// A configuration's rows of `pg_ts_config_map`, in their order: token type and dictionary.
 pub type TsMapping = Vec<(i32, Oid)>;
 
-/// A token with what the dictionaries made of it.
+/// A token with the lexemes that the dictionaries produced for it.
 pub(crate) struct Analyzed<'t> {
     pub(crate) kind: Kind,
     pub(crate) text: &'t str,
@@ -30,13 +30,13 @@ pub(crate) struct Analyzed<'t> {
     pub(crate) at: u16,
 }
 
-/// Reads the texts of one document.
+/// Tokenizes the texts of one document and looks the tokens up in dictionaries.
 pub(crate) struct Reader<'c> {
     ctx: &'c CallContext<'c>,
     letters: Letters,
     mapping: Arc<TsMapping>,
     dictionaries: FxHashMap<Oid, Arc<TsDictionary>>,
-    /// The last position given out. Stop words take one; tokens that no dictionary knows do not.
+    /// The last position assigned. Stop words take a position, but tokens that no dictionary recognizes do not.
     at: u16,
 }
 
@@ -64,7 +64,7 @@ impl<'c> Reader<'c> {
             match self.verdict(kind, text, &mut peek)? {
                 Verdict::Known(forms) => each(self.placed(kind, text, forms))?,
                 Verdict::Phrase(words, more) => {
-                    // The phrase's first token bears the first substitute; the others have no text.
+                    // The first substitute gets the text of the phrase's first token. The others have no text.
                     for (forms, text) in
                         words.into_iter().zip(std::iter::once(text).chain(std::iter::repeat("")))
                     {
@@ -81,7 +81,7 @@ impl<'c> Reader<'c> {
     }
 
     fn placed<'t>(&mut self, kind: Kind, text: &'t str, mut forms: Forms) -> Analyzed<'t> {
-        // Lower case may take more bytes.
+        // Check the length again, because lower-casing may add bytes.
         forms.retain(|form| self.fits(&form.text));
         self.at = (self.at + 1).min(MAX_POSITION);
         Analyzed { kind, text, forms, at: self.at }
@@ -125,10 +125,11 @@ impl<'c> Reader<'c> {
     }
 }
 
-/// The `tsvector` of several texts. With `apart`, a position stays free behind each, so that no phrase spans two.
+/// Builds the `tsvector` of several texts. With `leave_gaps`, one position is skipped after each text, so that no
+/// phrase spans two.
 ///
 /// # Errors
-/// Those of reading the configuration; `54000` for too many lexemes.
+/// `54000` for too many lexemes. Also fails if the configuration cannot be read.
 pub fn vector_of_texts(
     ctx: &CallContext<'_>,
     config: Oid,
@@ -160,7 +161,7 @@ fn to_tsvector(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<Ts
     vector_of_texts(ctx, config.0, &[text], false)
 }
 
-/// Takes a parser's OID or name.
+/// Checks that a parser's OID or name refers to the default parser.
 fn check_parser(parser: &Datum) -> PgResult<()> {
     let name = match parser {
         Datum::Oid(DEFAULT_PARSER) => return Ok(()),
@@ -181,7 +182,7 @@ fn check_parser(parser: &Datum) -> PgResult<()> {
     Err(PgError::new(code::UNDEFINED_OBJECT, format!("text search parser {name} does not exist")))
 }
 
-/// Rows of a token type's number and some texts.
+/// Builds result rows of a token type's number and `N` text columns.
 fn token_rows<'t, const N: usize>(
     names: [&str; N],
     rows: impl Iterator<Item = (i32, [&'t str; N])>,

@@ -1,4 +1,5 @@
-//! Thesaurus dictionaries: phrases are replaced by others. A subdictionary normalizes both, and the text.
+//! Thesaurus dictionaries, which replace phrases with other phrases. A subdictionary normalizes both sides of each
+//! rule, and the input text.
 
 use super::dictionary::{Form, Forms, TsDictionary};
 use super::files::malformed;
@@ -8,9 +9,9 @@ use rustc_hash::FxHashMap;
 
 pub(super) struct Thesaurus {
     subdictionary: TsDictionary,
-    /// A trie of the samples, from node 0. The empty lexeme is any stop word.
+    /// A trie of the sample phrases, rooted at node 0. The empty lexeme matches any stop word.
     edges: FxHashMap<(usize, String), usize>,
-    /// By the node at which their sample ends.
+    /// The substitute phrases, keyed by the trie node at which their sample ends.
     substitutes: FxHashMap<usize, Vec<Forms>>,
 }
 
@@ -52,7 +53,8 @@ impl Thesaurus {
         Ok(Thesaurus { subdictionary, edges, substitutes })
     }
 
-    /// The substitute of the longest sample that the words begin with, and the label of that sample's last word.
+    /// Finds the longest sample phrase that the words begin with. Returns the label of its last word, and its
+    /// substitute.
     pub(super) fn replace<'t>(
         &self,
         letters: Letters,
@@ -73,7 +75,7 @@ impl Thesaurus {
     }
 }
 
-/// One for each reading.
+/// Returns the trie keys for a word's lexemes, one for each variant.
 fn keys(forms: &[Form]) -> Vec<String> {
     let joined = |reading: &[Form]| Vec::from_iter(reading.iter().map(|form| form.text.as_str())).join(" ");
     if forms.is_empty() {

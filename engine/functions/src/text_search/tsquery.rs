@@ -11,14 +11,15 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 
 /// How deeply a query may nest.
 const MAX_DEPTH: usize = 1000;
-/// How many operators may stand above a word. A chain nests nothing in its text, but all that walks it recurses.
+/// The maximum height of a query tree. A chain of operators has no nesting in its text, but every traversal of it
+/// recurses.
 const MAX_HEIGHT: usize = 1 << 19;
 
 /// A `tsquery`; `None` is the empty one.
 #[derive(Clone, Debug, Default)]
 pub struct TsQuery(pub(crate) Option<Node>);
 
-/// A part of a query.
+/// A node of a query tree.
 #[derive(Clone, Debug)]
 pub(crate) enum Node {
     Word(QueryWord),
@@ -30,9 +31,9 @@ pub(crate) enum Node {
 #[derive(Clone, Debug)]
 pub(crate) struct QueryWord {
     pub(crate) text: Box<str>,
-    /// Bits of the weights it may have, `A` being 8; 0 for any.
+    /// A bitmask of the weights that match, with `A` as 8. 0 matches any weight.
     pub(crate) weights: u8,
-    /// It may be the beginning of a lexeme only.
+    /// Whether the word matches as a prefix of a lexeme.
     pub(crate) prefix: bool,
 }
 
@@ -40,7 +41,7 @@ pub(crate) struct QueryWord {
 pub(crate) enum Join {
     And,
     Or,
-    /// The right operand stands so many places behind the left one.
+    /// The right operand must occur this many positions after the left one.
     Phrase(u16),
 }
 
@@ -53,7 +54,7 @@ impl Join {
         }
     }
 
-    /// PostgreSQL's numbers of the operators.
+    /// Returns PostgreSQL's number for the operator.
     fn number(self) -> u8 {
         match self {
             Join::And => 2,
@@ -97,14 +98,14 @@ struct Parser<'a> {
     rest: &'a str,
     whole: &'a str,
     depth: usize,
-    /// The height of what was read last.
+    /// The height of the subtree that was parsed last.
     height: usize,
 }
 
-/// Reads a query.
+/// Parses a query.
 ///
 /// # Errors
-/// `42601` for malformed text, `22023` for an impossible distance.
+/// `42601` for malformed text, `22023` for a phrase distance out of range.
 pub(crate) fn parse(whole: &str, env: &dyn Env) -> PgResult<TsQuery> {
     let mut parser = Parser { rest: whole.trim_start_matches(is_c_space), whole, depth: 0, height: 0 };
     if parser.rest.is_empty() {
@@ -242,7 +243,7 @@ impl Parser<'_> {
     }
 }
 
-/// The height of an operator over operands this high; `54001` past the limit.
+/// Returns the height of an operator over operands of this height. Fails with `54001` past the limit.
 pub(crate) fn above(height: usize) -> PgResult<usize> {
     if height < MAX_HEIGHT { Ok(height + 1) } else { Err(too_deep()) }
 }
@@ -446,7 +447,7 @@ impl TsQuery {
         Ok(query)
     }
 
-    /// Appends bytes whose order is PostgreSQL's: by number of items, stored size, then item by item.
+    /// Appends a memory-comparable key in PostgreSQL's order: by number of items, then stored size, then item by item.
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
         let text_bytes = self.0.as_ref().map_or(0, Node::text_bytes);
         out.extend((self.count() as u32).to_be_bytes());
@@ -456,14 +457,14 @@ impl TsQuery {
         }
     }
 
-    /// The key as bytes of its own.
+    /// Returns the memory-comparable key as a new vector.
     pub(crate) fn key(&self) -> Vec<u8> {
         let mut key = Vec::new();
         self.encode_key(&mut key);
         key
     }
 
-    /// PostgreSQL's order, which is that of the keys.
+    /// Compares two queries in PostgreSQL's order, by comparing their keys.
     pub(crate) fn order(&self, other: &Self) -> std::cmp::Ordering {
         self.key().cmp(&other.key())
     }

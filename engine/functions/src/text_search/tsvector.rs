@@ -8,32 +8,32 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// The longest lexeme, in bytes.
 pub(crate) const MAX_LEXEME_BYTES: usize = (1 << 11) - 1;
-/// The last position; later ones count as this one.
+/// The maximum position. Larger positions are clamped to it.
 pub(crate) const MAX_POSITION: u16 = (1 << 14) - 1;
-/// Positions kept of one lexeme.
+/// The maximum number of positions stored for one lexeme.
 const MAX_POSITIONS: usize = 256;
-/// The longest text of all lexemes and positions, in bytes.
+/// The maximum total size of all lexemes and positions, in bytes.
 const MAX_TEXT_BYTES: usize = (1 << 20) - 1;
 
-/// Where a lexeme stands, and how much it weighs there.
+/// One occurrence of a lexeme: its position and weight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// 1 to 16383.
+    /// The position in the document, from 1 to 16383.
     pub at: u16,
-    /// 3 for `A` to 0 for `D`.
+    /// The weight, from 3 for `A` to 0 for `D`.
     pub weight: u8,
 }
 
-/// A lexeme and where it stands; without positions nothing is known of that.
+/// A lexeme and its positions. An empty list means that the positions are unknown.
 #[derive(Clone, Debug)]
 pub struct Lexeme {
-    /// The lexeme.
+    /// The lexeme's text.
     pub text: Box<str>,
-    /// In ascending order, none twice.
+    /// The positions, in ascending order and without duplicates.
     pub positions: Vec<Position>,
 }
 
-/// A `tsvector`: lexemes in the order of their bytes, none twice.
+/// A `tsvector`: lexemes in byte order, without duplicates.
 #[derive(Clone, Debug, Default)]
 pub struct TsVector {
     /// The lexemes.
@@ -61,7 +61,7 @@ fn of(datum: &Datum) -> PgResult<&TsVector> {
     }
 }
 
-/// The weight that a letter stands for.
+/// Converts a weight letter to its number.
 pub(crate) fn weight_of(letter: u8) -> Option<u8> {
     match letter.to_ascii_uppercase() {
         b'A' => Some(3),
@@ -72,7 +72,7 @@ pub(crate) fn weight_of(letter: u8) -> Option<u8> {
     }
 }
 
-/// A word of a `tsvector` or `tsquery` and what follows it.
+/// A parsed word of a `tsvector` or `tsquery`, and the remaining input.
 pub(crate) struct Word<'a> {
     pub(crate) text: String,
     pub(crate) rest: &'a str,
@@ -83,7 +83,8 @@ fn syntax_error(of_query: bool, whole: &str) -> PgError {
     PgError::new(code::SYNTAX_ERROR, format!("syntax error in {kind}: \"{whole}\""))
 }
 
-/// Reads a word, quoted or not, from where blanks have been skipped. In a query operators end it.
+/// Parses a quoted or unquoted word. Leading whitespace must already have been skipped. In a query, operators end the
+/// word.
 ///
 /// # Errors
 /// `42601` for malformed words.
@@ -135,7 +136,7 @@ pub(crate) fn read_word<'a>(text: &'a str, of_query: bool, whole: &str) -> PgRes
     if quoted { Err(malformed()) } else { Ok(Word { text: word, rest: "" }) }
 }
 
-/// Reads `:1A,2B` behind a word.
+/// Parses the positions after a word, such as `:1A,2B`.
 fn read_positions<'a>(mut rest: &'a str, whole: &str) -> PgResult<(Vec<Position>, &'a str)> {
     let malformed = || syntax_error(false, whole);
     let mut positions: Vec<Position> = Vec::new();
@@ -177,7 +178,7 @@ fn read_positions<'a>(mut rest: &'a str, whole: &str) -> PgResult<(Vec<Position>
     }
 }
 
-/// Sorts positions; of those at the same place the heaviest stays.
+/// Sorts positions and removes duplicates, keeping the highest weight at each position.
 fn unique_positions(positions: &mut Vec<Position>) {
     positions.sort_by(|a, b| a.at.cmp(&b.at).then(b.weight.cmp(&a.weight)));
     positions.dedup_by(|later, first| later.at == first.at);
@@ -185,7 +186,7 @@ fn unique_positions(positions: &mut Vec<Position>) {
 }
 
 impl TsVector {
-    /// A vector of lexemes in any order, with duplicates joined.
+    /// Builds a vector from lexemes in any order, merging duplicates.
     pub(crate) fn from_lexemes(mut lexemes: Vec<Lexeme>) -> PgResult<Self> {
         lexemes.sort_by(|a, b| a.text.as_bytes().cmp(b.text.as_bytes()));
         lexemes.dedup_by(|later, first| {
@@ -285,7 +286,8 @@ impl TsVector {
         Self::from_lexemes(lexemes)
     }
 
-    /// Bytes that lexemes and positions take in PostgreSQL's stored form, which bounds the value.
+    /// Returns the bytes that the lexemes and positions take in PostgreSQL's stored form. The size limit applies to
+    /// this.
     fn text_bytes(&self) -> usize {
         self.lexemes.iter().fold(0, |at, lexeme| {
             let end = at + lexeme.text.len();
@@ -296,8 +298,8 @@ impl TsVector {
         })
     }
 
-    /// Appends bytes whose order is PostgreSQL's: by stored size, number of lexemes, then lexeme by lexeme;
-    /// those with positions, more positions and later positions come first.
+    /// Appends a memory-comparable key in PostgreSQL's order: by stored size, number of lexemes, then lexeme by lexeme.
+    /// Lexemes with positions, with more positions and with later positions sort first.
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
         let size = 8 + 4 * self.lexemes.len() + self.text_bytes();
         out.extend((size as u32).to_be_bytes());
@@ -314,19 +316,19 @@ impl TsVector {
         }
     }
 
-    /// The key as bytes of its own.
+    /// Returns the memory-comparable key as a new vector.
     pub(crate) fn key(&self) -> Vec<u8> {
         let mut key = Vec::new();
         self.encode_key(&mut key);
         key
     }
 
-    /// PostgreSQL's order, which is that of the keys.
+    /// Compares two vectors in PostgreSQL's order, by comparing their keys.
     pub(crate) fn order(&self, other: &Self) -> std::cmp::Ordering {
         self.key().cmp(&other.key())
     }
 
-    /// Where a lexeme stands in the vector.
+    /// Returns the index of a lexeme in the vector.
     pub(crate) fn find(&self, text: &str) -> Option<usize> {
         self.lexemes.binary_search_by(|lexeme| lexeme.text.as_bytes().cmp(text.as_bytes())).ok()
     }

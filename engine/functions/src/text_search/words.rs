@@ -1,4 +1,4 @@
-//! `to_tsquery` and its kin: queries whose words go through a configuration's dictionaries
+//! `to_tsquery` and related functions, which build queries by passing words through a configuration's dictionaries
 //! (PostgreSQL's `to_tsany.c`, `tsquery.c` and `tsquery_cleanup.c`).
 
 use crate::args::{OidArg, builtins};
@@ -9,11 +9,12 @@ use crate::text_search::tsquery::{Join, Node, QueryWord, TsQuery, above};
 use crate::{CallContext, Oid};
 use redoubt_error::{PgError, PgResult, Severity, code};
 
-/// A query while some of its words may still be nothing: what a dictionary leaves out keeps its place in a phrase.
+/// A query tree that may still contain stop words. A stop word is dropped later, but still occupies a position in a
+/// phrase.
 enum Draft {
     Stop,
     Word(QueryWord),
-    /// Operators end with their height.
+    /// Negation. The last field of each operator variant is its height.
     Not(Operand<Draft>, usize),
     Join(Join, Operand<Draft>, Operand<Draft>, usize),
 }
@@ -24,7 +25,8 @@ impl Draft {
     }
 }
 
-/// The height of an operator. Walking a query takes stack for each level, which the allocator does not count.
+/// Returns the height of an operator over an operand of this height, and reserves memory for the stack needed to
+/// traverse it, which the allocator does not count.
 fn claim_level_above(operand_height: usize) -> PgResult<usize> {
     const LEVEL_BYTES: usize = 512;
     let height = above(operand_height)?;
@@ -52,7 +54,7 @@ fn not(operand: Draft) -> PgResult<Draft> {
     Ok(Draft::Not(operand.into(), height))
 }
 
-/// What a piece of text means: its lexemes, joined in the order in which they stand.
+/// Converts a piece of text to a query: its lexemes in order, joined with the operator `by`.
 fn words(ctx: &CallContext<'_>, config: Oid, word: &QueryWord, by: Join) -> PgResult<Draft> {
     let (mut made, mut last) = (None, 0);
     Reader::new(ctx, config)?.read(&word.text, |token| {
@@ -70,7 +72,7 @@ fn words(ctx: &CallContext<'_>, config: Oid, word: &QueryWord, by: Join) -> PgRe
             append(&mut found, Join::Or, all.unwrap_or(Draft::Stop))?;
         }
         let Some(found) = found else { return Ok(()) };
-        // Words that were left out between two others count for the distance.
+        // Stop words between two lexemes add to the phrase distance.
         let by = if by == Join::And { by } else { Join::Phrase(token.at - last) };
         last = token.at;
         append(&mut made, by, found)
@@ -78,7 +80,7 @@ fn words(ctx: &CallContext<'_>, config: Oid, word: &QueryWord, by: Join) -> PgRe
     Ok(made.unwrap_or(Draft::Stop))
 }
 
-/// Replaces each word of a query by what it means.
+/// Replaces each word of a query with its lexemes.
 #[recursive::recursive]
 fn expand(ctx: &CallContext<'_>, config: Oid, node: &Node) -> PgResult<Draft> {
     match node {
@@ -88,7 +90,7 @@ fn expand(ctx: &CallContext<'_>, config: Oid, node: &Node) -> PgResult<Draft> {
     }
 }
 
-/// What is left of a part of a query without its stops, and by how much the places before and behind it have grown.
+/// A subquery with its stop words removed, and the phrase distance that the removed words add on its left and right.
 struct Cleaned {
     node: Option<Node>,
     before: u16,
@@ -163,7 +165,8 @@ fn phraseto_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResu
     Ok(finished(ctx, words(ctx, config.0, &plain(text), Join::Phrase(1))?))
 }
 
-/// A query as people type it: words, `"phrases"`, `or` and `-` for what is not wanted. Nothing in it is an error.
+/// `websearch_to_tsquery`: parses web search syntax, with words, `"phrases"`, `or`, and `-` for negation. It never
+/// raises a syntax error.
 fn websearch_to_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
     let mut search = WebSearch { ctx, config: config.0, rest: text };
     Ok(match search.alternatives()? {
@@ -186,7 +189,7 @@ impl WebSearch<'_, '_> {
     fn alternatives(&mut self) -> PgResult<Option<Draft>> {
         let Some(mut left) = self.conjunction()? else { return Ok(None) };
         while self.takes_or() {
-            // There is something behind it, if only something that means nothing.
+            // Some text follows the `or`, although it may contain no lexemes.
             let right = self.conjunction()?.unwrap_or(Draft::Stop);
             left = join(Join::Or, left, right)?;
         }
@@ -202,7 +205,7 @@ impl WebSearch<'_, '_> {
         Ok(Some(left))
     }
 
-    /// A word or a phrase; nothing at the end.
+    /// Parses an optionally negated word or phrase. Returns `None` at the end of the input.
     fn operand(&mut self) -> PgResult<Option<Draft>> {
         let rest = self.rest.trim_start_matches(|c: char| is_skipped(c) || c == '-');
         let negations = self.rest[..self.rest.len() - rest.len()].matches('-').count();
@@ -218,7 +221,7 @@ impl WebSearch<'_, '_> {
             self.rest = end.map_or("", |end| &rest[end + 1..]);
         } else {
             let ends = |c: char| is_skipped(c) || c == '"';
-            // A colon ends a word as well, but does not make an empty one.
+            // A colon also ends a word, unless it is the first character.
             let end = self.rest.char_indices().find(|(at, c)| ends(*c) || (*c == ':' && *at > 0));
             let end = end.map_or(self.rest.len(), |(at, _)| at);
             if end == 0 {
@@ -229,7 +232,7 @@ impl WebSearch<'_, '_> {
         words(self.ctx, self.config, &plain(text), Join::Phrase(1)).map(Some)
     }
 
-    /// Whether `or` stands here as a word of its own, with something behind it.
+    /// Whether the next word is `or`, with more text after it.
     fn is_at_or(&self) -> bool {
         let rest = self.rest.trim_start_matches(is_skipped);
         let Some(behind) = rest.get(..2).filter(|word| word.eq_ignore_ascii_case("or")).map(|_| &rest[2..])

@@ -1,11 +1,11 @@
-//! Time zone abbreviations that input accepts: PostgreSQL's default set (facts).
+//! The time zone abbreviations accepted on input: the data of PostgreSQL's default set.
 
-/// What an abbreviation means.
+/// The definition of an abbreviation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Meaning {
     /// Seconds east of UTC, and whether it is daylight saving time.
     Fixed(i32, bool),
-    /// Whatever the abbreviation meant in this zone at the time.
+    /// The offset that the abbreviation had in the named zone at the time in question.
     Dynamic(&'static str),
 }
 

@@ -3,7 +3,7 @@
 use crate::datetime::calendar::{UNIX_EPOCH_JDATE, day_of_week, days_in_month, is_leap, to_julian};
 use crate::timezone::LocalKind;
 
-/// What POSIX means when a zone has daylight saving time but no rule: that of the United States.
+/// The rule assumed for a zone that has daylight saving time but specifies no rule: that of the United States.
 const DEFAULT_RULE: &str = "M3.2.0,M11.1.0";
 
 /// A parsed specification.
@@ -35,7 +35,7 @@ enum RuleDay {
     Weekday { month: i32, week: i32, day: i32 },
 }
 
-/// Reads a specification from the left.
+/// A parser for POSIX time zone specifications.
 struct Reader<'a> {
     rest: &'a str,
 }
@@ -51,7 +51,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A zone's abbreviation: letters and the like, or anything in angle brackets.
+    /// Parses a zone abbreviation: a run of letters and similar characters, or any text in angle brackets.
     fn name(&mut self) -> Option<&'a str> {
         if self.eat('<') {
             let (name, tail) = self.rest.split_once('>')?;
@@ -147,8 +147,8 @@ impl PosixZone {
         (start, end)
     }
 
-    /// Daylight saving time that never ends: each end coincides with the next start, or comes
-    /// after it.
+    /// Whether daylight saving time is permanent, that is, each year's end coincides with the next start or comes after
+    /// it.
     pub(crate) fn is_perpetual_dst(&self) -> bool {
         let Some(daylight) = &self.daylight else { return false };
         let (start, end) = self.transitions(daylight, 2001);
@@ -158,7 +158,7 @@ impl PosixZone {
 }
 
 impl Rule {
-    /// Seconds since 1970 of the rule's moment in a year, in local time read as UTC.
+    /// Returns the rule's local transition time in a year, as seconds since 1970 if it were UTC.
     fn local_s(&self, year: i32) -> i64 {
         let january = to_julian(year, 1, 1);
         let julian = match self.day {

@@ -1,4 +1,4 @@
-//! What the engine knows about a type: the columns of `pg_type` that functions need.
+//! Type metadata: the columns of `pg_type` that functions need.
 
 use crate::types::table::BUILTIN_TYPES;
 use crate::{Oid, types};
@@ -6,22 +6,22 @@ use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
-/// One type, with the meaning and the names of `pg_type`'s columns (less their `typ` prefix).
+/// A type's metadata. The fields have the meanings and names of `pg_type`'s columns, without the `typ` prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypeInfo {
     /// The type's OID.
     pub oid: Oid,
     /// `typname`, without schema and without quotes.
     pub name: Cow<'static, str>,
-    /// Bytes, or -1 for a variable length, or -2 for a C string.
+    /// The size in bytes, or -1 for a variable length, or -2 for a C string.
     pub len: i16,
-    /// Passed by value in PostgreSQL; clients see it in `RowDescription` only through `len`.
+    /// Whether PostgreSQL passes the type by value. `RowDescription` shows clients only `len`, not this.
     pub byval: bool,
     /// `b`ase, `c`omposite, `d`omain, `e`num, `p`seudo, `r`ange or `m`ultirange.
     pub typtype: char,
-    /// The category that steers implicit casts.
+    /// The type category, which guides implicit casts.
     pub category: char,
-    /// Preferred member of its category.
+    /// Whether this is the preferred type of its category.
     pub preferred: bool,
     /// Element delimiter in array text.
     pub delim: char,
@@ -53,9 +53,9 @@ pub struct TypeInfo {
     pub modout: Oid,
     /// The type's default collation, or 0 when it is not collatable.
     pub collation: Oid,
-    /// The built-in type whose values those of a user's base type are; 0 for all other types.
+    /// For a user-defined base type, the built-in type whose representation its values use. 0 for all other types.
     pub alike: Oid,
-    /// The code of an extension's base type.
+    /// The implementation of an extension's base type.
     pub extension: Option<&'static crate::extension::ExtensionType>,
 }
 
@@ -77,7 +77,7 @@ impl TypeInfo {
 pub enum TypeRef {
     /// A built-in type.
     Builtin(&'static TypeInfo),
-    /// A type that the catalog knows: composite, domain, enum, range or array of those.
+    /// A type from the catalog: a composite, domain, enum or range type, or an array of one.
     Catalog(Arc<TypeInfo>),
 }
 
@@ -92,7 +92,7 @@ impl Deref for TypeRef {
     }
 }
 
-/// Looks a built-in type up by OID; `None` means that the catalog must be asked.
+/// Looks up a built-in type by OID. `None` means that the type must be looked up in the catalog.
 pub fn builtin_type(oid: Oid) -> Option<&'static TypeInfo> {
     static PLACES: LazyLock<Vec<u16>> = LazyLock::new(|| {
         let mut places = Vec::new();

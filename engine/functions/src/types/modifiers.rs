@@ -9,13 +9,13 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 /// The longest declared `char(n)` or `varchar(n)` (PostgreSQL's `MaxAttrSize`).
 const MAX_CHARACTERS: i32 = 10_485_760;
 
-/// Times keep microseconds.
+/// The maximum number of fractional digits of a time: microseconds.
 const MAX_TIME_PRECISION: i32 = 6;
 
-/// Stands for "no precision" in an interval's type modifier.
+/// The value that means "no precision" in an interval's type modifier.
 pub(crate) const INTERVAL_FULL_PRECISION: i32 = 0xFFFF;
 
-/// Stands for "no field restriction" in an interval's type modifier.
+/// The value that means "no field restriction" in an interval's type modifier.
 pub(crate) const INTERVAL_FULL_RANGE: i32 = 0x7FFF;
 
 /// Field bits in an interval's type modifier.
@@ -28,7 +28,7 @@ pub(crate) mod field {
     pub(crate) const SECOND: i32 = 1 << 12;
 }
 
-/// The restrictions that SQL allows, with their words.
+/// The interval field restrictions that SQL allows, with their SQL text.
 const INTERVAL_RANGES: &[(i32, &str)] = &[
     (field::YEAR, " year"),
     (field::MONTH, " month"),
@@ -107,7 +107,7 @@ fn numeric_in(array: &ArrayValue) -> PgResult<i32> {
     numeric::io::typmod_in(&numbers(array)?)
 }
 
-/// A number of fractional digits; too many are cut with a warning.
+/// Validates a fractional seconds precision. One that is too large is reduced to the maximum, with a warning.
 fn precision(ctx: &CallContext<'_>, precision: i32, type_name: &str, suffix: &str) -> PgResult<i32> {
     if precision < 0 {
         return Err(invalid(format!("{type_name}({precision}){suffix} precision must not be negative")));
@@ -195,10 +195,10 @@ fn interval_out(typmod: i32) -> PgResult<String> {
     Ok(if precision == INTERVAL_FULL_PRECISION { words.to_owned() } else { format!("{words}({precision})") })
 }
 
-/// The text of a type modifier by the type's `typmodout` function, as `format_type` appends it.
+/// Formats a type modifier with the type's `typmodout` function, as `format_type` appends it.
 ///
 /// # Errors
-/// `XX000` for an interval modifier that cannot be.
+/// `XX000` for an invalid interval modifier.
 pub fn modifier_text(type_oid: crate::Oid, typmod: i32) -> PgResult<String> {
     use crate::types;
     Ok(match type_oid {

@@ -5,7 +5,7 @@ use crate::types::modifiers::modifier_text;
 use crate::{CallContext, Oid, builtin_type, quote_identifier, types};
 use redoubt_error::PgResult;
 
-/// The standard's name of a type where it differs from `typname`, and what follows a modifier.
+/// Returns a type's SQL standard name, where it differs from `typname`, and the suffix that follows any modifier.
 fn standard_name(type_oid: Oid) -> Option<(&'static str, &'static str)> {
     Some(match type_oid {
         types::BIT => ("bit", ""),
@@ -29,19 +29,18 @@ fn standard_name(type_oid: Oid) -> Option<(&'static str, &'static str)> {
     })
 }
 
-/// Whether the grammar has a name for the type, which no schema's type can hide.
+/// Whether the SQL grammar has a name for the type, which a type in a schema cannot shadow.
 pub fn has_standard_name(type_oid: Oid, typmod: Option<i32>) -> bool {
     standard_name(type_oid).is_some()
         && !(matches!(type_oid, types::BIT | types::BPCHAR) && matches!(typmod, Some(..0)))
 }
 
-/// Names a type out of its parts: `name` is the quoted (and, where needed, qualified) name of a
-/// type that is not known by a standard name. `typmod` is `None` when no modifier was asked for,
-/// and `Some(-1)` when it was asked for and there is none: the two differ for `bpchar` and `bit`,
-/// which without a length are not what the standard's bare name means.
+/// Formats a type name. `name` is the quoted (and, where needed, qualified) name, used if the type has no standard
+/// name. `typmod` is `None` if no modifier was specified, and `Some(-1)` if it was specified as absent. The two differ
+/// for `bpchar` and `bit`, whose standard names without a length mean something other than unlimited length.
 ///
 /// # Errors
-/// `XX000` for a modifier that cannot be.
+/// `XX000` for an invalid modifier.
 pub fn type_name(type_oid: Oid, name: &str, typmod: Option<i32>) -> PgResult<String> {
     let has_none = matches!(
         type_oid,
@@ -60,7 +59,7 @@ pub fn type_name(type_oid: Oid, name: &str, typmod: Option<i32>) -> PgResult<Str
     }
 }
 
-/// The name of a built-in type or array; `None` when the catalog must be asked.
+/// Returns the name of a built-in type or array, or `None` if the type must be looked up in the catalog.
 ///
 /// # Errors
 /// As [`type_name`].
@@ -75,7 +74,7 @@ pub fn builtin_type_name(type_oid: Oid, typmod: Option<i32>) -> PgResult<Option<
     Ok(Some(if is_plain_array { name + "[]" } else { name }))
 }
 
-/// `format_type(oid, typmod)`. Neither argument is strict.
+/// `format_type(oid, typmod)`. It is not strict: either argument may be NULL.
 fn format_type(
     ctx: &CallContext<'_>,
     type_oid: Option<crate::args::OidArg>,

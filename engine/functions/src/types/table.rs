@@ -1,6 +1,6 @@
-//! The static table of built-in types: facts from PostgreSQL 15's `pg_type`.
+//! The static table of built-in types, with the data from PostgreSQL 15's `pg_type`.
 //!
-//! Row types of system catalogs are not here; the catalog answers for those and for user types.
+//! The row types of system catalogs are not here. They and user-defined types are looked up in the catalog.
 
 use crate::Oid;
 use crate::types::info::TypeInfo;

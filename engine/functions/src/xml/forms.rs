@@ -1,4 +1,5 @@
-//! XMLELEMENT and its kin. They have no rows in `pg_proc`: the analyzer lays their arguments out.
+//! XMLELEMENT and the related SQL/XML constructs. They have no rows in `pg_proc`, and the analyzer determines the
+//! layout of their arguments.
 
 use super::values::{escape_attribute, push_element, text_of};
 use super::{Declaration, concat, is_well_formed_as, parsed};
@@ -7,7 +8,8 @@ use crate::limits::push_text;
 use crate::{ArrayValue, CallContext, Datum};
 use redoubt_error::{PgError, PgResult, code};
 
-/// The element's name, the names of its attributes, their values, the content.
+/// XMLELEMENT. The arguments are the element's name, an array of attribute names, the attribute values, and the
+/// content.
 fn element(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (name, attributes): (&str, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
     let (mut out, mut is_empty) = (format!("<{name}"), true);
@@ -30,7 +32,7 @@ fn element(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if is_empty { out + "/>" } else { out + "</" + name + ">" }.into_datum()
 }
 
-/// The names, then the values.
+/// XMLFOREST. The arguments are an array of names, followed by the values.
 fn forest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let mut out = String::new();
     for (name, at) in arg::<&ArrayValue>(args, 0)?.elems.iter().zip(1..) {
@@ -60,7 +62,7 @@ fn instruction(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
 }
 
-/// Without a third argument `standalone` stays as it is.
+/// XMLROOT. Without a third argument, `standalone` is left unchanged.
 fn root(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some((old, body)) = arg::<Option<&str>>(args, 0)?.map(Declaration::split) else {
         return Ok(Datum::Null);
@@ -70,7 +72,8 @@ fn root(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     (Declaration { version, standalone }.written() + body).into_datum()
 }
 
-/// The value, whether it must be a document, the result's type and modifier, and one more argument for INDENT.
+/// XMLSERIALIZE. The arguments are the value, whether it must be a document, the result's type and modifier, and an
+/// extra one if INDENT is given.
 fn serialize(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, is_document): (&str, bool) = (arg(args, 0)?, arg(args, 1)?);
     if is_document && !is_well_formed_as::<true>(text)? {

@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult};
 /// Deeper elements are indented no further.
 const MAX_LEVEL: usize = 30;
 
-/// A well-formed text with each element on a line of its own, except inside elements that hold text.
+/// Formats a well-formed text with each element on its own line, except inside elements that contain text.
 pub(super) fn indented(text: &str, is_document: bool) -> PgResult<String> {
     let (declaration, body) = Declaration::split(text);
     let (doctype, mut out) = (doctype(body)?, String::new());
@@ -43,7 +43,7 @@ pub(super) fn indented(text: &str, is_document: bool) -> PgResult<String> {
     Ok(out)
 }
 
-/// Prefixes need not be declared.
+/// Parses a document into a tree, without requiring namespace prefixes to be declared.
 fn tree(text: &str) -> PgResult<Document> {
     match parse::flaws(text, true)? {
         Some(flaws) => {
@@ -53,7 +53,7 @@ fn tree(text: &str) -> PgResult<Document> {
     }
 }
 
-/// How many nodes precede the document type, and its text.
+/// Returns the number of nodes before the document type declaration, and its text, if there is one.
 fn doctype(body: &str) -> PgResult<Option<(usize, String)>> {
     let (mut reader, mut before) = (Reader::from_str(body), 0);
     loop {
@@ -71,7 +71,8 @@ fn doctype(body: &str) -> PgResult<Option<(usize, String)>> {
     }
 }
 
-/// Blanks count under `xml:space="preserve"`, as all that an element holds, and from its first text on.
+/// Returns an element's children without insignificant whitespace. Whitespace is significant under
+/// `xml:space="preserve"`, when it is the only child, and after the element's first text.
 fn significant_children(document: &Document, at: usize) -> Vec<usize> {
     let nodes = &document.nodes;
     let is_blank = |at: usize| nodes[at].kind == Kind::Text && nodes[at].value.trim_ascii().is_empty();
@@ -88,7 +89,7 @@ fn significant_children(document: &Document, at: usize) -> Vec<usize> {
     children
 }
 
-/// `level` is `None` where no blanks may be added.
+/// Writes a node. `level` is `None` where no whitespace may be added.
 #[recursive::recursive]
 fn write(document: &Document, at: usize, level: Option<usize>, out: &mut String) -> PgResult<()> {
     crate::interrupts::check()?;

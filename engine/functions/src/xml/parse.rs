@@ -1,4 +1,5 @@
-//! Well-formedness and the tree of a text, over quick-xml's tokens. Flaws are reported in PostgreSQL's layout.
+//! Checks a text for well-formedness and builds its tree, using quick-xml's tokenizer. Errors are reported in
+//! PostgreSQL's format.
 
 use super::tree::{Document, Kind, Node, XML_NAMESPACE};
 use crate::Env;
@@ -11,21 +12,21 @@ use std::collections::{HashMap, HashSet};
 const MAX_DEPTH: usize = 256;
 const MAX_FLAWS: usize = 10;
 const MAX_ENTITY_DEPTH: usize = 16;
-/// Entities may expand to this much more than ten times the text.
+/// Entity expansion is limited to ten times the text's size plus this many bytes.
 const EXPANSION_BYTES: usize = 1 << 20;
 const CONTEXT_CHARS: usize = 80;
 
 pub(super) const BAD_DECLARATION: &str = "invalid XML declaration";
 
-/// What is wrong with a text, if anything. Content may have text and any number of elements at its top, unless it has a
-/// document type.
+/// Returns the well-formedness errors in a text, if there are any. Unlike a document, content may have text and any
+/// number of elements at the top level, unless it has a document type declaration.
 pub(super) fn flaws(text: &str, is_document: bool) -> PgResult<Option<String>> {
     let mut parser = Parser { text, is_document, ..Parser::default() };
     parser.run()?;
     Ok((!parser.flaws.is_empty()).then(|| parser.flaws.join("\n")))
 }
 
-/// The tree of a document, whose namespaces must be right too.
+/// Parses a document into a tree. Its namespaces must also be valid.
 pub(super) fn document(text: &str, env: &dyn Env) -> PgResult<Document> {
     let (document, warnings, flaws) = build(text)?;
     for warning in warnings {
@@ -38,7 +39,7 @@ pub(super) fn document(text: &str, env: &dyn Env) -> PgResult<Document> {
     Ok(document)
 }
 
-/// The tree of a document, its warnings and its flaws.
+/// Parses a document, and returns its tree, its warnings and its errors.
 pub(super) fn build(text: &str) -> PgResult<(Document, Vec<String>, Vec<String>)> {
     let text = &text.replace("\r\n", "\n").replace('\r', "\n");
     let budget_bytes = EXPANSION_BYTES + 10 * text.len();
@@ -57,14 +58,15 @@ struct Parser<'t> {
     builds: bool,
     has_root: bool,
     has_loose_text: bool,
-    /// Nothing after the last flaw can be judged.
+    /// Whether parsing has stopped, because nothing after the last error can be interpreted.
     is_lost: bool,
-    /// With a document type: the entities that it spells out. It may declare any other.
+    /// The internal entities, if there is a document type declaration. Any other entity is then assumed to be declared
+    /// externally.
     entities: Option<HashMap<&'t str, &'t str>>,
     budget_bytes: usize,
     /// Name, offset and node of the elements that are open.
     open: Vec<(&'t str, usize, usize)>,
-    /// The declarations in force for each prefix, the innermost last.
+    /// The namespace declarations in scope for each prefix, the innermost last.
     prefixes: HashMap<String, Vec<usize>>,
     nodes: Vec<Node>,
     flaws: Vec<String>,
@@ -156,7 +158,7 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    /// Notes text, or a further element, which a document cannot have at its top.
+    /// Handles text or an additional element, which a document cannot have at the top level.
     fn loose_text(&mut self, at: usize) {
         match (self.open.is_empty(), self.is_document, self.has_root) {
             (false, ..) => {}
@@ -179,7 +181,7 @@ impl<'t> Parser<'t> {
         self.has_root = true;
         self.push(Kind::Element, name, "")?;
         self.open.push((name, at, node));
-        // The library's own test for repeated names takes quadratic time.
+        // The library's own check for duplicate attribute names takes quadratic time.
         let mut names = HashSet::new();
         for attribute in element.attributes().with_checks(false) {
             let attribute = attribute.ok().filter(|attribute| !attribute.value.contains(&b'<'));
@@ -253,7 +255,7 @@ impl<'t> Parser<'t> {
         }
     }
 
-    /// Appends a text with its references replaced. Entities from outside are empty.
+    /// Appends a text with its character and entity references expanded. External entities expand to nothing.
     fn expand(&mut self, raw: &str, mut at: usize, depth: usize, out: &mut String) -> PgResult<()> {
         let mut parts = raw.split('&');
         out.extend(parts.next().inspect(|head| at += head.len()));
@@ -338,7 +340,7 @@ impl<'t> Parser<'t> {
     }
 }
 
-/// Name and value of `name "value"`.
+/// Parses the name and value of an entity declaration, `name "value"`.
 fn entity(declaration: &str) -> Option<(&str, &str)> {
     let (name, rest) = declaration.trim_ascii_start().split_once(is_space)?;
     let (quote, rest) =

@@ -10,9 +10,9 @@ use crate::{ArrayValue, Attribute, CallContext, Datum, Env, RecordValue, Rows, i
 use redoubt_error::{PgError, PgResult, code};
 use std::collections::HashMap;
 
-/// XMLTABLE's arguments are the rows' path, the document, an array of prefixes, a namespace for each, and then this many
-/// for each column: its name, a NULL of its type, whether it is NOT NULL (NULL: FOR ORDINALITY), whether it has a path,
-/// the path, the default.
+/// The number of arguments per XMLTABLE column. The arguments are the row path, the document, an array of namespace
+/// prefixes, a URI for each prefix, and then for each column: its name, a NULL of its type, whether it is NOT NULL
+/// (NULL means FOR ORDINALITY), whether it has a path, the path, and the default.
 pub const TABLE_COLUMN_ARGS: usize = 6;
 
 fn path(text: &str, if_empty: &str) -> PgResult<syntax::Expr> {
@@ -106,7 +106,7 @@ fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(found.into_iter().map(Ok)))
 }
 
-/// What the input function of a column gets.
+/// Converts an XPath result to the text that is passed to a column's input function.
 fn cell(
     evaluator: &Evaluator<'_>,
     value: Value,

@@ -1,11 +1,13 @@
-//! A document as a list of nodes in document order. An element is followed by its declarations and attributes.
+//! A document as a list of nodes in document order. An element is followed by its namespace declarations and
+//! attributes.
 
 use super::values::{escape_attribute, escape_text};
 use std::collections::HashSet;
 use std::iter::successors;
 
 pub(super) const XML_NAMESPACE: &str = "http://www.w3.org/XML/1998/namespace";
-/// The node that declares the prefix `xml`. Before it stands the root, whose value is the empty namespace.
+/// The index of the node that declares the prefix `xml`. The root precedes it, and its value serves as the empty
+/// namespace.
 const XML_DECLARATION: usize = 1;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,13 +24,13 @@ pub(super) enum Kind {
 
 pub(super) struct Node {
     pub kind: Kind,
-    /// With its prefix.
+    /// The node's name, including its prefix.
     pub name: String,
     pub value: String,
     pub parent: usize,
-    /// The first node that is not part of this one.
+    /// The index of the first node after this node's subtree.
     pub end: usize,
-    /// The node whose value is the name's namespace.
+    /// The index of the node whose value is the namespace URI of this node's name.
     pub namespace: usize,
 }
 
@@ -42,7 +44,7 @@ impl Node {
     }
 }
 
-/// A node as XPath sees it: every element has a namespace node of its own for each declaration in force.
+/// A node in XPath's data model, where every element has its own namespace node for each declaration in scope.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Item {
     pub at: usize,
@@ -68,12 +70,12 @@ impl Document {
         &self.nodes[node.namespace].value
     }
 
-    /// A node and its ancestors.
+    /// Returns a node and its ancestors.
     pub(super) fn upward(&self, at: usize) -> impl Iterator<Item = usize> {
         successors(Some(at), |at| (*at > 0).then(|| self.nodes[*at].parent))
     }
 
-    /// An element's attributes or declarations.
+    /// Returns an element's attributes or namespace declarations, depending on `kind`.
     pub(super) fn own(&self, at: usize, kind: Kind) -> impl Iterator<Item = usize> {
         let all = (at + 1..self.nodes[at].end).take_while(|own| !self.nodes[*own].is_child());
         all.filter(move |own| self.nodes[*own].kind == kind)
@@ -95,7 +97,8 @@ impl Document {
         texts.map(|node| node.value.as_str()).collect()
     }
 
-    /// A node as a value of type `xml`. An element brings along the declarations that it needs.
+    /// Serializes a node as a value of type `xml`. An element includes the inherited namespace declarations that it
+    /// uses.
     pub(super) fn markup(&self, item: Item) -> String {
         let (at, mut seen, mut out) = (item.declaration.unwrap_or(item.at), HashSet::new(), String::new());
         let used = self.nodes[at..self.nodes[at].end].iter().map(|node| node.namespace);

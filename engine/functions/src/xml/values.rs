@@ -1,4 +1,4 @@
-//! SQL's names and values as XML has them.
+//! Mapping of SQL identifiers and values to XML.
 
 use crate::limits::push_text;
 use crate::{Datum, Env, Oid, io, types};
@@ -6,7 +6,8 @@ use redoubt_error::{PgError, PgResult, code};
 
 const BASE64_LINE_BYTES: usize = 54;
 
-/// An identifier as an XML name. `fully` also escapes colons and a leading `xml`, as for the names of columns.
+/// Maps an SQL identifier to an XML name. `fully` also escapes colons and a leading `xml`, as required for column
+/// names.
 pub fn name_of(identifier: &str, fully: bool) -> String {
     let is_reserved = fully && identifier.get(..3).is_some_and(|head| head.eq_ignore_ascii_case("xml"));
     let each = identifier.char_indices().map(|(at, c)| {
@@ -21,7 +22,7 @@ pub fn name_of(identifier: &str, fully: bool) -> String {
     each.collect()
 }
 
-/// The inverse of [`name_of`].
+/// The inverse of [`identifier_to_name`].
 pub fn identifier_of(mut name: &str) -> String {
     let mut out = String::new();
     while let Some((head, (digits, rest))) =
@@ -37,7 +38,7 @@ pub(super) fn escape_text(text: &str) -> String {
     quick_xml::escape::partial_escape(text).replace('\r', "&#x0d;")
 }
 
-/// A text as it stands between double quotes.
+/// Escapes a text for use as a double-quoted attribute value.
 pub fn escape_attribute(text: &str) -> String {
     let escaped = quick_xml::escape::partial_escape(text).replace('"', "&quot;");
     escaped.replace('\n', "&#10;").replace('\r', "&#13;").replace('\t', "&#9;")
@@ -46,7 +47,7 @@ pub fn escape_attribute(text: &str) -> String {
 /// Appends `<name>value</name>`.
 ///
 /// # Errors
-/// `22008` for infinite dates; those of output functions.
+/// `22008` for infinite dates. Also fails if an output function fails.
 pub fn push_element(
     out: &mut String,
     name: &str,
@@ -59,7 +60,7 @@ pub fn push_element(
         .try_for_each(|part| push_text(out, part))
 }
 
-/// A value in the form of XML Schema.
+/// Formats a value in its XML Schema representation.
 pub(super) fn text_of(value: &Datum, mut type_oid: Oid, escaped: bool, env: &dyn Env) -> PgResult<String> {
     while let Some(domain) = env.type_info(type_oid)?.filter(|info| info.typtype == 'd') {
         type_oid = domain.basetype;

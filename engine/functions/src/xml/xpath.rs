@@ -11,7 +11,7 @@ use std::iter::{empty, once, successors};
 use syntax::{Axis, Expr, Step};
 
 pub(super) enum Value {
-    /// In document order.
+    /// A node set, in document order.
     Nodes(Vec<Item>),
     Bool(bool),
     Number(f64),
@@ -35,7 +35,7 @@ impl Value {
 
 pub(super) struct Evaluator<'a> {
     pub document: Document,
-    /// By prefix.
+    /// The namespace URIs, by prefix.
     pub namespaces: HashMap<&'a str, &'a str>,
 }
 
@@ -94,7 +94,7 @@ impl Evaluator<'_> {
         })
     }
 
-    /// Whether any member of one side stands so to any member of the other.
+    /// Evaluates a comparison: whether it holds between any member of one side and any member of the other.
     fn compare(&self, operator: &str, a: &Value, b: &Value) -> bool {
         let has_bool = [a, b].iter().any(|side| matches!(side, Value::Bool(_)));
         let has_number = [a, b].iter().any(|side| matches!(side, Value::Number(_)));
@@ -169,7 +169,7 @@ impl Evaluator<'_> {
         Ok(found.into_iter().collect())
     }
 
-    /// The nodes of an axis, the nearest first.
+    /// Returns the nodes on an axis, nearest first.
     fn along(&self, axis: Axis, item: Item) -> Box<dyn Iterator<Item = Item> + '_> {
         let (document, at, node) = (&self.document, item.at, self.document.node(item));
         let nodes = &document.nodes;

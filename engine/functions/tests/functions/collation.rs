@@ -1,4 +1,5 @@
-//! Sort keys are stored in indexes: they must order as comparisons do, and must not change.
+//! Tests of sort keys. They are stored in indexes, so they must sort like the comparison function and must never
+//! change.
 
 use redoubt_functions::collation::{Collation, Collator, Version};
 use redoubt_functions::random::Prng;
@@ -107,8 +108,8 @@ fn glibc_keys_are_those_of_their_versions() {
     }
 }
 
-/// Two letters can trade their keys and leave the set of keys as it was. Danish has upper case first, which depends on
-/// the standard library's letter case.
+/// Checks the order itself, because two letters could swap keys without changing the set of keys. Danish sorts upper
+/// case first, which depends on the standard library's case tables.
 #[test]
 fn glibc_orders_of_characters_are_those_of_their_versions() {
     let mut characters = Vec::from_iter(('\u{1}'..'\u{20000}').map(String::from));

@@ -1,4 +1,4 @@
-//! Types and functions, through their registry.
+//! Tests of types and functions, called through the function registry.
 
 mod collation;
 mod reference;

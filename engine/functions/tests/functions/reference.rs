@@ -117,7 +117,7 @@ fn quote(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"))
 }
 
-/// One cell or error in a comparable form.
+/// Formats the server's rows or error for comparison.
 fn show_server(answer: &Answer) -> String {
     match answer {
         Ok(rows) => {
@@ -210,7 +210,7 @@ fn compare_texts(client: &mut Client, env: &PlainEnv, report: &mut Report) {
         let mut inputs: Vec<String> = pools::pool(info.oid).into_iter().map(str::to_owned).collect();
         inputs.extend(pools::hostile(info.oid).into_iter().map(str::to_owned));
         inputs.extend(generated(info.oid));
-        // The moment of the query is the server's own.
+        // Skip `now`, whose value depends on the server's clock.
         inputs.retain(|text| !text.starts_with("now"));
         let queries: Vec<String> = inputs
             .iter()
@@ -283,21 +283,21 @@ fn server_send(client: &mut Client, send: u32, type_name: &str, text: &str) -> O
     answer.is_ok().then_some(answer)
 }
 
-/// Where this crate means to differ, or where the answer is the C library's and not PostgreSQL's.
+/// Whether a difference is expected: it is intentional, or the result comes from the C library rather than PostgreSQL.
 fn is_expected(symbol: &str, ours: &str, server: &str) -> bool {
     match symbol {
         // Older C libraries' cube root is off by one in the last digit.
         "dcbrt" => true,
-        // The server converts an infinite intermediate result to the least integer.
+        // The server converts an infinite intermediate result to the minimum integer.
         "width_bucket_float8" => server == "-2147483648",
-        // Version 15 lets the difference of far-off timestamps wrap around, and counts the age of
-        // infinity from its bit pattern; later versions report errors or infinity.
+        // Version 15 lets the difference of distant timestamps wrap around, and computes the age of infinity from its
+        // bit pattern. Later versions report errors or infinity.
         "timestamp_mi" | "timestamp_age" | "timestamptz_age" => ours.starts_with("22008"),
-        // Near the end of time version 15 rounds the epoch to milliseconds.
+        // Near the end of the timestamp range, version 15 rounds the epoch to milliseconds.
         "extract_timestamp" | "extract_timestamptz" => ours.starts_with("92243180"),
         // This library has no catalog to name types from.
         "format_type" => ours == "???",
-        // Refused outside aggregates, which this library does not know about.
+        // The server rejects calls outside an aggregate, which this library cannot detect.
         "int4_avg_combine" => server.contains("non-aggregate context"),
         _ => false,
     }
@@ -342,7 +342,7 @@ fn functions(client: &mut Client) -> Vec<Function> {
         .collect()
 }
 
-/// The concrete type that stands for a polymorphic one.
+/// Returns the concrete type to substitute for a polymorphic one.
 fn concrete_type(oid: u32, element: u32, array: u32) -> u32 {
     match oid {
         types::ANYELEMENT | types::ANYCOMPATIBLE | types::ANYNONARRAY | types::ANYCOMPATIBLENONARRAY => {
@@ -354,7 +354,7 @@ fn concrete_type(oid: u32, element: u32, array: u32) -> u32 {
     }
 }
 
-/// Replaces polymorphic types by concrete ones; `None` when the function cannot be tested so.
+/// Replaces polymorphic types with concrete ones. Returns `None` if the function cannot be tested that way.
 fn concrete(function: &Function, element: u32, array: u32) -> Option<(Vec<u32>, u32)> {
     let pick = |oid: u32| match oid {
         types::ANYELEMENT | types::ANYCOMPATIBLE | types::ANYNONARRAY | types::ANYCOMPATIBLENONARRAY => {
@@ -403,7 +403,7 @@ fn function_calls() {
             }
         }
     }
-    // Again under other settings, which few functions depend on.
+    // Repeat under other settings, which only a few functions depend on.
     for setup in &SETUPS[1..3] {
         setup.apply(&mut client);
         for (function, args, result) in &others {
@@ -445,7 +445,7 @@ fn compare_calls(
     }
 }
 
-/// Texts that suit a function's argument.
+/// Returns sample texts suitable for a function's argument.
 fn text_pool(symbol: &str, index: usize) -> Vec<&'static str> {
     let temporal = ["date", "time", "interval", "extract"].iter().any(|prefix| symbol.starts_with(prefix));
     if symbol.contains("regex") {
@@ -480,7 +480,7 @@ fn argument_lists(function: &Function, arg_types: &[u32], cases: usize) -> Vec<V
         .map(|(index, &oid)| {
             let texts =
                 if oid == types::TEXT { text_pool(&function.symbol, index) } else { pools::pool(oid) };
-            // Results of many megabytes only cost time.
+            // Avoid results of many megabytes, which only slow the test down.
             let makes_long = matches!(&*function.symbol, "repeat" | "lpad" | "rpad");
             let texts: Vec<_> = texts
                 .into_iter()

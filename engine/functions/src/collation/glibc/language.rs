@@ -1,26 +1,26 @@
-//! How glibc's locales depart from their common order.
+//! The differences between individual glibc locales and their common base order.
 
 use super::Release;
 
-/// Languages with letters of their own. ICU's rules for them say where those belong.
+/// Languages that have additional letters. ICU's rules for the language give the position of those letters.
 const WITH_OWN_ALPHABET: [&str; 30] = [
     "az", "be", "br", "cs", "cy", "da", "dsb", "es", "et", "fa", "fi", "fil", "ha", "hr", "hsb", "hu", "ig",
     "is", "kk", "lt", "lv", "no", "pl", "ro", "se", "sl", "sq", "sv", "tr", "uk",
 ];
 
-/// What a locale's order depends on. Most locales have the same.
+/// The properties that determine a locale's sort order. They are the same for most locales.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Language {
     pub(super) release: Release,
-    /// The language whose alphabet it has, or `und`.
+    /// The language whose alphabet the locale uses, or `und` for the default one.
     pub(super) alphabet: &'static str,
-    /// The last accent of a Latin word counts first.
+    /// Whether the accents of a Latin word are compared from the last to the first.
     pub(super) has_backward_accents: bool,
     pub(super) has_upper_case_first: bool,
 }
 
 impl Language {
-    /// That of a locale such as `de_DE`.
+    /// Returns the properties of a locale such as `de_DE`.
     pub(in crate::collation) fn of(locale: &str, release: Release) -> Language {
         let (language, is_old) = (locale.split('_').next().unwrap_or(locale), release == Release::V2_26);
         let alphabet = match language {
@@ -48,7 +48,8 @@ impl Language {
         self.release == Release::V2_26
     }
 
-    /// The characters that the locale knows, as a class of a regular expression. It passes over all others.
+    /// Returns the characters that the locale defines, as a regular expression class. All other characters are ignored
+    /// in comparisons.
     pub(super) fn repertoire(self) -> &'static str {
         if self.is_old() && self.alphabet != "th" {
             r"[[\p{L}\p{N}\p{M}&&\p{Age=5.1}&&[
@@ -63,7 +64,7 @@ impl Language {
         }
     }
 
-    /// Where the script of a letter comes in the order before 2.28. Digits and Latin letters have 0.
+    /// Returns the rank of a letter's script in the order before glibc 2.28. Digits and Latin letters have rank 0.
     pub(super) fn old_script_position(letter: char) -> u8 {
         match letter {
             '\u{2D30}'..='\u{2D7F}' => 1,                           // Tifinagh

@@ -1,4 +1,4 @@
-//! A language's elements with their weights as bytes. The table is computed when it is first used.
+//! A language's collation elements, with their weights encoded as bytes. The table is computed on first use.
 
 use super::weights::{Accent, HAN, Letter, Weigher, Weights};
 use super::{Language, Release};
@@ -8,12 +8,13 @@ use rustc_hash::FxHashMap;
 use smallvec::{SmallVec, smallvec};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Punctuation and symbols as the order before 2.28 has them.
+/// Punctuation and symbols in the order of glibc before 2.28.
 const OLD_PUNCTUATION: &str =
     "´`^¨~÷×<=>¬|¦°µ _¯\u{AD}-,;:!¡?¿/.·¸'‘’\"“”«»()[]{}§¶©®™@¤¢$£¥₠₡₢₣₤₥₦₧₨₩₪₫€₭₮₯*\\&#%+±←→↑↓";
-/// Since 2.28 they are in the order of code points. These take one byte each.
+/// Since 2.28, punctuation sorts by code point. The characters listed here have one-byte weights.
 const PUNCTUATION: &str = "\t\n\x0B\x0C\r !\"#%&'()*+,-./:;<=>?@[\\]^_`{|}~";
-/// The first bytes of weights on the fourth level. Those of the lists above lie between the two groups.
+/// The first bytes of fourth-level weights. The weights of the punctuation listed above lie between `FIRST_PUNCTUATION`
+/// and `SYMBOL`.
 pub(super) const BLANK: u8 = 0x01;
 const UNKNOWN: u8 = 0x02;
 const CONTROL: u8 = 0x03;
@@ -22,9 +23,9 @@ const SYMBOL: u8 = 0x5C;
 const MARK: u8 = 0x5D;
 const OLD_UNKNOWN: u8 = 0x5E;
 const OLD_CONTROL: u8 = 0x5F;
-/// No byte of a letter's weight is lower.
+/// The lowest byte value in a letter's weight.
 const FIRST_BYTE: u8 = 2;
-/// In place of a case, for letters that have only a first level.
+/// A placeholder for the case weight of letters that have only a first-level weight.
 const NO_CASE: u8 = 1;
 
 /// A weight on the fourth level.
@@ -32,11 +33,11 @@ const NO_CASE: u8 = 1;
 pub(super) enum Fourth {
     #[default]
     None,
-    /// That of a letter which the first three levels identify.
+    /// The weight of a letter that the first three levels identify.
     Common,
-    /// That of any other letter.
+    /// The weight of any other letter.
     Variant,
-    /// That of punctuation.
+    /// The weight of a punctuation character, which is lower than the common weight.
     Lower(SmallVec<[u8; 8]>),
 }
 
@@ -44,30 +45,30 @@ pub(super) enum Fourth {
 #[derive(Clone, Default)]
 pub(super) struct Element {
     pub letters: SmallVec<[u8; 8]>,
-    /// Ranks; 0 is no accent.
+    /// The ranks of the element's accents; 0 means no accent.
     pub accents: SmallVec<[u16; 4]>,
     pub cases: SmallVec<[u8; 8]>,
     pub fourth: Fourth,
-    /// Its accents are compared from the end.
+    /// Whether the element's accents are compared from the end of the string.
     pub is_backward: bool,
-    /// It can be read back from its weights.
+    /// Whether the element can be reconstructed from its weights.
     pub is_readable: bool,
-    /// It is in a contraction, and not at its end.
+    /// Whether the element appears in a contraction at a position other than the last.
     may_continue: bool,
 }
 
-/// One language's order.
+/// The weight table that defines one language's sort order.
 pub(crate) struct Table {
     pub(super) release: Release,
-    /// The first stands for each byte of a character that the locale does not know.
+    /// All collation elements. Element 0 is used once for each byte of a character that the locale does not define.
     elements: Vec<Element>,
-    /// Positions in `elements`, by code point.
+    /// Indexes into `elements`, by code point.
     by_char: Vec<u32>,
     /// Elements of two or three characters.
     contractions: FxHashMap<Box<str>, u32>,
     /// The length of a letter's weight, by its first byte.
     letter_bytes: [u8; 256],
-    /// The readable letters, by their weight and case.
+    /// The decodable letters, by first-level weight and case.
     readable: FxHashMap<(u32, u8), char>,
     punctuation: Vec<char>,
 }
@@ -113,7 +114,8 @@ impl Table {
         table
     }
 
-    /// Gives ASCII's letters and digits one byte, and others two or, when those have run out, three.
+    /// Assigns byte strings to the first-level weights: one byte for ASCII letters and digits, and for other letters
+    /// two bytes, or three once the two-byte values are used up.
     fn number_letters<'w>(
         &mut self,
         weighed: &'w [(String, Weights)],
@@ -141,7 +143,7 @@ impl Table {
         BTreeSet::from_iter(weighed.iter().flat_map(letters_of)).into_iter().map(number).collect()
     }
 
-    /// Single characters come before contractions, and in the order of code points.
+    /// Adds an element to the table. Single characters must be added before contractions, and in code point order.
     fn add(&mut self, text: &str, mut element: Element, weights: &Weights, second_accent: Option<u16>) {
         let letter_count = weights.letters.len();
         let (first, position) = (text.chars().next().unwrap_or_default(), self.elements.len() as u32);
@@ -162,7 +164,7 @@ impl Table {
             }
             element.fourth = match second_accent {
                 Some(rank) => Fourth::Lower(ranked(CONTROL, rank)),
-                // A blank that counts as a letter does so only on the first and the fourth level.
+                // A space that sorts as a letter has weights only on the first and fourth levels.
                 None if first == ' ' && element.cases.is_empty() => Fourth::Lower(smallvec![BLANK]),
                 None if self.release == Release::V2_26 || element.cases.is_empty() || weights.is_tailored => {
                     Fourth::None
@@ -199,7 +201,7 @@ impl Table {
         self.by_char.get(c as usize).map_or(0, |at| *at as usize)
     }
 
-    /// Whether an element ends with this byte, whatever follows.
+    /// Whether this byte always ends an element, regardless of what follows it.
     #[inline]
     pub(super) fn ends_element(&self, byte: u8) -> bool {
         byte.is_ascii() && !self.elements[self.position(byte.into())].may_continue
@@ -227,13 +229,13 @@ impl Table {
         })
     }
 
-    /// The longest contraction that a string starts with, and its length.
+    /// Returns the element index and byte length of the longest contraction at the start of `text`.
     fn contraction(&self, text: &str) -> Option<(usize, usize)> {
         let ends = text.char_indices().skip(1).take(2).map(|(at, c)| at + c.len_utf8());
         ends.filter_map(|end| Some((*self.contractions.get(&text[..end])? as usize, end))).last()
     }
 
-    /// Takes a readable letter from the first and third levels of a key.
+    /// Decodes one letter, consuming its weights from the first and third levels of a key.
     pub(super) fn read_letter(
         &self,
         letters: &mut &[u8],
@@ -246,7 +248,7 @@ impl Table {
         self.readable.get(&(letter, NO_CASE)).or_else(|| self.readable.get(&(letter, cases.next()?))).copied()
     }
 
-    /// The readable punctuation with this weight on the fourth level.
+    /// Returns the punctuation character that has this one-byte fourth-level weight.
     pub(super) fn punctuation(&self, weight: u8) -> Option<char> {
         self.punctuation.get(usize::from(weight.checked_sub(FIRST_PUNCTUATION)?)).copied()
     }
@@ -260,7 +262,7 @@ fn ranked(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
     smallvec![class, 1 + (rank / 255) as u8, 1 + (rank % 255) as u8]
 }
 
-/// All elements of a language.
+/// Computes the weights of all of a language's elements.
 fn weigh_all(language: Language) -> Vec<(String, Weights)> {
     let (weigher, mut known) =
         (Weigher::new(language), BTreeSet::from_iter(characters(language.repertoire())));
@@ -277,7 +279,8 @@ fn weigh_all(language: Language) -> Vec<(String, Weights)> {
     let mut all: Vec<_> = known.iter().map(|c| (c.to_string(), weigh(*c))).collect();
     let mut contractions = Vec::new();
     if !language.is_old() {
-        // A letter of its own may be written as a base and a mark.
+        // A character that the language treats as a separate letter may also be written as a base letter and a
+        // combining mark.
         for (text, weights) in all.iter().filter(|(text, _)| !text.starts_with(|c| HAN.contains(&c))) {
             let parts = DecomposingNormalizerBorrowed::new_nfd().normalize(text);
             if parts.chars().count() == 2 && weights.letters.len() == 1 && weights.accents.len() == 1 {
@@ -304,7 +307,7 @@ fn weigh_all(language: Language) -> Vec<(String, Weights)> {
     all
 }
 
-/// The groups of Latin letters that a language takes for one, in lower, title and upper case.
+/// Returns the sequences of Latin letters that a language treats as one letter, in lower, title and upper case.
 fn digraphs(weigher: &Weigher) -> impl Iterator<Item = String> {
     let pairs = ('a'..='z').flat_map(|a| ('a'..='z').map(move |b| format!("{a}{b}")));
     let hungarian = weigher.is_one_letter("dz") && weigher.is_one_letter("zs");
@@ -322,7 +325,7 @@ fn characters(class: &str) -> Vec<char> {
     }
 }
 
-/// An order with one level.
+/// Builds a single-level order in which characters sort as listed.
 fn in_listed_order(characters: impl IntoIterator<Item = char>) -> Vec<(String, Weights)> {
     let mut positions = BTreeMap::new();
     for (at, c) in (0_u32..).zip(characters) {
@@ -341,7 +344,7 @@ fn japanese_characters() -> Vec<char> {
     let decoded = standard.chain(supplement).filter_map(|bytes| {
         encoding_rs::EUC_JP.decode_without_bom_handling_and_without_replacement(&bytes)?.chars().next()
     });
-    // The library reads these six codes as Windows does.
+    // `encoding_rs` maps these six codes as Windows does, so restore the JIS mapping.
     let as_in_jis =
         |c| "￠￡￢∥～－".chars().zip("¢£¬‖〜−".chars()).find(|pair| pair.0 == c).map_or(c, |pair| pair.1);
     ('\u{1}'..='\u{9F}').chain(decoded.map(as_in_jis)).collect()

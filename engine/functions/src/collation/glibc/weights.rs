@@ -8,47 +8,51 @@ use icu_normalizer::DecomposingNormalizerBorrowed;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
-/// The Chinese characters that glibc knows.
+/// The Chinese characters that glibc's locales define.
 pub(super) const HAN: RangeInclusive<char> = '\u{4E00}'..='\u{9FA5}';
-/// On the second level of ICU's keys, bytes up to this one count common weights.
+/// On the second level of ICU's keys, bytes up to this value encode runs of common weights.
 const ICU_LAST_ACCENT_RUN: u8 = 0x45;
-/// The same on the third, where one common weight is [`ICU_COMMON`].
+/// On the third level of ICU's keys, bytes up to this value encode runs of common weights. A single common weight is
+/// [`ICU_COMMON`].
 const ICU_LAST_CASE_RUN: u8 = 0xC5;
 const ICU_COMMON: u8 = 0x05;
-/// These follow all other accents: before 2.28 the horn and a letter's special form, and always the mark of a ligature.
+/// Accent weights that sort after all others: the horn and a letter's special form (both only before 2.28), and the
+/// ligature marker.
 const HORN: [u8; 2] = [0xFF, 0];
 const SPECIAL_FORM: [u8; 2] = [0xFF, 1];
 const LIGATURE: [u8; 2] = [0xFF, 2];
-/// Signs that repeat or lengthen a syllable. ICU takes them for symbols, and glibc for letters before the digits.
+/// Marks that repeat or lengthen a syllable. ICU treats them as symbols, and glibc as letters that sort before the
+/// digits.
 const EXTENDERS: &str = "ːˑๆໆ々〻〱〳〵ゝーヽ";
 const LAST_SCRIPT: u8 = u8::MAX;
 
-/// A weight of the first level: the position of a script, and bytes that order the letters in it.
+/// A first-level weight: the rank of a script, and bytes that order the letters within it.
 pub(super) type Letter = (u8, Vec<u8>);
-/// A weight of the second level; empty for no accent.
+/// A second-level weight; empty for no accent.
 pub(super) type Accent = Vec<u8>;
 
-/// An element's weights, before they are numbered.
+/// An element's weights, before they are encoded as sort key bytes.
 #[derive(Clone, Default)]
 pub(super) struct Weights {
     pub letters: Vec<Letter>,
     pub accents: Vec<Accent>,
     pub cases: Vec<u8>,
-    /// Before 2.28, a letter's second accent counts on the fourth level.
+    /// A letter's second accent, which before 2.28 is compared on the fourth level.
     pub second_accent: Option<Accent>,
     pub is_backward: bool,
-    /// A Latin letter that the language places by its own rule. It has no fourth level.
+    /// Whether this is a Latin letter that the language's own rules reposition. Such a letter has no fourth-level
+    /// weight.
     pub is_tailored: bool,
 }
 
-/// Finds weights for one language.
+/// Computes the weights of elements for one language.
 pub(super) struct Weigher {
     language: Language,
     tailored: CollatorBorrowed<'static>,
     root: CollatorBorrowed<'static>,
-    /// The first levels of ASCII's digits and letters.
+    /// The first-level keys of the ASCII digits and letters.
     ascii: Vec<Vec<u8>>,
-    /// The first levels of `a` and of the first letters of Greek, Cyrillic and Georgian, in the root order.
+    /// The first-level keys of `a` and of the first letters of Greek, Cyrillic and Georgian, in ICU's root order.
     script_starts: [Vec<u8>; 4],
     upper_case: u8,
 }
@@ -58,7 +62,8 @@ impl Weigher {
         let root = collator("und");
         let mut weigher = Weigher {
             language,
-            // Its order of scripts is not glibc's, and it has no letters of its own.
+            // Use the root order for Russian: ICU's Russian orders scripts differently from glibc, and the language has
+            // no additional letters.
             tailored: collator(if language.alphabet == "ru" { "und" } else { language.alphabet }),
             ascii: Vec::new(),
             script_starts: ["a", "α", "а", "ა"].map(|first| first_level(&root, first)),
@@ -69,7 +74,7 @@ impl Weigher {
         weigher
     }
 
-    /// Whether a character has no weight even where punctuation has.
+    /// Whether a character is completely ignorable, that is, has no weight even when punctuation is significant.
     pub(super) fn is_control(c: char) -> bool {
         static PLAIN: LazyLock<CollatorBorrowed<'static>> = LazyLock::new(|| {
             CollatorBorrowed::try_new(Default::default(), Default::default())
@@ -78,20 +83,20 @@ impl Weigher {
         PLAIN.compare(c.encode_utf8(&mut [0; 4]), "").is_eq()
     }
 
-    /// Whether the language takes several letters for one, as Czech takes `ch`.
+    /// Whether the language treats `text` as a single letter, as Czech treats `ch`.
     pub(super) fn is_one_letter(&self, text: &str) -> bool {
         let apart: Vec<u8> = text.chars().flat_map(|c| self.first_level(&c.to_string())).collect();
         self.first_level(text) != apart
     }
 
-    /// The weights of one element.
+    /// Returns the weights of one element.
     pub(super) fn weigh(&self, text: &str) -> Weights {
         let first = text.chars().next().unwrap_or_default();
         if HAN.contains(&first) {
             return Weights { letters: vec![self.han(first)], ..Weights::default() };
         }
         let mut weights = match first {
-            // In these languages a blank comes before all letters and digits.
+            // In these languages a space sorts before all letters and digits.
             ' ' if self.language.alphabet == "pl"
                 || self.language.alphabet == "es" && !self.language.is_old() =>
             {
@@ -124,7 +129,8 @@ impl Weigher {
         weights
     }
 
-    /// Czech has its digits after the Latin letters, and Ukrainian its own script before them.
+    /// Applies language-specific reordering: Czech sorts digits after the Latin letters, and Ukrainian sorts Cyrillic
+    /// before them.
     fn reorder(&self, (script, bytes): &mut Letter) {
         let is_old = self.language.is_old();
         match self.language.alphabet {
@@ -148,8 +154,8 @@ impl Weigher {
         first_level(&self.tailored, text)
     }
 
-    /// The position of a letter's script. Since 2.28 digits have 0, Latin 2, Greek 3 and Cyrillic 4.
-    /// ICU puts a language's own script first, which glibc does not.
+    /// Returns the rank of a letter's script. Since 2.28, digits have rank 0, Latin 2, Greek 3 and Cyrillic 4. ICU puts
+    /// a language's own script first, but glibc does not.
     fn script(&self, text: &str) -> u8 {
         self.script_by_key(text, &first_level(&self.root, text))
     }
@@ -162,7 +168,8 @@ impl Weigher {
         }
     }
 
-    /// The weights of a character's parts, unless it is a letter of its own.
+    /// Returns the weights of a character's decomposition, unless the language treats the character as a separate
+    /// letter.
     fn decomposed(&self, text: &str) -> Weights {
         let parts = DecomposingNormalizerBorrowed::new_nfkd().normalize(text);
         let mut whole = self.whole(text);
@@ -203,7 +210,7 @@ impl Weigher {
         let [first, second, third] = levels(&self.tailored, text);
         let case = match third.first() {
             Some(&case) if case > ICU_LAST_CASE_RUN => case,
-            // Small hiragana have a weight below ICU's common one, and keys have no room for such.
+            // Small hiragana have a weight below ICU's common one, which this key format cannot represent.
             Some(&case) if case >= ICU_COMMON && text.starts_with(|c| ('ぁ'..='ゖ').contains(&c)) => {
                 ICU_LAST_CASE_RUN
             }
@@ -224,7 +231,8 @@ impl Weigher {
         Weights { letters, accents, cases, ..Weights::default() }
     }
 
-    /// Cuts a first level into ASCII's letters, as that of `æ`. Any other stays whole.
+    /// Splits a first-level key into the keys of ASCII letters, as for `æ`. A key that cannot be split this way is
+    /// returned whole.
     fn split<'k>(&self, key: &'k [u8]) -> Vec<&'k [u8]> {
         let (mut letters, mut rest) = (Vec::new(), key);
         while !rest.is_empty() {
@@ -242,7 +250,8 @@ impl Weigher {
         second
     }
 
-    /// Before 2.28 each letter has one weight on each level, and some letters have other places.
+    /// Returns an element's weights before glibc 2.28, when each letter had one weight per level and some letters
+    /// sorted in different positions.
     fn old(&self, text: &str, first: char) -> Weights {
         let case = if first.is_uppercase() { self.upper_case } else { COMMON };
         let after =
@@ -314,7 +323,7 @@ fn letter(letter: Letter, case: u8) -> Weights {
     Weights { letters: vec![letter], accents: vec![Accent::new()], cases: vec![case], ..Weights::default() }
 }
 
-/// ICU's order for a language, with lower case first and without punctuation and symbols.
+/// Returns ICU's collator for a language, with lower case first and with punctuation and symbols ignored.
 fn collator(language: &str) -> CollatorBorrowed<'static> {
     let locale =
         Locale::try_from_str(&format!("{language}-u-kf-false")).expect("our languages are well-formed");

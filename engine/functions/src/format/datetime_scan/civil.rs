@@ -1,4 +1,4 @@
-//! Fields that were read, as parts of a calendar day and its time.
+//! Assembles parsed fields into a calendar date and a time of day.
 
 use super::{Read, bad_format};
 use crate::datetime::calendar::{CivilTime, days_in_month, iso_week_to_julian};
@@ -31,8 +31,8 @@ pub(super) fn set_clock(read: &Read, civil: &mut CivilTime) -> PgResult<()> {
     Ok(())
 }
 
-/// The year; with a century before it, two digits are a year of that century (the 21st is 2001 to 2100).
-/// `None` for a century that no year fits.
+/// Sets the year. If a century was given, a two-digit year is a year of that century (the 21st is 2001 to 2100).
+/// Returns `None` if the year overflows.
 pub(super) fn set_year(read: &Read, civil: &mut CivilTime) -> Option<()> {
     let signed = |value: i32| if read.bc { -i64::from(value) } else { i64::from(value) };
     let century = signed(read.century);
@@ -53,7 +53,7 @@ pub(super) fn set_year(read: &Read, civil: &mut CivilTime) -> Option<()> {
     Some(())
 }
 
-/// The Julian day of an ISO week's day, which counts from 1. `None` far outside the calendar.
+/// Returns the Julian day of a one-based day of an ISO week, or `None` if it is far out of range.
 pub(super) fn iso_day(year: i32, week: i32, day: i32) -> Option<i32> {
     const LAST_YEAR: u32 = 5_874_898;
     let first = (year.unsigned_abs() <= LAST_YEAR).then(|| iso_week_to_julian(year, 1))?;
@@ -67,7 +67,7 @@ pub(super) fn set_day_of_year(civil: &mut CivilTime, day_of_year: i32) {
         left -= days_in_month(civil.year, month);
         month += 1;
     }
-    // A month or a day that was said stays.
+    // Do not overwrite a month or day that was given explicitly.
     if civil.month <= 1 {
         civil.month = month;
     }

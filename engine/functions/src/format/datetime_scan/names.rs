@@ -6,7 +6,8 @@ use crate::format::picture::{Field, FieldPiece};
 use redoubt_error::PgResult;
 
 impl Read {
-    /// Reads the first of the names that the text begins with, preferring one in the same case.
+    /// Parses a localized month or day name: the first of `names` that the text starts with, preferring an exact match
+    /// of case.
     pub(super) fn local_name(
         &mut self,
         piece: &FieldPiece,

@@ -1,12 +1,12 @@
-//! Text read by a picture in the way of the SQL standard: every character has to match, and the picture's fields say which
-//! type the result has (PostgreSQL's `parse_datetime`).
+//! Date and time parsing by format picture as the SQL standard defines it: every character has to match, and the
+//! picture's fields determine the result type (PostgreSQL's `parse_datetime`).
 
 use super::{Moment, bad_format, moment};
 use crate::format::picture::{Field, Piece, cached_datetime_pieces};
 use crate::{CallContext, Datum, Env, TimeTz, datetime::date, datetime::timestamp};
 use redoubt_error::{PgError, PgResult, code};
 
-/// Which parts of a moment a picture has.
+/// Whether a picture contains date, time and zone fields.
 #[derive(Clone, Copy, Default)]
 struct Parts {
     date: bool,
@@ -39,11 +39,11 @@ impl Parts {
     }
 }
 
-/// The `date`, `time`, `timetz`, `timestamp` or `timestamptz` that a text says, and the zone that it was said in, seconds
-/// east of Greenwich.
+/// Parses a text into a `date`, `time`, `timetz`, `timestamp` or `timestamptz`, depending on the picture. Also returns
+/// the text's zone offset in seconds east of UTC.
 ///
 /// # Errors
-/// `22007` and its kin when the text does not match, or the picture has no type.
+/// `22007` or a related error if the text does not match, or the picture's fields correspond to no type.
 pub(crate) fn parse_datetime(text: &str, picture: &str, env: &dyn Env) -> PgResult<(Datum, i32)> {
     let pieces = cached_datetime_pieces(picture)?;
     check_separators(picture)?;
@@ -85,12 +85,12 @@ pub(crate) fn parse_datetime(text: &str, picture: &str, env: &dyn Env) -> PgResu
     }
 }
 
-/// Whether a picture reads a time zone.
+/// Whether a picture contains a time zone field.
 pub(crate) fn has_zone(picture: &str) -> PgResult<bool> {
     cached_datetime_pieces(picture).map(|pieces| Parts::of(&pieces).zone)
 }
 
-/// Outside of quotes the standard has few characters that separate fields.
+/// Checks that, outside quotes, a picture uses only the separators that the SQL standard allows.
 fn check_separators(picture: &str) -> PgResult<()> {
     for piece in cached_datetime_pieces(&without_quoted(picture))?.iter() {
         let (Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c)) = piece else { continue };

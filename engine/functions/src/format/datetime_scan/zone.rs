@@ -8,7 +8,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
 impl Read {
-    /// OF is hours with optional minutes. TZ is that, or the longest abbreviation that the text begins with.
+    /// Parses an OF or TZ field. OF is hours with optional minutes. TZ is the same, or else the longest zone
+    /// abbreviation that the text starts with.
     pub(super) fn whole_zone(
         &mut self,
         piece: &FieldPiece,
@@ -40,7 +41,7 @@ impl Read {
         Ok(())
     }
 
-    /// A sign may have been taken for a separator before the field.
+    /// Parses the hours of a zone offset. Their sign may already have been consumed as a separator.
     pub(super) fn zone_hours(
         &mut self,
         s: &mut Scanner<'_>,
@@ -59,7 +60,7 @@ impl Read {
     }
 }
 
-/// Seconds east of UTC, if the text has a zone.
+/// Returns the zone offset in seconds east of UTC, if the text has a zone.
 pub(super) fn east_s(read: &Read, civil: &CivilTime, text: &str) -> PgResult<Option<i32>> {
     const MAX_HOURS: i32 = 15;
     if read.zone_sign == 0 {

@@ -1,11 +1,11 @@
-//! From one encoding to another, character by character.
+//! Conversion from one encoding to another, character by character.
 
 use super::recoding::{base_in_mule, euc_to_shift_jis, from_mule, shift_jis_to_euc, to_mule};
 use super::tables::{Shape, bytes_of, code_of};
 use super::{Encoding, no_equivalent};
 use redoubt_error::{PgError, PgResult, code};
 
-/// A conversion between two encodings. Between equal ones it only checks.
+/// A conversion between two encodings. If they are the same, it only validates the input.
 pub struct Converter {
     from: Encoding,
     to: Encoding,
@@ -17,16 +17,16 @@ pub struct Converter {
 enum Route {
     Recoded(fn(u32) -> Option<u32>),
     Unicode,
-    /// By way of this encoding.
+    /// Converts to MULE_INTERNAL by way of the given encoding.
     ToMule(Encoding),
     FromMule(Encoding),
 }
 
 impl Converter {
-    /// The conversion between these.
+    /// Creates the conversion between two encodings.
     ///
     /// # Errors
-    /// `42883` if there is none; `0A000` for an encoding without a table.
+    /// `42883` if there is none; `0A000` for an encoding without a conversion table.
     pub fn new(from: Encoding, to: Encoding) -> PgResult<Converter> {
         let shape = from.shape()?;
         to.shape()?;
@@ -46,10 +46,11 @@ impl Converter {
         })
     }
 
-    /// Moves characters from the front of `bytes` to `out`.
+    /// Converts characters from the front of `bytes` into `out`.
     ///
     /// # Errors
-    /// `22021` for bytes that are no character; `22P05` for one that the destination lacks. What came before has been moved.
+    /// `22021` for an invalid byte sequence; `22P05` for a character that the destination lacks. The characters before
+    /// the error have been consumed.
     pub fn convert(&self, bytes: &mut &[u8], out: &mut Vec<u8>) -> PgResult<()> {
         let mut text = String::new();
         while !bytes.is_empty() {
@@ -64,9 +65,11 @@ impl Converter {
         Ok(())
     }
 
-    /// The first character, with the second if the destination has one code for both.
+    /// Returns the next unit to convert: the first character, together with the second if the destination has a single
+    /// code for both.
     fn first_unit<'b>(&self, bytes: &'b [u8]) -> PgResult<&'b [u8]> {
-        // The way to an encoding of single bytes has no equivalent for all that is not of its own character set.
+        // When converting MULE_INTERNAL to a single-byte encoding, anything outside that character set is reported as
+        // having no equivalent, without being validated first.
         if matches!(self.route, Route::FromMule(base) if base.longest_bytes() == 1)
             && let Some(own @ [0x80..=0xFF, ..]) = bytes.get(..self.shape.length(bytes))
         {
@@ -84,7 +87,7 @@ impl Converter {
         Ok(own)
     }
 
-    /// Writes one unit beyond ASCII. `text` is room to work in.
+    /// Converts and writes one non-ASCII unit. `text` is a scratch buffer.
     fn put(&self, own: &[u8], text: &mut String, out: &mut Vec<u8>) -> Option<()> {
         let code = match self.route {
             Route::Recoded(recode) => recode(code_of(own))?,
@@ -104,7 +107,7 @@ impl Converter {
     }
 }
 
-/// Writes what one unit is in another encoding, or nothing.
+/// Converts one unit by way of Unicode. Returns `None`, and writes nothing, if it has no equivalent.
 fn by_unicode(
     (from, to): (Encoding, Encoding),
     own: &[u8],

@@ -1,6 +1,8 @@
-//! Conversions from code to code, without Unicode: MULE_INTERNAL, and the two forms of JIS X 0213.
+//! Direct conversions between character codes, without going through Unicode: MULE_INTERNAL, and the two encodings of
+//! JIS X 0213.
 //!
-//! MULE_INTERNAL has BIG5's characters by their codes in CNS 11643. `tools/take-encodings` writes those mappings.
+//! MULE_INTERNAL represents BIG5 characters by their codes in CNS 11643. `tools/take-encodings` generates those
+//! mappings.
 
 use super::Encoding;
 use std::sync::LazyLock;
@@ -8,10 +10,10 @@ use std::sync::LazyLock;
 /// The rows of the second plane of JIS X 0213, in the order in which Shift JIS has them after the first plane.
 const SECOND_PLANE: [u8; 26] =
     [1, 8, 3, 4, 5, 12, 13, 14, 15, 78, 79, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94];
-/// Rows in a plane, and cells in a row.
+/// The number of rows in a plane, and of cells in a row.
 const SIDE: u8 = 94;
 
-/// The first and the last of consecutive codes, and what the first becomes in MULE_INTERNAL or BIG5.
+/// A range of consecutive codes: the first, the last, and the code that the first maps to in MULE_INTERNAL or BIG5.
 type Run = [u32; 3];
 
 static BIG5_TO_MULE: LazyLock<Vec<Run>> = LazyLock::new(|| runs(include_str!("big5_to_mule.txt")));
@@ -31,7 +33,7 @@ const CHARACTER_SETS: [(&str, Run); 10] = [
     ("EUC_JP", [0x8FA1A1, 0x8FFEFE, 0x94A1A1]),
 ];
 
-/// The encoding by whose codes MULE_INTERNAL has the characters of this one.
+/// Returns the encoding whose codes MULE_INTERNAL uses for the characters of `encoding`.
 pub(super) fn base_in_mule(encoding: Encoding) -> Option<Encoding> {
     match encoding.name() {
         "ISO_8859_5" | "WIN1251" | "WIN866" => Encoding::named("KOI8R"),
@@ -55,7 +57,7 @@ pub(super) fn from_mule(base: Encoding, code: u32) -> Option<u32> {
     }
 }
 
-/// Of a valid code. Shift JIS has two rows under each first byte.
+/// Converts a valid EUC code to Shift JIS, which has two rows for each first byte.
 pub(super) fn euc_to_shift_jis(code: u32) -> Option<u32> {
     let (row, cell) = match code.to_be_bytes() {
         [_, 0, 0x8E, kana] => return Some(kana.into()),
@@ -65,7 +67,7 @@ pub(super) fn euc_to_shift_jis(code: u32) -> Option<u32> {
         }
     };
     let (first, second) = (0x81 + row / 2, 0x40 + row % 2 * SIDE + cell);
-    // The first byte skips the half-width kana, and the second DEL.
+    // The first byte skips the half-width kana range, and the second byte skips DEL.
     Some(u32::from_be_bytes([
         0,
         0,
@@ -74,7 +76,7 @@ pub(super) fn euc_to_shift_jis(code: u32) -> Option<u32> {
     ]))
 }
 
-/// Of a valid code.
+/// Converts a valid Shift JIS code to EUC.
 pub(super) fn shift_jis_to_euc(code: u32) -> Option<u32> {
     let [_, _, first, second] = code.to_be_bytes();
     if first == 0 {

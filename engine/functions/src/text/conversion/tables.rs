@@ -1,64 +1,67 @@
-//! The encodings there are, and their characters.
+//! The list of encodings, and their character tables.
 //!
-//! The characters are `encoding_rs`'s. Its tables are the web's, which differ from PostgreSQL's in places. The
-//! differences here were found by asking both for every code; `conformance/scripts/encodings.sql` asks again.
-//! The web lacks JIS X 0213, whose list `tools/take-encodings` writes.
+//! The tables come from `encoding_rs`, which implements the WHATWG (web) encodings. These differ from PostgreSQL's in
+//! places. The differences listed here were found by comparing both on every code, and
+//! `conformance/scripts/encodings.sql` repeats that comparison. The web encodings lack JIS X 0213, whose table
+//! `tools/take-encodings` generates.
 
 use super::recoding::euc_to_shift_jis;
 use rustc_hash::FxHashMap;
 use std::ops::RangeInclusive;
 
-/// One of PostgreSQL's encodings.
+/// The description of one of PostgreSQL's encodings.
 pub(super) struct Known {
     pub name: &'static str,
-    /// Its other names, in lower case and without punctuation.
+    /// Alternative names, in lower case and without punctuation.
     pub aliases: &'static [&'static str],
     pub longest_bytes: u8,
     pub form: Form,
 }
 
-/// Where an encoding's characters come from.
+/// The source of an encoding's character table.
 pub(super) enum Form {
-    /// The bytes are taken for UTF-8.
+    /// The bytes are treated as UTF-8, without conversion.
     Unconverted,
-    /// A part of ISO 8859, by its label on the web: 0x80 to 0x9F are control characters.
+    /// A part of ISO 8859, by its WHATWG label. 0x80 to 0x9F are control characters.
     Iso(&'static str),
-    /// The web's table of this label, without control characters and those for private use, which only GB18030 has.
+    /// The WHATWG table with this label, without control characters and private use characters, which only GB18030
+    /// includes.
     Web(&'static str, &'static Differences),
     /// JIS X 0213.
     Jis2004(&'static Differences),
-    /// The codes of other encodings, each after a byte that names its character set. It has no way to Unicode.
+    /// The codes of other encodings, each preceded by a byte that identifies its character set. It cannot be converted
+    /// to Unicode.
     Mule,
     /// There is no table.
     Missing,
 }
 
-/// How many bytes a character has, and which.
+/// The byte structure of an encoding's characters: their length and the allowed bytes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
     Single,
     /// Two bytes from 0xA1 to 0xFE.
     Euc,
-    /// The same, or 0x8E and one, or 0x8F and two.
+    /// Like `Euc`, or 0x8E followed by one byte, or 0x8F followed by two.
     EucJp,
-    /// Any two bytes, but for the one of a half-width kana.
+    /// Two bytes, except that a half-width kana has one.
     ShiftJis,
     /// Any two bytes.
     Double,
     /// Two bytes, or four of which the second and the last are digits.
     Gb18030,
-    /// The first byte tells the length, and the others are beyond ASCII.
+    /// The first byte determines the length, and the other bytes are non-ASCII.
     Mule,
     Utf8,
 }
 
-/// What PostgreSQL has otherwise than the web. A code is a character's bytes as a big-endian number.
+/// The differences between PostgreSQL's table and the WHATWG one. A code is a character's bytes as a big-endian number.
 pub(super) struct Differences {
     shape: Shape,
     unassigned: &'static [RangeInclusive<u32>],
-    /// Runs of codes, each with its first character.
+    /// Ranges of codes that are mapped differently, each with the character of its first code.
     assigned: &'static [(RangeInclusive<u32>, char)],
-    /// Runs of characters that are written as these codes, whatever those are read as.
+    /// Ranges of characters that are encoded starting at the given code, regardless of how those codes are decoded.
     written: &'static [(RangeInclusive<char>, u32)],
 }
 
@@ -95,7 +98,7 @@ const GBK: Differences = Differences {
     assigned: &[],
     written: &[('€'..='€', 0x80)],
 };
-/// IBM's 106 additions from 0x8FF3F3 on are not in the web's table, and so not here.
+/// IBM's 106 additions from 0x8FF3F3 on are not in the WHATWG table, and so are not supported.
 const EUC_JP: Differences = Differences {
     shape: Shape::EucJp,
     unassigned: &[0xF9A1..=0xFCFE, 0x8FA2B7..=0x8FA2B7],
@@ -158,7 +161,7 @@ const BIG5: Differences = Differences {
     ],
     written: &[('\u{FFFD}'..='\u{FFFD}', 0xA15A)],
 };
-/// PostgreSQL has the edition of 2000, and the web that of 2022.
+/// PostgreSQL implements the 2000 version of GB18030, and WHATWG the 2022 version.
 const GB18030: Differences = Differences {
     shape: Shape::Gb18030,
     assigned: &[
@@ -192,18 +195,18 @@ const SHIFT_JIS_2004: Differences = Differences {
     written: &[('¥'..='¥', 0x5C), ('‾'..='‾', 0x7E)],
 };
 
-/// Two bytes that are no character in any encoding that has longer ones.
+/// A byte pair that is invalid in every multibyte encoding.
 const NO_CHARACTER: [u8; 2] = [0x8D, b' '];
-/// How many of GB18030's codes of four bytes are for the basic plane.
+/// The number of GB18030's four-byte codes that map to the Basic Multilingual Plane.
 const GB18030_BASIC_CODES: u32 = 39_420;
-/// The number of its code for U+10000. The other planes follow without a gap.
+/// The index of GB18030's four-byte code for U+10000. The supplementary planes follow without a gap.
 const GB18030_FIRST_SUPPLEMENTARY: u32 = 189_000;
 
 const fn known(name: &'static str, aliases: &'static [&'static str], longest_bytes: u8, form: Form) -> Known {
     Known { name, aliases, longest_bytes, form }
 }
 
-/// By the numbers that `pg_database.encoding` has.
+/// All encodings, indexed by their number in `pg_database.encoding`.
 pub(super) static KNOWN: [Known; 42] = [
     known("SQL_ASCII", &[], 1, Form::Unconverted),
     known("EUC_JP", &[], 3, Form::Web("euc-jp", &EUC_JP)),
@@ -273,7 +276,7 @@ impl Form {
 }
 
 impl Shape {
-    /// The length of the character that these bytes begin with, which may be more than they have.
+    /// Returns the length of the character that these bytes begin with, which may exceed the bytes available.
     pub(super) fn length(self, bytes: &[u8]) -> usize {
         match (self, bytes) {
             (_, [0..=0x7F, ..]) | (Shape::Single, _) | (Shape::ShiftJis, [0xA1..=0xDF, ..]) => 1,
@@ -285,7 +288,7 @@ impl Shape {
         }
     }
 
-    /// Whether the bytes could be one character beyond ASCII.
+    /// Whether the bytes are one well-formed non-ASCII character.
     pub(super) fn admits(self, bytes: &[u8]) -> bool {
         let are_high = |bytes: &[u8]| bytes.iter().all(|byte| (0xA1..=0xFE).contains(byte));
         match (self, bytes) {
@@ -307,12 +310,12 @@ impl Shape {
     }
 }
 
-/// The characters beyond ASCII of one encoding, both ways.
+/// The mappings between one encoding's non-ASCII codes and Unicode, in both directions.
 pub(super) struct Table {
     pub shape: Shape,
     characters: FxHashMap<u32, char>,
     codes: FxHashMap<char, u32>,
-    /// Codes that stand for two characters, such as a letter and its accent.
+    /// Codes that map to two Unicode characters, such as a letter and its accent.
     pub pairs: Vec<(u32, &'static str)>,
 }
 
@@ -342,7 +345,7 @@ impl Table {
         characters.extend(differences.assigned.iter().flat_map(|(run, first)| run.clone().zip(*first..)));
         let mut codes = FxHashMap::default();
         for (&code, &c) in &characters {
-            // Of several codes for one character, that one is written which the web writes.
+            // If several codes map to one character, encode it as the WHATWG encoder does.
             if !codes.contains_key(&c)
                 || web.is_some_and(|web| code_of(&web.encode(&c.to_string()).0) == code)
             {
@@ -353,7 +356,7 @@ impl Table {
         Some(Table { shape, characters, codes, pairs })
     }
 
-    /// Adds to `text` what bytes stand for that the shape admits.
+    /// Decodes one well-formed character and appends it to `text`.
     pub(super) fn read(&self, bytes: &[u8], text: &mut String) -> Option<()> {
         let code = code_of(bytes);
         match self.characters.get(&code) {
@@ -368,7 +371,7 @@ impl Table {
         Some(())
     }
 
-    /// The code for the beginning of a text, and how many of the text's bytes it stands for.
+    /// Returns the code for the start of a text, and the number of the text's bytes that it encodes.
     pub(super) fn code_for(&self, text: &str) -> Option<(u32, usize)> {
         if let Some((code, pair)) = self.pairs.iter().find(|(_, pair)| text.starts_with(*pair)) {
             return Some((*code, pair.len()));
@@ -384,7 +387,7 @@ impl Table {
     }
 }
 
-/// A code of four bytes by its number.
+/// Returns the four-byte GB18030 code with the given index.
 fn gb18030_code(number: u32) -> u32 {
     let digits = [number / 12_600, number / 1260 % 10, number / 10 % 126, number % 10];
     0x8130_8130 + u32::from_be_bytes(digits.map(|digit| digit as u8))

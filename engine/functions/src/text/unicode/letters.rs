@@ -1,7 +1,8 @@
-//! What `LC_CTYPE` decides: which characters are letters, and their upper and lower case.
+//! The character classification that `LC_CTYPE` determines: which characters are letters, and their upper and lower
+//! case.
 //!
-//! Characters newer than Unicode 14.0, or 16.0 for the provider `builtin`, are in no class and have one case, so that
-//! a newer compiler or library does not change what an index on `lower(name)` holds.
+//! Characters newer than Unicode 14.0, or 16.0 for the provider `builtin`, belong to no class and have no case mapping.
+//! This ensures that a newer compiler or library does not change the contents of an index on `lower(name)`.
 
 use crate::Env;
 use regex_syntax::hir::{Class, ClassUnicode, HirKind};
@@ -13,10 +14,10 @@ static ALPHABETIC: CharSet = CharSet::new(r"\p{Alphabetic}");
 static ALPHANUMERIC: CharSet = CharSet::new(r"\p{Alphabetic}\p{Nd}");
 static CASED: CharSet = CharSet::new(r"\p{Changes_When_Casemapped}");
 
-/// The version of Unicode that the provider `builtin` has.
+/// The Unicode version of the provider `builtin`.
 pub(super) const BUILTIN_UNICODE: &str = "16.0";
 
-/// A set of characters in each of the two versions of Unicode.
+/// A set of characters, computed lazily for each of the two Unicode versions.
 struct CharSet {
     definition: &'static str,
     classes: [OnceLock<ClassUnicode>; 2],
@@ -32,21 +33,21 @@ impl CharSet {
     }
 }
 
-/// The letters of a locale.
+/// The character classification and case mapping rules of a locale (`LC_CTYPE`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Letters {
-    /// `C`, `POSIX`.
+    /// Only ASCII characters are letters: the locales `C` and `POSIX`.
     Ascii,
-    /// `C.UTF-8`: each character maps to one character, whatever stands beside it.
+    /// `C.UTF-8`: case mapping converts each character to one character, regardless of its neighbours.
     Unicode,
     /// The provider `builtin`'s `C.UTF-8`: only 0 to 9 are digits, and symbols are punctuation.
     BuiltinPosix,
-    /// Its `PG_UNICODE_FAST`, with Unicode's own classes.
+    /// The provider `builtin`'s `PG_UNICODE_FAST`, which uses Unicode's standard classes.
     BuiltinStandard,
 }
 
 impl Letters {
-    /// Those of the database.
+    /// Returns the rules of the current database.
     pub fn of_database(env: &dyn Env) -> Letters {
         env.settings().collation.letters
     }
@@ -59,7 +60,8 @@ impl Letters {
         c.is_ascii() || contains(ASSIGNED.of(self), c)
     }
 
-    /// Changes the case of the runs of characters that are known in both cases, or in none.
+    /// Applies a case mapping to a text, skipping characters whose upper or lower case is not in the supported Unicode
+    /// version.
     pub(crate) fn map_known(self, text: &str, map: fn(&str) -> String) -> String {
         let is_newer = |c: char| {
             !c.is_ascii() && !c.to_lowercase().chain(c.to_uppercase()).all(|c| contains(KNOWN.of(self), c))
@@ -75,7 +77,7 @@ impl Letters {
         if self == Letters::Ascii || c.is_ascii() {
             return c.to_ascii_lowercase();
         }
-        // Only the dotted capital I gives more than one character: an i, and a dot to be left out.
+        // Only the dotted capital I maps to more than one character: an i, and a combining dot that is dropped.
         if_known(self, c, c.to_lowercase().next())
     }
 
@@ -85,7 +87,8 @@ impl Letters {
         }
         let mut full = c.to_uppercase();
         let single = match u32::from(c) {
-            // Greek letters with a iota below have a capital of one character beside that of two.
+            // Greek letters with an iota subscript have a single-character capital in addition to the two-character
+            // one.
             code @ (0x1F80..=0x1F87 | 0x1F90..=0x1F97 | 0x1FA0..=0x1FA7) => char::from_u32(code + 8),
             code @ (0x1FB3 | 0x1FC3 | 0x1FF3) => char::from_u32(code + 9),
             _ if full.len() == 1 => full.next(),
@@ -94,7 +97,7 @@ impl Letters {
         if_known(self, c, single)
     }
 
-    /// As SQL's `lower`.
+    /// Converts a text to lower case, as SQL's `lower` does.
     pub fn lower_text(self, text: &str) -> String {
         match self {
             Letters::Ascii => text.to_ascii_lowercase(),
@@ -109,13 +112,13 @@ impl Letters {
         }
     }
 
-    /// Whether it is a letter or a digit.
+    /// Whether a character is a letter or a digit.
     pub fn is_alphanumeric(self, c: char) -> bool {
         let set = if self == Letters::BuiltinPosix { &ALPHABETIC } else { &ALPHANUMERIC };
         c.is_ascii_alphanumeric() || self != Letters::Ascii && contains(set.of(self), c)
     }
 
-    /// The characters of a class that may have another case.
+    /// Returns the characters of a class that may have another case.
     pub(crate) fn cased_in(self, class: &ClassUnicode) -> Vec<char> {
         if self == Letters::Ascii {
             return class.iter().flat_map(|range| range.start().max('A')..=range.end().min('z')).collect();
@@ -126,12 +129,12 @@ impl Letters {
     }
 }
 
-/// The known characters in a set, written as between brackets.
+/// Builds a character class from the contents of a bracket expression, limited to the supported Unicode version.
 pub(crate) fn class_of(set: &'static str, letters: Letters) -> ClassUnicode {
     if letters.is_builtin() {
         return class_in(set, BUILTIN_UNICODE);
     }
-    // Later versions have given these properties to some older characters.
+    // Later Unicode versions gave these properties to some older characters, so exclude those.
     let set = set
         .replace(
             r"\p{Alphabetic}",

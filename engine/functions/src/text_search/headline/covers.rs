@@ -1,4 +1,4 @@
-//! The stretches of a text that satisfy a query and have nothing to spare at either end.
+//! Minimal covers: ranges of a text that satisfy a query and cannot be shortened at either end.
 
 use super::Piece;
 use crate::text_search::matching::{Found, Places, find, matches};
@@ -6,7 +6,7 @@ use crate::text_search::tsquery::{Join, Node};
 use redoubt_error::PgResult;
 use std::ops::Range;
 
-/// `places` says where each of the matched pieces stands among all pieces.
+/// Returns the minimal covers. `token_indexes` gives the index of each matched token among all tokens.
 pub(super) fn minimal(matched: &[Piece<'_>], places: &[usize], query: &Node) -> PgResult<Vec<Range<usize>>> {
     let terms = required(matched, query)?.unwrap_or_default();
     let (mut covers, mut from) = (Vec::new(), 0);
@@ -22,7 +22,7 @@ pub(super) fn minimal(matched: &[Piece<'_>], places: &[usize], query: &Node) -> 
     Ok(covers)
 }
 
-/// The first and last position of the next stretch in which every term occurs.
+/// Returns the first and last position of the next range in which every term occurs.
 fn next_span(terms: &[Places], from: i32) -> Option<(i32, i32)> {
     let before = |term: &Places, limit: i32| term.positions.partition_point(|at| *at < limit);
     let last =
@@ -32,7 +32,8 @@ fn next_span(terms: &[Places], from: i32) -> Option<(i32, i32)> {
     Some((starts.min()?.max(from), last))
 }
 
-/// The places of each term of the query's conjunctive form, without negated ones; `None` if the text does not match.
+/// Returns the positions of each term of the query's conjunctive form, omitting negated terms, or `None` if the text
+/// does not match.
 #[recursive::recursive]
 fn required(text: &[Piece<'_>], node: &Node) -> PgResult<Option<Vec<Places>>> {
     crate::interrupts::check()?;

@@ -1,4 +1,5 @@
-//! Which pieces a headline shows: covers, cut or widened to the limits, and of those the ones with most hits.
+//! Chooses the tokens that a headline shows: covers are shortened or extended to fit the limits, and those with the
+//! most query matches are picked.
 
 use super::{Kind, Limits, Piece};
 use std::cmp::Reverse;
@@ -8,7 +9,8 @@ use std::ops::Range;
 pub(super) struct Excerpts<'a> {
     pieces: &'a [Piece<'a>],
     limits: Limits,
-    /// How many words, and hits, stand before each piece and before the end.
+    /// Prefix sums: the number of words before each token and before the end. `hits_before` does the same for query
+    /// matches.
     words_before: Vec<usize>,
     hits_before: Vec<usize>,
 }
@@ -23,7 +25,7 @@ impl<'a> Excerpts<'a> {
         Excerpts { pieces, limits, words_before: sums(Piece::is_word), hits_before: sums(Piece::is_hit) }
     }
 
-    /// For each piece, whether it is shown.
+    /// Returns, for each token, whether it is shown.
     pub(super) fn choose(&self, covers: &[Range<usize>]) -> Vec<bool> {
         let mut shown = vec![false; self.pieces.len()];
         if self.limits.max_fragments > 0 && !covers.is_empty() {
@@ -37,12 +39,13 @@ impl<'a> Excerpts<'a> {
         shown
     }
 
-    /// A cover as the only excerpt. It grows at its end, and at its start only where the text ends too soon.
+    /// Fits a cover to the limits as the only excerpt. It is extended at its end, and at its start only if the text
+    /// ends too soon.
     fn fitted(&self, cover: &Range<usize>) -> Range<usize> {
         let Limits { min_words, max_words, .. } = self.limits;
         let (least, most) = (self.forward(cover.start, min_words), self.forward(cover.start, max_words));
         if self.words(cover) >= max_words {
-            // A cut is judged by the piece behind it, as in PostgreSQL.
+            // As in PostgreSQL, a cut point is judged by the token after it.
             let (mut end, mut judged, mut words) = (most, most.min(cover.end - 1), max_words);
             while words > min_words && !self.is_good_edge(judged) {
                 words -= usize::from(self.pieces[judged].is_word());
@@ -79,7 +82,7 @@ impl<'a> Excerpts<'a> {
         }
     }
 
-    /// As much of a cover's rest as one fragment holds, from a hit to a hit.
+    /// Returns as much of the rest of a cover as fits in one fragment, starting and ending at a query match.
     fn first_fragment(&self, rest: Range<usize>) -> Fragment {
         let is_hit = |at: &usize| self.pieces[*at].is_hit();
         let start = rest.clone().find(is_hit).unwrap_or(rest.end - 1);
@@ -92,7 +95,7 @@ impl<'a> Excerpts<'a> {
         Fragment { range: start..end, hits, spare_words: spare_words + self.words(&(end..counted.end + 1)) }
     }
 
-    /// Up to half of the spare words go before a fragment, the others behind it.
+    /// Extends a fragment with its spare words: up to half of them before it, and the others after it.
     fn widened(&self, fragment: &Fragment, shown: &[bool]) -> Range<usize> {
         let (Range { start, end }, spare) = (fragment.range.clone(), fragment.spare_words);
         let is_free = |at: &usize| !shown[*at] || self.pieces[*at].is_repeat;
@@ -104,7 +107,8 @@ impl<'a> Excerpts<'a> {
         first..last.map_or(end, |last| last + 1)
     }
 
-    /// An excerpt should not begin or end with a short word, a number or a sign, unless that is a hit.
+    /// Whether an excerpt may begin or end with this token. Short words, numbers and punctuation are avoided, unless
+    /// they match the query.
     fn is_good_edge(&self, at: usize) -> bool {
         use Kind::*;
         let piece = &self.pieces[at];
@@ -121,13 +125,13 @@ impl<'a> Excerpts<'a> {
         self.hits_before[range.end] - self.hits_before[range.start]
     }
 
-    /// The end of so many words from `start` on, or of the text.
+    /// Returns the index just past `words` words from `start`, or the end of the text.
     fn forward(&self, start: usize, words: usize) -> usize {
         let wanted = self.words_before[start] + words;
         self.words_before.partition_point(|before| *before < wanted).clamp(start, self.pieces.len())
     }
 
-    /// The start of so many words before `end`, or of the text.
+    /// Returns the index `words` words before `end`, or the start of the text.
     fn backward(&self, end: usize, words: usize) -> usize {
         self.words_before[..=end]
             .partition_point(|before| before + words <= self.words_before[end])

@@ -9,23 +9,23 @@ use std::sync::OnceLock;
 
 pub(super) type Flag = u64;
 
-/// Bits for where a word or an affix may stand.
+/// Bit flags for the positions in a compound word at which a word or an affix may appear.
 pub(super) type Places = u8;
 pub(super) const ALONE: Places = 1;
 pub(super) const FIRST: Places = 2;
 pub(super) const MIDDLE: Places = 4;
 pub(super) const LAST: Places = 8;
 const INSIDE: Places = FIRST | MIDDLE | LAST;
-// What flags say beyond places.
+// Further compound flags, which are not positions.
 const ONLY_INSIDE: Places = 16;
 const PERMITTED: Places = 32;
 const FORBIDDEN: Places = 64;
 
 pub(super) struct Affix {
     pub flag: Flag,
-    /// What it takes off the stem.
+    /// The text that the affix removes from the stem.
     pub stripped: String,
-    /// It goes together with an affix at the other end.
+    /// Whether the affix can be combined with one at the other end of the word (the cross product flag).
     pub crosses: bool,
     pub places: Places,
     condition: String,
@@ -51,16 +51,16 @@ enum Notation {
 
 #[derive(Default)]
 pub(super) struct Affixes {
-    /// Both by the text that they add.
+    /// The prefixes, and in the next field the suffixes, keyed by the text that they add.
     pub prefixes: FxHashMap<String, Vec<Affix>>,
     pub suffixes: FxHashMap<String, Vec<Affix>>,
     pub compounding: FxHashMap<Flag, Places>,
     notation: Notation,
-    /// The first stands for no flags.
+    /// The flag sets defined by AF lines, by number. The first entry means no flags.
     aliases: Vec<String>,
 }
 
-/// What the rules of one flag share.
+/// The properties shared by all rules of one flag.
 #[derive(Clone, Copy, Default)]
 struct Group {
     is_suffix: bool,
@@ -149,7 +149,7 @@ impl Affixes {
         let condition = if is_suffix { format!("{condition}$") } else { format!("^{condition}") };
         regex_syntax::parse(&condition)
             .map_err(|_| malformed(format!("invalid affix condition \"{}\"", parts[0])))?;
-        // The ends of a compound are inflected like those of any word.
+        // A suffix may always end a compound, and a prefix may always start one, as for any word.
         let (table, outside) =
             if is_suffix { (&mut self.suffixes, LAST) } else { (&mut self.prefixes, FIRST) };
         let places = if marks & FORBIDDEN == 0 { places(marks) | outside } else { places(marks) & ALONE };
@@ -164,7 +164,7 @@ impl Affixes {
         Ok(())
     }
 
-    /// With AF lines, a set of flags is written as its number.
+    /// Resolves a flag set alias. If the file has AF lines, a set of flags is written as its number.
     pub(super) fn unalias<'a>(&'a self, written: &'a str) -> PgResult<&'a str> {
         if self.aliases.is_empty() || written.is_empty() {
             return Ok(written);

@@ -2,10 +2,10 @@
 
 use super::{Found, Kind, Tokens};
 
-/// Runs of letters and digits with one `.`, `-` or `_` between each two.
+/// A scanned host name: runs of letters and digits separated by a single `.`, `-` or `_`.
 struct Labels {
     end: usize,
-    /// Behind the last label that can end a host name (two letters or more, after a point), or behind its port.
+    /// The offset after the last label that can end a host name (two or more letters after a dot), or after its port.
     host_end: Option<usize>,
 }
 
@@ -28,7 +28,7 @@ impl Tokens<'_> {
         Some((Kind::Url, end))
     }
 
-    /// An `@` and a host.
+    /// Scans an `@` followed by a host.
     pub(super) fn email(&self, at: usize) -> Option<Found> {
         Some((Kind::Email, self.labels(self.behind(at, "@")?)?.host_end?))
     }
@@ -51,7 +51,8 @@ impl Tokens<'_> {
         Some(Labels { end, host_end })
     }
 
-    /// A path whose first `/`, `.` or `~` is at `start`: the token's own start, or the end of a word.
+    /// Scans a file path whose first `/`, `.` or `~` is at `start`, which is either the start of the token or the end
+    /// of a word.
     pub(super) fn file(&mut self, start: usize) -> Option<Found> {
         let (mut at, mut is_whole) = match self.byte(start) {
             b'/' => (start, false),
@@ -71,7 +72,7 @@ impl Tokens<'_> {
         Some((Kind::File, end?))
     }
 
-    /// What stands between two slashes, and whether a path may end with it.
+    /// Scans one path component. Returns its end and whether a path may end with it.
     fn path_step(&self, at: usize) -> Option<(usize, bool)> {
         if let Some(end) = self.behind(at, "..") {
             return self.char(end).is_none_or(|c| c == '/' || self.is_space(c)).then_some((end, true));

@@ -1,4 +1,4 @@
-//! Tags, comments and entities of XML and HTML. Each function gives the end of what it reads.
+//! Tags, comments and entities of XML and HTML. Each function returns the end offset of what it scans.
 
 use super::Tokens;
 
@@ -57,7 +57,7 @@ impl Tokens<'_> {
         loop {
             let mut next = chars.next()?;
             if next.1 == '\\' {
-                // As in PostgreSQL, a backslash right behind an escaped character escapes nothing.
+                // As in PostgreSQL, a backslash directly after an escaped character escapes nothing.
                 next = chars.nth(1)?;
             }
             if next.1 == quote {

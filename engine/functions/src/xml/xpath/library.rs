@@ -92,7 +92,7 @@ pub(super) fn number_of(text: &str) -> f64 {
     text.parse().ok().filter(|_| is_decimal).unwrap_or(f64::NAN)
 }
 
-/// Fifteen digits, with an exponent where PostgreSQL has one.
+/// Formats a number with fifteen digits, using an exponent in the same cases as PostgreSQL.
 fn text_of(number: f64) -> String {
     let scientific = format!("{number:.14e}");
     let Some((digits, exponent)) = scientific.split_once('e') else {
@@ -110,7 +110,7 @@ fn text_of(number: f64) -> String {
     }
 }
 
-/// Halves go upward.
+/// XPath's `round`, which rounds halves towards positive infinity.
 fn round(number: f64) -> f64 {
     (number.floor() + f64::from(number - number.floor() >= 0.5)).copysign(number)
 }

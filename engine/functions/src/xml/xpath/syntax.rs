@@ -5,7 +5,7 @@ use crate::xml::tree::Kind;
 use redoubt_error::{PgError, PgResult, code};
 
 const MAX_NESTING: usize = 200;
-/// From the loosest to the tightest; signs bind between the last two.
+/// The binary operators by increasing precedence. Unary minus binds between the last two levels.
 const OPERATORS: [&[&str]; 7] =
     [&["or"], &["and"], &["=", "!="], &["<=", "<", ">=", ">"], &["+", "-"], &["*", "div", "mod"], &["|"]];
 
@@ -15,16 +15,16 @@ pub(in crate::xml) enum Expr {
     Number(f64),
     Text(String),
     Call(String, Vec<Expr>),
-    /// Operators of one precedence, applied from the left.
+    /// A left-associative chain of operators of the same precedence.
     Chain(Box<Expr>, Vec<(&'static str, Expr)>),
-    /// A start, its predicates, and the steps from there.
+    /// A path: its starting expression, the predicates on that, and the steps that follow.
     Path(Box<Expr>, Vec<Expr>, Vec<Step>),
 }
 
 pub(in crate::xml) struct Step {
     pub axis: Axis,
     pub kind: Option<Kind>,
-    /// The empty one asks for no namespace.
+    /// The namespace prefix of the name test. An empty prefix matches names in no namespace.
     pub prefix: Option<String>,
     pub name: Option<String>,
     pub predicates: Vec<Expr>,
@@ -84,7 +84,7 @@ fn any_node(axis: Axis) -> Step {
 
 #[derive(Clone, Copy)]
 struct Parser<'t> {
-    /// It never begins with a blank.
+    /// The remaining input, which never starts with whitespace.
     rest: &'t str,
     depth: usize,
 }
@@ -105,7 +105,7 @@ impl<'t> Parser<'t> {
         is_name(name).then(|| self.take(name.len()))
     }
 
-    /// A name, if `token` follows it; both are consumed then.
+    /// Parses a name if `token` follows it, and then consumes both.
     fn name_before(&mut self, token: &str) -> Option<&'t str> {
         let mut ahead = *self;
         ahead.name().filter(|_| ahead.eat(token)).inspect(|_| *self = ahead)

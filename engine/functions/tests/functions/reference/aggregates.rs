@@ -9,7 +9,7 @@ use redoubt_functions::{
     AggState, CallContext, Datum, PlainEnv, builtin, builtin_type, io, set_returning, types,
 };
 
-/// One row of `pg_aggregate`, as far as a plain aggregate needs it.
+/// The columns of a `pg_aggregate` row that a plain aggregate needs.
 struct Aggregate {
     name: String,
     args: Vec<u32>,
@@ -148,7 +148,7 @@ fn compare(
     let mut random = Prng::from_seed(aggregate.name.len() as u64);
     let mut draw = |limit: usize| (random.next_u64() % limit as u64) as usize;
     for case in 0..25 {
-        // Small pools now and then, so that values repeat.
+        // Use small pools in every other case, so that values repeat.
         let reach = if case % 2 == 0 { usize::MAX } else { 6 };
         let rows: Vec<Vec<Option<&str>>> = (0..draw(7))
             .map(|_| {
@@ -192,7 +192,7 @@ fn sql(aggregate: &Aggregate, args: &[u32], rows: &[Vec<Option<&str>>]) -> Strin
         })
         .collect();
     if lines.is_empty() {
-        // A row that is filtered away, so that columns have types.
+        // Add a row that is filtered out, so that the columns have types.
         let nulls: Vec<String> = args.iter().map(|&oid| literal(&None, oid)).collect();
         lines.push(std::iter::once("-1".to_owned()).chain(nulls).collect::<Vec<_>>().join(", "));
     }

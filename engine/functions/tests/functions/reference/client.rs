@@ -1,4 +1,4 @@
-//! The smallest PostgreSQL client that serves: trust authentication, simple queries, pipelined.
+//! A minimal PostgreSQL client: trust authentication and pipelined simple queries.
 
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
@@ -10,7 +10,7 @@ pub struct ServerError {
     pub message: String,
 }
 
-/// Rows of text values, NULL as `None`.
+/// A query's result: rows of text values, with NULL as `None`, or an error.
 pub type Answer = Result<Vec<Vec<Option<String>>>, ServerError>;
 
 /// One connection.

@@ -312,7 +312,7 @@ fn composites(type_oid: u32) -> Vec<&'static str> {
     }
 }
 
-/// Further inputs, many malformed, for the input functions alone.
+/// Returns additional inputs, many of them malformed, that are used only to test input functions.
 pub fn hostile(type_oid: u32) -> Vec<&'static str> {
     match type_oid {
         types::BOOL => vec!["tr", "yes", "o", "of", "ON", " 1 ", "2", "", "truee", "fals"],
@@ -536,7 +536,7 @@ pub fn zones() -> &'static [&'static str] {
     ]
 }
 
-/// LIKE patterns, regular expressions and the like, by the argument's meaning.
+/// Returns the sample LIKE patterns.
 pub fn patterns() -> &'static [&'static str] {
     PATTERNS
 }
