@@ -1,4 +1,4 @@
-//! Aggregation.
+//! The Aggregate plan node and its aggregate calls.
 
 use crate::node::{GroupKey, KeyEquality, NodeId, SortKey};
 use crate::program::{Program, SiteId, Value};
@@ -9,7 +9,8 @@ use redoubt_functions::{Datum, FinalFn, Oid, ScalarFn, TransFn};
 /// How groups are formed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AggStrategy {
-    /// One group over all rows, even if there are none; or one for each grouping set, if all are empty.
+    /// A single group over all rows, even if the input is empty. If all grouping sets are empty, one such group per
+    /// set.
     Plain,
     /// Input is sorted by the keys.
     Sorted,
@@ -22,17 +23,19 @@ pub enum AggStrategy {
 /// An aggregate node.
 #[derive(Debug)]
 pub struct Aggregation {
-    /// Input.
+    /// The input node.
     pub child: NodeId,
-    /// Strategy.
+    /// How groups are formed.
     pub strategy: AggStrategy,
     /// All grouping keys.
     pub keys: Vec<GroupKey>,
-    /// Where the group's value of each key goes: the input's slots hold another row by then.
+    /// The output slot of each grouping key. These differ from the input slots, which already hold the next row when a
+    /// group is emitted.
     pub key_outs: Vec<Slot>,
-    /// Columns that depend on the keys: taken from a group's first row, to where they go.
+    /// Columns that are functionally dependent on the keys, as (input slot, output slot). They are copied from each
+    /// group's first row.
     pub carried: Vec<(Slot, Slot)>,
-    /// The aggregate calls; equal calls are made once.
+    /// The aggregate calls. Identical calls are evaluated only once.
     pub calls: Vec<AggCall>,
     /// Grouping sets, if there are any.
     pub sets: Option<GroupingSets>,
@@ -41,8 +44,8 @@ pub struct Aggregation {
 }
 
 impl Aggregation {
-    /// A node that only drops duplicates delivers each group's first row in its input's slots. This makes it keep all
-    /// of that row that is `wanted`, row marks included.
+    /// Makes a node that only removes duplicates preserve all `needed` slots of each group's first row, including row
+    /// marks. Such a node returns that row in its input's slots.
     pub(crate) fn carry(&mut self, wanted: &SlotSet, input: &SlotSet) {
         if self.keys.first().is_some_and(|key| key.slot == self.key_outs[0]) {
             let kept = wanted.iter().filter(|slot| input.contains(*slot) && !self.key_outs.contains(slot));
@@ -51,45 +54,47 @@ impl Aggregation {
     }
 }
 
-/// Grouping sets: each delivers its groups in turn.
+/// The grouping sets of an Aggregate node. The groups of each set are emitted in turn.
 #[derive(Debug)]
 pub struct GroupingSets {
-    /// Per set, which keys it groups by.
+    /// For each set, a flag per key that says whether the set groups by that key.
     pub sets: Vec<Box<[bool]>>,
-    /// Rounds over the input that are sorted; each serves sets that are prefixes of its order.
+    /// The sorted passes over the input. Each computes the sets that are prefixes of its sort order.
     pub sorted: Vec<SortedRound>,
-    /// Sets that are hashed, all in the first round: each one's number, and its keys.
+    /// The hashed sets, as (set number, key numbers). They are all computed in the first pass.
     pub hashed: Vec<(usize, Vec<usize>)>,
-    /// GROUPING() calls: key numbers, most significant first, and where the bit mask goes.
+    /// For each GROUPING() call, its key numbers (most significant first) and the slot for the resulting bit mask.
     pub groupings: Vec<(Box<[usize]>, Slot)>,
 }
 
 /// One sorted pass over the input.
 #[derive(Debug)]
 pub struct SortedRound {
-    /// The order. The input comes in that of the first round; the node sorts for the others.
+    /// The sort order. The input arrives in the order of the first pass, and the node sorts it again for each later
+    /// pass.
     pub sort: Vec<SortKey>,
-    /// Key numbers in that order.
+    /// The numbers of the grouping keys, in sort order.
     pub keys: Vec<usize>,
-    /// Sets by number and how many of the keys they use, most keys first.
+    /// The sets computed in this pass, as (set number, number of leading keys), longest first.
     pub sets: Vec<(usize, usize)>,
 }
 
 /// One aggregate call.
 #[derive(Debug)]
 pub struct AggCall {
-    /// Computes FILTER; rows for which it is not true do not count.
+    /// The FILTER condition. Rows for which it is not true are skipped.
     pub filter: Option<Value>,
     /// Computes the arguments and the sort keys.
     pub program: Program,
     /// The slot before the first argument; the transition state goes there when the transition
     /// function is an ordinary one.
     pub args: Slot,
-    /// Number of aggregated arguments, sort keys that are no arguments not included.
+    /// The number of aggregated arguments, excluding sort keys that are not arguments.
     pub count: u16,
     /// Transition function.
     pub transition: Transition,
-    /// Skip rows with NULL arguments, and start from the first argument if there is no initial value.
+    /// Whether the transition function is strict: rows with NULL arguments are skipped, and the first argument becomes
+    /// the state if there is no initial value.
     pub strict: bool,
     /// The initial state.
     pub initial: Datum,
@@ -97,21 +102,21 @@ pub struct AggCall {
     pub state_type: Oid,
     /// Call site of the transition function: its `arg_types` include the state's.
     pub transition_site: SiteId,
-    /// In a window whose frame moves: the function that takes a row out of the state again.
+    /// The inverse transition function, which removes a row from the state. Used in windows with a moving frame.
     pub inverse: Option<(Transition, SiteId)>,
     /// Final function.
     pub finalizer: Option<Finalizer>,
-    /// DISTINCT: per argument, how equality is decided.
+    /// For a DISTINCT aggregate, the equality comparison of each argument.
     pub distinct: Option<Vec<KeyEquality>>,
     /// ORDER BY inside the call, or the order that DISTINCT needs.
     pub order: Vec<SortKey>,
-    /// Its strings do not compare by code point.
+    /// Whether the call compares strings under a collation other than code point order.
     pub collated: bool,
-    /// The last direct arguments are a row, whose place in that order is asked.
+    /// Whether this is a hypothetical-set aggregate, whose last direct arguments form a row to be ranked in `order`.
     pub hypothetical: bool,
-    /// All slots that must be kept per row when the input is sorted first.
+    /// The slots to save for each row when the input has to be sorted first.
     pub inputs: Box<[Slot]>,
-    /// The result.
+    /// The slot for the result.
     pub out: Slot,
     /// The result's type.
     pub result_type: Oid,
@@ -122,7 +127,7 @@ pub struct AggCall {
 /// A transition function.
 #[derive(Clone, Copy, Debug)]
 pub enum Transition {
-    /// Updates a state of its own.
+    /// A function that updates an internal state in place.
     State(TransFn),
     /// An ordinary function of the state and the arguments.
     Scalar(ScalarFn),
@@ -133,13 +138,13 @@ pub enum Transition {
 pub struct Finalizer {
     /// The function.
     pub function: FinalFunction,
-    /// Not called on a NULL state.
+    /// Whether the function is strict, and so is not called on a NULL state.
     pub strict: bool,
     /// Computes the direct arguments of an ordered-set aggregate.
     pub direct: Program,
     /// State slot for an ordinary function; direct arguments and dummy NULLs follow.
     pub args: Slot,
-    /// Direct arguments and dummy NULLs.
+    /// The number of direct arguments and dummy NULLs.
     pub count: u16,
     /// Call site.
     pub site: SiteId,
@@ -148,7 +153,7 @@ pub struct Finalizer {
 /// The two kinds of final function.
 #[derive(Clone, Copy, Debug)]
 pub enum FinalFunction {
-    /// Reads a state of its own.
+    /// A function that reads an internal state.
     State(FinalFn),
     /// An ordinary function of the state.
     Scalar(ScalarFn),

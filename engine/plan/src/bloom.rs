@@ -1,23 +1,23 @@
-//! What the storage parameters and operator classes of a bloom index say of its new entries.
+//! The signature layout for new entries of a bloom index, derived from its storage parameters and operator classes.
 
 use crate::facts::SupportFunction;
 use redoubt_functions::Oid;
 use std::sync::Arc;
 
-/// How a row's signature is made.
+/// Describes how a row's signature is computed.
 #[derive(Debug)]
 pub struct BloomLayout {
-    /// The parameter `length`.
+    /// The signature size, from the storage parameter `length`.
     pub signature_bytes: usize,
     /// The index's columns.
     pub columns: Vec<BloomColumn>,
 }
 
-/// A column's part in the signature.
+/// Describes how one column contributes to the signature.
 #[derive(Debug)]
 pub struct BloomColumn {
     /// How many bits a value sets: the parameter `colN`.
     pub bits: u8,
-    /// Those of its operator family, by the type that they take.
+    /// The hash functions of the column's operator family, by argument type.
     pub hash_functions: Arc<[(Oid, SupportFunction)]>,
 }

@@ -1,4 +1,4 @@
-//! What is built up while one statement is planned: frame, ranges, nodes, call sites.
+//! The state that accumulates while one statement is planned: the frame, range-table entries, nodes and call sites.
 
 use crate::facts::ColumnStats;
 use crate::facts::{PlannerContext, Rewrite};
@@ -16,108 +16,113 @@ use std::collections::BTreeMap;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// By range-table entry and attribute number.
+/// Column statistics, keyed by range-table entry and attribute number.
 type StatisticsByColumn = BTreeMap<(usize, i16), Option<Arc<ColumnStats>>>;
 
 /// The state of planning one statement.
 pub(crate) struct Builder<'a> {
-    /// Catalog, session, settings.
+    /// The catalog, the session and the planner settings.
     pub ctx: &'a PlannerContext<'a>,
-    /// The frame as an execution starts with it.
+    /// The initial contents of the frame for each execution.
     pub frame: Vec<Datum>,
-    /// Slots that hold constants or parameters: nothing writes them.
+    /// Slots that hold constants or parameters and are never written during execution.
     pub fixed: SlotSet,
     /// Slots of `$n`.
     pub params: Vec<Option<Slot>>,
-    /// Range-table entries of all levels.
+    /// The range-table entries of all query levels.
     pub ranges: Vec<PlanRange>,
-    /// For each of them, its index in its own query's range table.
+    /// For each entry of `ranges`, its index in its own query's range table.
     pub local_index: Vec<usize>,
     /// Slots of columns, by range-table entry and attribute number.
     pub columns: HashMap<(usize, i16), Slot>,
-    /// Types of whole rows that something refers to.
+    /// The row type of each range-table entry that has a whole-row reference.
     pub row_types: HashMap<usize, redoubt_functions::Oid>,
-    /// Columns that something in the statement refers to.
+    /// The columns that the statement refers to, by range-table entry.
     pub used: HashMap<usize, BTreeSet<i16>>,
-    /// Tables of inheritance trees, by their range-table entry: whose columns theirs are.
+    /// For each member table of an inheritance tree, by range-table entry, the mapping of its columns to the parent's.
     pub inherited: HashMap<usize, ChildColumns>,
     /// The tables of `postgres_fdw`, by their range-table entries.
     pub remote_tables: BTreeMap<usize, std::rc::Rc<crate::foreign::RemoteTable>>,
     /// The range-table entries that an UPDATE, DELETE or MERGE changes, with that command.
     pub scanned_targets: Vec<(usize, CommandType)>,
-    /// Scans that stand for a whole inheritance tree, all other tables being left out.
+    /// Scans that replace the Append of a whole inheritance tree, because all its other tables were excluded.
     pub alone: Vec<NodeId>,
-    /// Nodes.
+    /// The plan nodes created so far.
     pub nodes: Vec<PlanNode>,
     /// Call sites.
     pub call_sites: Vec<CallSite>,
     /// Subqueries in expressions.
     pub subplans: Vec<SubPlan>,
-    /// The FROM lists of those that have become joins with their groups.
+    /// The FROM lists of the correlated aggregate subqueries that were converted to joins with a grouped subquery.
     pub grouped_subqueries: Vec<Vec<redoubt_analyze::query::FromItem>>,
-    /// WITH queries that are stored: filled in when their query is planned.
+    /// The materialized WITH queries. An entry is filled in when its query is planned.
     pub ctes: Vec<CteState>,
-    /// Array caches given out.
+    /// The number of array caches allocated so far.
     pub array_caches: u32,
-    /// Privileges.
+    /// The privileges to check before execution.
     pub permissions: Vec<Permission>,
-    /// Subqueries compiled into the expressions of each level under construction, innermost last.
+    /// For each query level under construction, innermost last, the subplans compiled into its expressions, in order of
+    /// compilation.
     pub trails: Vec<Vec<SubPlanId>>,
-    /// For about how many rows the node under construction computes its expressions: its own, or an input's if more.
+    /// The estimated number of rows for which the node under construction evaluates its expressions: its own row count,
+    /// or an input's if that is larger.
     pub expression_rows: f64,
-    /// About how often nested loops start that node.
+    /// The estimated number of times that nested loops start the node under construction.
     pub expression_loops: f64,
-    /// The last one that was given out.
+    /// The most recently assigned `Identity`.
     pub last_identity: Identity,
-    /// The plans of each written subquery: one, unless rewrites have put its copies over different columns.
+    /// The subplans of each subquery in the statement. There is only one, unless rewrites have made copies that refer
+    /// to different columns.
     pub planned_sublinks: BTreeMap<Identity, Vec<(SubLink, SubPlanId)>>,
-    /// Rows may be checked again after a concurrent update, so that every FROM item must have a node.
+    /// Whether rows may be rechecked after a concurrent update. If so, every FROM item must have its own node.
     pub rechecks: bool,
-    /// The subqueries that are a bare UNION ALL and give the same rows when they run again.
+    /// The subqueries that are a plain UNION ALL and return the same rows each time they run.
     pub repeatable_unions: RelSet,
-    /// The unions whose entries in `used` have been narrowed.
+    /// The UNION ALL subqueries whose entries in `referenced_columns` have already been reduced to the needed columns.
     pub narrowed_unions: RelSet,
-    /// Something changes data or locks rows.
+    /// Whether the statement changes data or locks rows.
     pub writes: bool,
-    /// The subqueries around this place that are being planned once more, with join conditions in them.
+    /// The enclosing subqueries that are currently being planned again with join conditions pushed into them.
     pub replanning: Vec<crate::planner::path::driven_subquery::Replanning>,
-    /// As [`crate::Plan::prunable_partitions`].
+    /// Becomes [`crate::Plan::prunable_partitions`] of the finished plan.
     pub prunable_partitions: Cell<usize>,
-    /// As [`crate::Plan::has_pages`].
+    /// Becomes [`crate::Plan::has_nonempty_table`] of the finished plan.
     pub has_pages: Cell<bool>,
-    /// As [`crate::Plan::checks_domains`].
+    /// Becomes [`crate::Plan::checks_domains`] of the finished plan.
     pub checks_domains: bool,
-    /// As [`crate::Plan::guesses_values`].
+    /// Becomes [`crate::Plan::is_parameter_sensitive`] of the finished plan.
     pub guesses_values: bool,
-    /// The tables that have conditions with parameters, and those of their scans that suit any values.
+    /// For each table that has conditions with parameters, the scan paths that perform well for any parameter values.
     pub scans_for_any_values: BTreeMap<usize, Vec<std::rc::Rc<Path>>>,
-    /// Tables with policies, and views with `security_barrier`.
+    /// The relations that hide rows from the user: tables with row security policies, and views with
+    /// `security_barrier`.
     pub hiding: RelSet,
-    /// An expression is being folded for an estimate.
+    /// Whether constant folding also evaluates stable functions. True while an expression is folded for an estimate.
     pub folds_stable: Cell<bool>,
-    /// COPY FROM ... WHERE, over the target's row as range-table entry 0.
+    /// The WHERE condition of COPY FROM. It refers to the target table as range-table entry 0.
     pub copy_condition: Option<Expr>,
-    /// Costs of functions that were looked up: the join search asks for them again and again.
+    /// A cache of function costs, which the join search reads repeatedly.
     pub proc_costs: RefCell<BTreeMap<redoubt_functions::Oid, f64>>,
-    /// Statistics that were looked up.
+    /// A cache of column statistics.
     pub statistics: RefCell<StatisticsByColumn>,
-    /// Statistics objects that were looked up, by range.
+    /// A cache of extended statistics objects, by range-table entry.
     pub joint_stats: RefCell<BTreeMap<usize, std::rc::Rc<[crate::joint_stats::JointStats]>>>,
 }
 
-/// The columns of a table in an inheritance tree, seen from the item of FROM that reads the tree.
+/// Maps the columns of an inheritance parent, as named in FROM, to those of one member table.
 #[derive(Debug)]
 pub(crate) struct ChildColumns {
-    /// The item.
+    /// The parent's range-table entry.
     pub parent: usize,
-    /// Per column of the item's table: the attribute number here.
+    /// For each column of the parent, its attribute number in the member table.
     pub attnos: Vec<i16>,
-    /// The item's columns.
+    /// The parent's columns.
     pub desc: TupleDesc,
 }
 
 impl ChildColumns {
-    /// The number here of a column of the item. System columns and the whole row are called the same.
+    /// Translates a parent's attribute number to the member table's. System columns and the whole row have the same
+    /// number in both.
     pub(crate) fn child_attno(&self, attno: i16) -> Option<i16> {
         if attno <= 0 {
             return Some(attno);
@@ -125,7 +130,8 @@ impl ChildColumns {
         self.attnos.get(attno as usize - 1).copied().filter(|attno| *attno > 0)
     }
 
-    /// The item's number of a column here; none for a column of the table's own.
+    /// Translates the member table's attribute number to the parent's. Returns `None` for a column that the parent
+    /// lacks.
     pub(crate) fn parent_attno(&self, attno: i16) -> Option<i16> {
         if attno <= 0 {
             return Some(attno);
@@ -134,12 +140,12 @@ impl ChildColumns {
     }
 }
 
-/// A stored WITH query while the statement is planned.
+/// The planning state of a materialized WITH query.
 #[derive(Default)]
 pub(crate) struct CteState {
-    /// Its definition, with ranges numbered; taken when it is planned.
+    /// The definition, with its range-table entries renumbered. It is taken out when the query is planned.
     pub definition: Option<Cte>,
-    /// Of one that reads outer columns, once planned.
+    /// The data for replanning, set once a query that reads outer columns has been planned.
     pub correlated: Option<Box<CorrelatedCte>>,
     /// The plan.
     pub plan: Option<CtePlan>,
@@ -149,17 +155,18 @@ pub(crate) struct CteState {
     pub width: i32,
     /// Total cost, once planned.
     pub total_cost: f64,
-    /// Of a recursive one: the slot that stands for its working table's contents.
+    /// For a recursive query, the slot that represents the contents of its working table.
     pub work: Option<Slot>,
 }
 
-/// What it takes to plan a WITH query again over other outer columns.
+/// The data needed to plan a correlated WITH query again with different outer columns.
 pub(crate) struct CorrelatedCte {
-    /// As it was numbered.
+    /// The definition as it was after renumbering.
     pub definition: Cte,
-    /// Where its range-table entries were before any was pulled up.
+    /// The original positions of its range-table entries, before any subquery was pulled up.
     pub places: Vec<(usize, usize)>,
-    /// What stands for its outer columns, and the store that was planned over that.
+    /// One entry per plan made so far: the expressions substituted for the outer columns, and the number of the
+    /// resulting CTE plan.
     pub stores: Vec<(Vec<Expr>, usize)>,
 }
 
@@ -223,17 +230,17 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Whether a rewrite is switched on.
+    /// Whether a rewrite is enabled.
     pub(crate) fn allows(&self, rewrite: Rewrite) -> bool {
         self.ctx.settings.rewrites.contains(rewrite)
     }
 
-    /// A fresh slot, NULL at first.
+    /// Allocates a slot, initially NULL.
     pub(crate) fn new_slot(&mut self) -> Slot {
         self.new_slots(1)
     }
 
-    /// The slot that stands for the contents of a recursive query's working table.
+    /// Returns the slot that represents the contents of a recursive query's working table.
     pub(crate) fn work_slot(&mut self, cte: usize) -> Slot {
         if let Some(slot) = self.ctes[cte].work {
             return slot;
@@ -243,14 +250,14 @@ impl<'a> Builder<'a> {
         slot
     }
 
-    /// `count` consecutive fresh slots.
+    /// Allocates `count` consecutive slots and returns the first.
     pub(crate) fn new_slots(&mut self, count: usize) -> Slot {
         let first = Slot(self.frame.len() as u32);
         self.frame.resize(self.frame.len() + count, Datum::Null);
         first
     }
 
-    /// A slot with a constant in it.
+    /// Allocates a slot that holds a constant.
     pub(crate) fn constant(&mut self, value: Datum) -> Slot {
         let slot = Slot(self.frame.len() as u32);
         self.frame.push(value);
@@ -271,8 +278,8 @@ impl<'a> Builder<'a> {
         slot
     }
 
-    /// The slot of a column, which whoever scans the range-table entry fills. The tables of an inheritance tree
-    /// write the columns of the item that reads it.
+    /// Returns the slot of a column, which the scan of the range-table entry fills. The member tables of an inheritance
+    /// tree share their parent's slots.
     pub(crate) fn column(&mut self, mut range: usize, mut attno: i16) -> Slot {
         if let Some(columns) = self.inherited.get(&range)
             && let Some(shared) = columns.parent_attno(attno)
@@ -287,8 +294,7 @@ impl<'a> Builder<'a> {
         slot
     }
 
-    /// A new range-table entry for values that an inner node computes, and the `Var`s that stand
-    /// for them from then on.
+    /// Adds a range-table entry for values that a lower node computes, so that upper nodes can refer to them as `Var`s.
     pub(crate) fn computed_range(&mut self, exprs: Vec<Expr>) -> usize {
         let range = self.ranges.len();
         self.ranges.push(PlanRange {
@@ -303,18 +309,18 @@ impl<'a> Builder<'a> {
         range
     }
 
-    /// A `Var` for one value of a computed range; `index` counts from 0.
+    /// Returns a `Var` for one value of a computed range-table entry. `index` counts from 0.
     pub(crate) fn computed_var(&self, range: usize, index: usize) -> Expr {
         column_var(range, index as i16 + 1, self.ranges[range].columns[index])
     }
 
-    /// Where the trail of the current level's subqueries ends.
+    /// Returns the number of subplans compiled so far at the current level, as a mark for `name_subplans`.
     pub(crate) fn trail_mark(&self) -> usize {
         self.trails.last().map_or(0, Vec::len)
     }
 
-    /// Puts references to the subqueries that were compiled since the mark in their places in these
-    /// expressions, which are kept for EXPLAIN. Compiling met them in the same order.
+    /// Replaces the subqueries in `exprs`, which are kept for EXPLAIN, by references to the subplans compiled since
+    /// `mark`. The compiler visited them in the same order.
     pub(crate) fn name_subplans<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, mark: usize) {
         let trail = self.trails.last_mut().expect("there is always a level");
         let mut ids = trail.split_off(mark.min(trail.len())).into_iter();
@@ -363,12 +369,12 @@ impl<'a> Builder<'a> {
         NodeId(self.nodes.len() as u32 - 1)
     }
 
-    /// A node to change.
+    /// Returns a mutable reference to a node.
     pub(crate) fn node_mut(&mut self, id: NodeId) -> &mut PlanNode {
         &mut self.nodes[id.index()]
     }
 
-    /// The columns of a range-table entry that something refers to, ascending.
+    /// Returns the columns of a range-table entry that the statement refers to, in ascending order.
     pub(crate) fn used_columns(&self, range: usize) -> Vec<i16> {
         self.used.get(&range).map(|set| set.iter().copied().collect()).unwrap_or_default()
     }

@@ -1,7 +1,7 @@
-//! [`PlanCatalog`] over the system catalogs.
+//! The implementation of [`PlanCatalog`] that reads the system catalogs.
 //!
-//! Expressions that the catalogs keep as SQL text (CHECK constraints, index expressions, generation
-//! expressions) are parsed and analyzed when they are asked for; plans keep the results.
+//! The catalogs store some expressions as SQL text: CHECK constraints, index expressions and generation expressions.
+//! These are parsed and analyzed on demand, and plans keep the results.
 
 mod bodies;
 mod cache;
@@ -33,15 +33,15 @@ use redoubt_functions::extension::{self, Code, NearestMethod};
 use redoubt_functions::{Env, Oid, ScalarFn, SrfFn, collation, gin_class};
 use std::sync::Arc;
 
-/// The catalogs, seen by the planner through one statement's view of them.
+/// Gives the planner access to the catalogs, through one statement's view of them.
 pub struct CatalogFacts<'a> {
-    /// The view.
+    /// The statement's view of the catalogs.
     pub view: CatalogView<'a>,
     /// The session, for analyzing stored expressions.
     pub env: &'a dyn Env,
-    /// The search path, for the same.
+    /// The search path, for analyzing stored expressions.
     pub path: &'a [Oid],
-    /// The rest.
+    /// Supplies the information that is not in the catalogs.
     pub host: &'a dyn FactsHost,
 }
 
@@ -51,7 +51,8 @@ impl<'a> CatalogFacts<'a> {
         found.ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {relid}")))
     }
 
-    /// For stored expressions. Their names are qualified, and owe nothing to the session's path or privileges.
+    /// Returns the context for analyzing stored expressions. Their names are schema-qualified, so the session's search
+    /// path and privileges do not apply.
     fn analysis(&self) -> AnalyzeContext<'a> {
         const PG_CATALOG: Oid = 11;
         AnalyzeContext { catalog: self.view, env: self.env, path: &[PG_CATALOG], params: Params::default() }
@@ -88,7 +89,7 @@ impl<'a> CatalogFacts<'a> {
         }
     }
 
-    /// What an index's access method makes of values.
+    /// Returns how the index's access method organizes values.
     fn index_form(&self, index: &Index) -> PgResult<IndexForm> {
         match index.method {
             BTREE => Ok(IndexForm::Ordered),
@@ -100,7 +101,7 @@ impl<'a> CatalogFacts<'a> {
             redoubt_catalog::BLOOM => self.bloom_form(index),
             BRIN => self.summarized_form(index),
             HNSW | IVFFLAT => self.nearest_form(index),
-            // `extractValue`.
+            // Support function 2 is `extractValue`.
             GIN => Ok(IndexForm::Inverted(self.classes(index, 2, gin_class)?)),
             method => {
                 let row = self.view.access_method_by_oid(method)?;
@@ -164,7 +165,7 @@ impl<'a> CatalogFacts<'a> {
         Ok(functions.into())
     }
 
-    /// An index as the planner and DML know it.
+    /// Builds the description of an index that the planner and DML use.
     fn index_facts(&self, relation: &Relation, index: &Index) -> PgResult<IndexFacts> {
         let shape = self.shape(relation);
         let form = self.index_form(index)?;
@@ -238,7 +239,7 @@ impl<'a> CatalogFacts<'a> {
             live: index.row.indislive,
             predicate,
             pages,
-            // The table's row count stands for the index's until the index has been counted itself.
+            // The table's row count is used for the index until the index has a count of its own.
             tuples: -1.0,
             height,
         })
@@ -260,7 +261,7 @@ impl PlanCatalog for CatalogFacts<'_> {
 
     fn relation_size(&self, relid: Oid) -> PgResult<RelationSize> {
         let relation = self.relation(relid)?;
-        /// What a foreign table is taken to fill.
+        /// The assumed size of a foreign table.
         const FOREIGN_PAGES: u32 = 10;
         let pages = match relation.kind {
             'f' => self
@@ -407,7 +408,7 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
     fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>> {
         let rows = self.view.families_of_operator(operator)?;
         let btree = rows.iter().filter(|row| row.amopmethod == BTREE && row.amoppurpose == 's');
-        /// `record_image_ops`, whose equality is not that by which joins merge rows.
+        /// The family `record_image_ops`. Its equality differs from the one that merge joins use for rows.
         const BY_IMAGE: Oid = 3194;
         Ok(btree
             .filter(|row| row.amopfamily != BY_IMAGE || row.amopstrategy != 3)
@@ -532,7 +533,7 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
     }
 
     fn column_stats(&self, relid: Oid, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
-        // Nothing is gathered before the first ANALYZE, which also counts the rows.
+        // There are no stored statistics before the first ANALYZE, which also sets `reltuples`.
         let relation = self.relation(relid)?;
         if relation.class.reltuples < 0.0 {
             return Ok(self

@@ -1,4 +1,4 @@
-//! Expressions into programs.
+//! Compiles expressions into programs.
 
 mod call;
 mod composite;
@@ -20,22 +20,22 @@ use redoubt_version::is_built_in;
 pub(crate) struct Compiler<'b, 'a> {
     pub(crate) builder: &'b mut Builder<'a>,
     steps: Vec<Step>,
-    /// Slots of the values under test in the CASEs and casts around the current expression.
+    /// The slots of the `CaseTest` values of the enclosing CASE expressions and casts, innermost last.
     tests: Vec<Slot>,
-    /// The subqueries of multiple assignments that have been run, and where their rows are.
+    /// The subqueries of multiple-column assignments that have already been emitted, with the slots of their result
+    /// rows.
     assigned_rows: Vec<(usize, SubPlanId, Slot)>,
 }
 
 impl<'a> Builder<'a> {
-    /// Compiles an expression whose value is wanted.
+    /// Compiles an expression into a program and the slot that holds its result.
     pub(crate) fn compile(&mut self, expr: &Expr) -> PgResult<Value> {
         let mut compiler = Compiler::new(self);
         let slot = compiler.value(expr, None)?;
         Ok(Value { program: compiler.finish(), slot })
     }
 
-    /// Compiles an expression so that its value ends up in `slot`, on which other programs may
-    /// write too.
+    /// Compiles an expression so that its result is stored in `slot`. Other programs may write to the same slot.
     pub(crate) fn compile_into(&mut self, expr: &Expr, slot: Slot) -> PgResult<Program> {
         self.compile_all_into([(expr, slot)])
     }
@@ -87,8 +87,8 @@ impl<'b, 'a> Compiler<'b, 'a> {
         Program { steps: self.steps.into() }
     }
 
-    /// Emits what computes the expression and returns where its value is. With a target, the
-    /// value is there; without, a column, constant or parameter stays where it is.
+    /// Emits the steps that compute an expression, and returns the slot of its result. That is `target` if one is
+    /// given. Otherwise a column, constant or parameter stays in its own slot.
     pub(crate) fn value(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
         redoubt_functions::interrupts::check_periodically()?;
         match expr {
@@ -154,7 +154,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         if let Some(hashed) = self.builder.hashed_exists(link)? {
             return self.value(&hashed, target);
         }
-        // No jump passes over an assigned value, so the first copy has run by then.
+        // Assigned values are never skipped by a jump, so the first copy of the subquery has already run at this point.
         if let Some(&(_, id, row)) = self.assigned_rows.iter().find(|(of, ..)| Some(*of) == link.assignment) {
             self.builder.trails.last_mut().expect("there is always a level").push(id);
             return Ok(self.deliver(row, target));
@@ -209,12 +209,12 @@ impl<'b, 'a> Compiler<'b, 'a> {
         }
     }
 
-    /// Emits what brings the expression's value into `slot`.
+    /// Emits the steps that compute an expression into `slot`.
     pub(crate) fn value_into(&mut self, expr: &Expr, slot: Slot) -> PgResult<()> {
         self.value(expr, Some(slot)).map(|_| ())
     }
 
-    /// Copies a slot to where it is wanted.
+    /// Emits a copy of `slot` to `target`, if a different target is given. Returns the slot that holds the value.
     fn deliver(&mut self, slot: Slot, target: Option<Slot>) -> Slot {
         match target {
             Some(to) if to != slot => {
@@ -225,7 +225,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         }
     }
 
-    /// Emits one step with its own result slot.
+    /// Emits one step that writes to `target`, or to a new slot if there is none.
     fn unary(&mut self, target: Option<Slot>, step: impl FnOnce(Slot) -> Step) -> PgResult<Slot> {
         let out = target.unwrap_or_else(|| self.builder.new_slot());
         self.steps.push(step(out));
@@ -267,7 +267,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
     }
 
     fn connective(&mut self, args: &[Expr], and: bool, target: Option<Slot>) -> PgResult<Slot> {
-        // The result builds up while the arguments run, so it must not be a slot they may read.
+        // The result is accumulated while the arguments are evaluated, so it must not be in a slot that they may read.
         let out = self.builder.new_slot();
         let mut jumps = Vec::with_capacity(args.len());
         for (index, arg) in args.iter().enumerate() {
@@ -283,7 +283,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         Ok(self.deliver(out, target))
     }
 
-    /// Makes jumps end at the next step.
+    /// Sets the target of these jumps to the next step to be emitted.
     fn land(&mut self, jumps: &[usize]) {
         let here = self.steps.len() as u32;
         for &jump in jumps {
@@ -303,7 +303,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
     fn case(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
         let Expr::Case { arg, whens, otherwise, .. } = expr else { unreachable!("only called on CASE") };
         if let Some(arg) = arg {
-            // Copied: the test value must stay while the conditions reuse the argument's slots.
+            // Copy the test value, because the conditions may reuse the argument's slots.
             let test = self.builder.new_slot();
             self.value_into(arg, test)?;
             self.tests.push(test);
@@ -337,7 +337,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         Ok(self.deliver(out, target))
     }
 
-    /// A CASE's results do not see its test value, but that of the CASE around it.
+    /// Emits one result of a CASE. In it, `CaseTest` refers to the enclosing CASE's test value, not to this one's.
     fn case_result(&mut self, has_test: bool, result: &Expr, out: Slot) -> PgResult<()> {
         let test = if has_test { self.tests.pop() } else { None };
         let done = self.value_into(result, out);
@@ -385,7 +385,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         })
     }
 
-    /// Computes arguments into consecutive slots of their own. Constants are there from the start.
+    /// Computes the arguments into new consecutive slots. Constants are stored in the initial frame instead.
     fn args(&mut self, exprs: &[Expr]) -> PgResult<(Slot, u16)> {
         let first = self.builder.new_slots(exprs.len());
         for (index, expr) in exprs.iter().enumerate() {

@@ -1,7 +1,7 @@
-//! EXPLAIN: plans as PostgreSQL shows them (src/backend/commands/explain.c).
+//! EXPLAIN: prints plans as PostgreSQL does (src/backend/commands/explain.c).
 //!
-//! A plan is first laid out in lines. Those become a tree of properties, which the formats then write: text as psql users know it,
-//! and JSON.
+//! A plan is first laid out as lines. The lines become a tree of properties, which is then written as text or in a
+//! structured format such as JSON.
 
 mod disabled;
 mod expr;
@@ -19,26 +19,26 @@ use redoubt_catalog::CatalogView;
 use redoubt_error::PgResult;
 use redoubt_functions::{Env, Oid};
 
-/// What EXPLAIN shows.
+/// The options of EXPLAIN.
 #[derive(Clone, Copy, Debug)]
 pub struct ExplainOptions {
-    /// Output columns and qualified names.
+    /// Show output columns and schema-qualified names.
     pub verbose: bool,
-    /// Estimates.
+    /// Show estimated costs and row counts.
     pub costs: bool,
-    /// Blocks used.
+    /// Show buffer usage.
     pub buffers: bool,
-    /// Redo written.
+    /// Show WAL usage.
     pub wal: bool,
-    /// Times of nodes, with ANALYZE.
+    /// Show the time spent in each node, with ANALYZE.
     pub timing: bool,
-    /// Times of planning and execution.
+    /// Show planning and execution time.
     pub summary: bool,
     /// The format.
     pub format: ExplainFormat,
 }
 
-/// How the plan is written.
+/// The output format of EXPLAIN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExplainFormat {
     /// Indented text.
@@ -65,24 +65,24 @@ impl Default for ExplainOptions {
     }
 }
 
-/// What printing a plan works with.
+/// The catalog and session state needed to print a plan.
 pub struct ExplainContext<'a> {
-    /// Catalogs, for names.
+    /// The catalogs, for looking up names.
     pub catalog: CatalogView<'a>,
-    /// Session, for constants.
+    /// The session, for printing constants.
     pub env: &'a dyn Env,
     /// The search path.
     pub path: &'a [Oid],
 }
 
-/// What was measured of one node.
+/// The execution statistics of one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct NodeStats {
     /// Milliseconds to the first row, over all loops.
     pub startup_ms: f64,
     /// Milliseconds to the last row, over all loops.
     pub total_ms: f64,
-    /// Rows delivered, over all loops.
+    /// Rows returned, over all loops.
     pub rows: u64,
     /// How often the node was started.
     pub loops: u64,
@@ -90,13 +90,13 @@ pub struct NodeStats {
     pub filtered: u64,
     /// Rows that the join condition dropped, over all loops.
     pub join_filtered: u64,
-    /// Rows that did not satisfy the index conditions any more, over all loops.
+    /// Rows that failed the recheck of the index conditions, over all loops.
     pub recheck_filtered: u64,
     /// Searches of an index from its root, over all loops.
     pub searches: u64,
-    /// Blocks and redo, over all loops.
+    /// Buffer and WAL usage, over all loops.
     pub usage: NodeUsage,
-    /// What only this kind of node has.
+    /// Statistics specific to this kind of node.
     pub detail: Option<NodeDetail>,
 }
 
@@ -105,115 +105,116 @@ pub struct NodeStats {
 pub enum NodeDetail {
     /// Sort: the method, and the memory or disk space that it took.
     Sort {
-        /// PostgreSQL's name of it.
+        /// The sort method, as PostgreSQL names it.
         method: &'static str,
-        /// Space taken.
+        /// The memory or disk space used.
         kib: u64,
-        /// On disk, as opposed to in memory.
+        /// Whether the sort spilled to disk.
         disk: bool,
     },
-    /// Seq Scan: what storage has filtered.
+    /// A sequential scan whose filter was pushed down to the storage nodes.
     Pushdown {
-        /// Pages.
+        /// The number of pages that storage filtered.
         pages: u64,
-        /// Those whose rows it has aggregated.
+        /// The number of pages whose rows storage aggregated.
         aggregated: u64,
-        /// What was sent of them.
+        /// The amount of data that storage sent.
         kib: u64,
     },
-    /// The top of what DataFusion runs: how many readers it was divided among.
+    /// For the top node of a subtree that DataFusion runs, the number of parallel readers.
     Readers(u64),
-    /// Hash: its table.
+    /// The hash table of a Hash node.
     Hash {
-        /// Buckets.
+        /// The number of buckets.
         buckets: u64,
-        /// Parts that it was divided into; 1 if all was in memory.
+        /// The number of batches; 1 if everything fitted in memory.
         batches: u64,
-        /// Space taken.
+        /// The memory used.
         kib: u64,
     },
     /// A hashed aggregate.
     Groups {
-        /// Parts that it was divided into; 1 if all was in memory.
+        /// The number of batches; 1 if everything fitted in memory.
         batches: u64,
-        /// Memory taken.
+        /// The memory used.
         kib: u64,
-        /// Disk space taken.
+        /// The disk space used.
         disk_kib: u64,
     },
-    /// Memoize.
+    /// The cache statistics of a Memoize node.
     Cache(CacheCounts),
-    /// An index-only scan: how often it had to look at the table.
+    /// The number of heap fetches of an index-only scan.
     HeapFetches(u64),
-    /// A bitmap scan: pages whose rows were known, and pages of which all rows were read.
+    /// The numbers of exact and lossy pages of a bitmap heap scan.
     HeapBlocks {
-        /// Rows known.
+        /// Pages for which the bitmap listed the individual rows.
         exact: u64,
-        /// All rows read.
+        /// Pages for which all rows had to be read.
         lossy: u64,
     },
-    /// MERGE: the rows that it has inserted, updated, deleted and skipped.
+    /// The numbers of rows that MERGE inserted, updated, deleted and skipped.
     Merged([u64; 4]),
     /// INSERT ... ON CONFLICT.
     Conflicts {
         /// Rows inserted.
         inserted: u64,
-        /// Rows that met an existing one.
+        /// Rows that conflicted with an existing row.
         conflicting: u64,
     },
 }
 
-/// How a Memoize node's cache has served.
+/// The cache statistics of a Memoize node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheCounts {
-    /// Scans that it answered.
+    /// Scans served from the cache.
     pub hits: u64,
-    /// Scans that ran its input.
+    /// Scans that had to run the input node.
     pub misses: u64,
-    /// Results that it dropped.
+    /// Results evicted from the cache.
     pub evictions: u64,
-    /// Results that did not fit.
+    /// Results that did not fit in the cache.
     pub overflows: u64,
-    /// The most memory that it took.
+    /// Peak memory usage.
     pub peak_kib: u64,
 }
 
-/// What EXPLAIN ANALYZE has measured.
+/// The measurements of EXPLAIN ANALYZE.
 #[derive(Clone, Debug, Default)]
 pub struct Measurements {
-    /// Per node of the plan.
+    /// The statistics of each plan node.
     pub nodes: Vec<NodeStats>,
     /// Milliseconds of execution.
     pub execution_ms: f64,
 }
 
-/// What an explanation tells besides the plan.
+/// The information that EXPLAIN prints in addition to the plan.
 #[derive(Clone, Copy, Debug)]
 pub struct Report<'a> {
-    /// What running it took, with ANALYZE.
+    /// The execution statistics, with ANALYZE.
     pub measured: Option<&'a Measurements>,
-    /// For each node, whether pruning rules it out from the start. Empty if that is not known.
+    /// For each node, whether pruning removed it before execution. Empty if that is not known.
     pub removed: &'a [bool],
     /// How long planning took.
     pub planning_ms: Option<f64>,
-    /// What it has used.
+    /// The buffer usage of planning.
     pub planning: NodeUsage,
-    /// With MEMORY.
+    /// The memory used by planning, with the MEMORY option.
     pub memory: Option<PlanningMemory>,
-    /// With SERIALIZE.
+    /// The cost of serializing the result, with the SERIALIZE option.
     pub serialization: Option<Serialization>,
     /// Settings to show, by name.
     pub settings: &'a [(&'static str, String)],
-    /// The statement's number in `pg_stat_statements`.
+    /// The statement's query ID in `pg_stat_statements`.
     pub query_id: Option<i64>,
-    /// For the log: the statement. It comes first, and there is no list of queries around the whole.
+    /// The statement text, when the plan is written to the log. It is printed first, and the output is not wrapped in a
+    /// list of queries.
     pub query_text: Option<&'a str>,
 }
 
-/// The lines of an explanation; the formats for programs are one row with line breaks in it.
+/// Returns the output lines of EXPLAIN. The structured formats return a single row that contains line breaks.
 ///
 /// # Errors
-/// Those of reading names from the catalogs and of printing constants.
+/// Fails if a name cannot be read from the catalogs or a constant cannot be printed.
 pub fn explain(
     plan: &Plan,
     options: &ExplainOptions,
@@ -241,7 +242,7 @@ pub fn explain(
     Ok(each.collect::<PgResult<Vec<_>>>()?.join(&String::new()))
 }
 
-/// Digits behind the point in the number of rows per loop.
+/// The number of decimal places in the row count per loop.
 fn row_digits() -> usize {
     redoubt_version::Behavior::RevisedExplain.choose(2, 0)
 }

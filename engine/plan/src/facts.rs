@@ -1,8 +1,8 @@
-//! What the planner asks of the catalog and the session.
+//! The catalog and session information that the planner uses.
 //!
-//! The planner sees the catalog through [`PlanCatalog`] alone, so that it can be tested over made-up
-//! tables and so that everything it learned is part of the plan: a plan is valid as long as the
-//! catalog version it was made under.
+//! The planner accesses the catalog only through [`PlanCatalog`]. It can therefore be tested with mock tables, and
+//! everything that it looked up is part of the plan. A plan stays valid as long as the catalog version it was made
+//! under.
 
 use crate::foreign::{RemoteStatement, RemoteTable};
 use crate::partition::{PartitionKey, PartitionTable};
@@ -26,7 +26,7 @@ pub use settings::{ConstraintExclusion, PlannerSettings, Rewrite, Rewrites};
 /// How big a relation is.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RelationSize {
-    /// Pages right now.
+    /// The current number of pages.
     pub pages: u32,
     /// `pg_class.relpages` at the last VACUUM or ANALYZE.
     pub known_pages: i32,
@@ -53,45 +53,47 @@ pub struct IndexColumn {
     pub class_type: Oid,
     /// Collation.
     pub collation: Oid,
-    /// The order of its strings, unless it is that of code points.
+    /// The collator that orders the column's strings, or `None` for code point order.
     pub collator: Option<&'static redoubt_functions::collation::Collator>,
-    /// DESC.
+    /// Whether the column is sorted in descending order.
     pub descending: bool,
-    /// NULLS FIRST.
+    /// Whether NULLs sort first.
     pub nulls_first: bool,
 }
 
 /// A support function of an operator family, and its `pg_proc.oid`, by which a language's handler finds it.
 pub type SupportFunction = (ScalarFn, Oid);
 
-/// How an index holds values.
+/// How an index organizes its values, which depends on its access method.
 #[derive(Clone, Debug)]
 pub enum IndexForm {
-    /// In the order of their memory-comparable bytes: btree.
+    /// A btree index, ordered by the values' memory-comparable encoding.
     Ordered,
-    /// In the order of their hash codes: hash. The operator family's hash functions, by the type of value that
-    /// they take.
+    /// A hash index, ordered by hash code. Holds the operator family's hash functions, by argument type.
     Hashed(Arc<[(Oid, SupportFunction)]>),
-    /// Under keys that stand for several values: gist. The operator classes of the key columns.
+    /// A gist index, in which a key covers several values. Holds the operator classes of the key columns.
     Searched(Arc<[&'static dyn GistClass]>),
-    /// Taken apart into keys, each with its rows: gin. The operator classes of the columns.
+    /// A gin index, which splits values into keys and lists the rows of each key. Holds the operator classes of the
+    /// columns.
     Inverted(Arc<[&'static dyn GinClass]>),
-    /// As points, found by their distance from a value: hnsw, ivfflat.
+    /// An hnsw or ivfflat index, which finds vectors by their distance from a value.
     Nearest {
-        /// Which of the two.
+        /// The access method, hnsw or ivfflat, with its parameters.
         method: NearestMethod,
         /// The column's operator class.
         class: &'static VectorClass,
-        /// The operator of the distance.
+        /// The distance operator.
         operator: Oid,
     },
-    /// As the least and the greatest of each range of blocks: brin. How many blocks a range has.
+    /// A brin index, which stores a summary such as the minimum and maximum of each block range. The layout gives the
+    /// blocks per range.
     Summarized(Arc<redoubt_functions::brin::BrinLayout>),
-    /// As a signature for each row, with some bits for each column: bloom.
+    /// A bloom index, which stores a signature per row in which each column sets some bits.
     Bloom(Arc<crate::bloom::BloomLayout>),
 }
 
-/// The operator of an exclusion constraint for one key column: rows for which all of them hold exclude each other.
+/// The operator of an exclusion constraint for one key column. Two rows conflict if the operators of all columns return
+/// true.
 #[derive(Clone, Debug)]
 pub struct ExclusionOperator {
     /// Its strategy number in the column's operator family, if the index can search by it.
@@ -102,62 +104,64 @@ pub struct ExclusionOperator {
     pub type_oid: Oid,
 }
 
-/// An index, as far as planning and maintaining it goes.
+/// The information about an index that is needed to plan scans and to maintain it.
 #[derive(Clone, Debug)]
 pub struct IndexFacts {
     /// `pg_class.oid` of the index.
     pub oid: Oid,
     /// Its name.
     pub name: Arc<str>,
-    /// The number of its storage.
+    /// The file number of the index's storage.
     pub storage: u32,
-    /// What its access method makes of values.
+    /// How the index organizes its values.
     pub form: IndexForm,
     /// Key columns, then included ones.
     pub columns: Vec<IndexColumn>,
-    /// How many of them are keys.
+    /// The number of key columns at the start of `columns`.
     pub key_columns: usize,
-    /// UNIQUE.
+    /// Whether the index is UNIQUE.
     pub unique: bool,
-    /// `deduplicate_items`.
+    /// The storage parameter `deduplicate_items`.
     pub deduplicates: bool,
     /// NULLS NOT DISTINCT.
     pub nulls_not_distinct: bool,
     /// An exclusion constraint's operators, one for each key column; none for other indexes.
     pub exclusion: Vec<ExclusionOperator>,
-    /// For a key WITHOUT OVERLAPS, the names of that column and its table. It is enforced by `exclusion`, not as `unique`.
+    /// For a WITHOUT OVERLAPS key, the names of the period column and its table. Such a key is enforced through
+    /// `exclusion`, not `unique`.
     pub period: Option<(Arc<str>, Arc<str>)>,
-    /// Backs a PRIMARY KEY.
+    /// Whether the index backs a PRIMARY KEY.
     pub primary: bool,
-    /// Checked as each row is changed; false for a DEFERRABLE constraint's index.
+    /// Whether the constraint is checked as each row is changed. False for the index of a DEFERRABLE constraint.
     pub immediate: bool,
-    /// Usable for queries.
+    /// Whether queries may use the index (`indisvalid`).
     pub valid: bool,
-    /// Must be maintained.
+    /// Whether writes must maintain the index (`indisready`).
     pub ready: bool,
-    /// An update of its columns cannot be heap-only, even before it is maintained.
+    /// Whether updates of the indexed columns must not be heap-only (`indislive`). This applies even before the index
+    /// is maintained.
     pub live: bool,
     /// The predicate of a partial index (`Var`s name range-table entry 0).
     pub predicate: Option<Expr>,
-    /// Pages.
+    /// The number of pages.
     pub pages: u32,
-    /// Entries; -1 if unknown.
+    /// The number of entries, or -1 if unknown.
     pub tuples: f64,
     /// Levels above the leaves, if known.
     pub height: u32,
 }
 
 impl IndexFacts {
-    /// Whether a setting or DDL can change the entries that a row should have.
+    /// Whether a setting or DDL can change the index entries that a row should have.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if the catalogs cannot be read.
     pub fn has_varying_cast(&self, env: &dyn Env) -> PgResult<bool> {
         let mut exprs = self.columns.iter().flat_map(|column| &column.expr).chain(&self.predicate);
         exprs.try_fold(false, |found, expr| Ok(found || has_varying_cast(expr, env)?))
     }
 
-    /// Whether entries hold the values of a column.
+    /// Whether an index-only scan can return the values of a column.
     pub fn returns(&self, column: usize) -> bool {
         match &self.form {
             IndexForm::Searched(classes) => {
@@ -167,28 +171,28 @@ impl IndexFacts {
         }
     }
 
-    /// Whether entries lie in the order of values, so that ranges and sorted rows can be had.
+    /// Whether entries are stored in value order, so that the index supports range scans and sorted output.
     pub fn is_ordered(&self) -> bool {
         matches!(self.form, IndexForm::Ordered)
     }
 
-    /// Whether NULLs have entries and can be looked for.
+    /// Whether NULLs are indexed and can be searched for.
     pub fn searches_nulls(&self) -> bool {
         matches!(self.form, IndexForm::Ordered | IndexForm::Searched(_) | IndexForm::Summarized(_))
     }
 
-    /// Whether a comparison with each of a list of values can be looked for.
+    /// Whether the index can search for `column op ANY (array)` with this strategy.
     pub fn searches_list(&self, strategy: u8) -> bool {
         if self.is_ordered() { strategy == 3 } else { !matches!(self.form, IndexForm::Bloom(_)) }
     }
 
-    /// Whether it is read into bitmaps only, not row by row.
+    /// Whether the index supports only bitmap scans.
     pub fn gives_bitmaps_only(&self) -> bool {
         matches!(self.form, IndexForm::Inverted(_) | IndexForm::Summarized(_) | IndexForm::Bloom(_))
     }
 }
 
-/// A table that has rows of an inheritance tree or a partitioned table.
+/// A member table of an inheritance tree, or a partition.
 #[derive(Clone, Debug)]
 pub struct TreeTable {
     /// `pg_class.oid`.
@@ -199,18 +203,18 @@ pub struct TreeTable {
     pub desc: TupleDesc,
 }
 
-/// A partitioned table, as far as placing its rows goes.
+/// The information about a partitioned table that is needed to find a row's partition.
 #[derive(Clone, Debug)]
 pub struct PartitionFacts {
     /// Its name.
     pub name: Arc<str>,
     /// Its columns.
     pub desc: TupleDesc,
-    /// What it is cut by.
+    /// The partition key.
     pub key: PartitionKey,
     /// Its partitions.
     pub partitions: Vec<TreeTable>,
-    /// Their bounds; it numbers them as they are in `partitions`.
+    /// The partitions' bounds. It identifies partitions by their index in `partitions`.
     pub table: PartitionTable,
 }
 
@@ -219,11 +223,11 @@ pub struct PartitionFacts {
 pub struct TableConstraint {
     /// The condition.
     pub expr: Expr,
-    /// It is true of every row; a CHECK may also be NULL.
+    /// Whether the condition is true for every row. Otherwise it may also be NULL, as a CHECK constraint may.
     pub never_null: bool,
 }
 
-/// `pg_proc`, as far as planning goes.
+/// The parts of a `pg_proc` row that the planner needs.
 #[derive(Clone, Debug)]
 pub struct ProcFacts {
     /// Name.
@@ -236,9 +240,9 @@ pub struct ProcFacts {
     pub cost: f64,
     /// Estimated rows of a set-returning function.
     pub rows: f64,
-    /// NULL in, NULL out.
+    /// Whether the function is strict: it returns NULL if any argument is NULL.
     pub strict: bool,
-    /// What it may do.
+    /// The function's volatility and related properties.
     pub properties: Properties,
     /// Declared result type.
     pub result_type: Oid,
@@ -247,7 +251,8 @@ pub struct ProcFacts {
 }
 
 impl ProcFacts {
-    /// What its code in the binary is called, without an extension's name and argument types. Empty for a user's code.
+    /// Returns the name of the function's native implementation, without the extension name and argument types. Empty
+    /// for a user-defined function.
     pub(crate) fn code_name(&self) -> &str {
         let symbol = if self.properties.is_native { self.symbol() } else { "" };
         let symbol = symbol.split_once('(').map_or(symbol, |(name, _)| name);
@@ -270,14 +275,14 @@ impl ProcFacts {
 pub struct SqlBody {
     /// The body. Its `Expr::Param`s are the function's arguments.
     pub query: Query,
-    /// STRICT.
+    /// Whether the function is STRICT.
     pub strict: bool,
 }
 
-/// `pg_operator`, as far as planning goes.
+/// The parts of a `pg_operator` row that the planner needs.
 #[derive(Clone, Debug)]
 pub struct OperatorFacts {
-    /// Symbol.
+    /// The operator's symbol.
     pub name: Arc<str>,
     /// Left operand type.
     pub left_type: Oid,
@@ -299,12 +304,12 @@ pub struct OperatorFacts {
     pub join_estimator: Option<Arc<str>>,
 }
 
-/// An operator's place in a B-tree operator family.
+/// An operator's membership in a B-tree operator family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BtreeMember {
     /// The family.
     pub family: Oid,
-    /// 1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`.
+    /// The strategy number: 1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`.
     pub strategy: u8,
     /// Left operand type.
     pub left_type: Oid,
@@ -317,15 +322,15 @@ pub struct BtreeMember {
 pub struct AggregateFacts {
     /// `prosrc` of the transition function.
     pub transition: Arc<str>,
-    /// Its `pg_proc.oid`, which a language's handler needs.
+    /// The OID of the transition function, which a language handler needs.
     pub transition_proc: Oid,
-    /// Whether it is strict.
+    /// Whether the transition function is strict.
     pub transition_strict: bool,
-    /// Its actual result type.
+    /// The actual result type of the transition function.
     pub transition_type: Oid,
     /// `prosrc` of the final function, if any.
     pub finalizer: Option<Arc<str>>,
-    /// Its `pg_proc.oid`.
+    /// The OID of the final function.
     pub final_proc: Oid,
     /// Whether the final function is strict.
     pub final_strict: bool,
@@ -337,22 +342,22 @@ pub struct AggregateFacts {
     pub kind: char,
     /// The sort operator that makes it a MIN or MAX; 0 if none.
     pub sort_operator: Oid,
-    /// `prosrc` of the moving-aggregate transition functions: forward and inverse.
+    /// The moving-aggregate implementation, if there is one.
     pub moving: Option<Box<MovingFacts>>,
 }
 
 /// The moving-window form of an aggregate.
 #[derive(Clone, Debug)]
 pub struct MovingFacts {
-    /// How rows are taken in and the result is made.
+    /// The forward transition function and the final function.
     pub forward: AggregateFacts,
-    /// The symbol of the function that takes a row out again.
+    /// The symbol of the inverse transition function, which removes a row from the state.
     pub inverse: Arc<str>,
-    /// Its `pg_proc.oid`.
+    /// The OID of the inverse transition function.
     pub inverse_proc: Oid,
 }
 
-/// Everything that changing a table's rows must obey.
+/// The constraints, indexes, generated columns and triggers that apply when a table's rows are modified.
 #[derive(Clone, Debug)]
 pub struct TableRules {
     /// `pg_class.oid` of the table.
@@ -361,15 +366,17 @@ pub struct TableRules {
     pub desc: TupleDesc,
     /// Its indexes, in `pg_index` order of creation.
     pub indexes: Vec<Arc<IndexFacts>>,
-    /// CHECK constraints by name (the order they are checked in), over range-table entry 0.
+    /// The CHECK constraints with their names, in the order in which they are checked. They refer to range-table
+    /// entry 0.
     pub checks: Vec<(Arc<str>, Expr)>,
-    /// What [`redoubt_analyze::retyped_field_in`] finds in them, if `redoubt.strict` refuses that.
+    /// The old and new type of a field that [`redoubt_analyze::retyped_field_in`] found in the checks. Only set if
+    /// `redoubt.strict` rejects such checks.
     pub retyped_field: Option<[Oid; 2]>,
-    /// Of a partition: what makes a row one of its own, over range-table entry 0.
+    /// For a partition, its partition constraint, which refers to range-table entry 0.
     pub partition: Vec<Expr>,
     /// Stored generated columns, over range-table entry 0.
     pub generated: Vec<(i16, Expr)>,
-    /// Those of them whose values depend on settings, each with the columns that it reads.
+    /// The stored generated columns whose values depend on settings, each with the columns that it reads.
     pub mutable_generated: Vec<(i16, Vec<i16>)>,
     /// Foreign keys of this table.
     pub foreign_keys: Vec<Arc<ForeignKey>>,
@@ -377,11 +384,11 @@ pub struct TableRules {
     pub referenced_by: Vec<Arc<ForeignKey>>,
     /// The triggers that fire, in the order of their names.
     pub triggers: Vec<Arc<PgTrigger>>,
-    /// The table as the catalogs have it, with its constraints and their internal triggers.
+    /// The table's catalog entry, including its constraints and their internal triggers.
     pub relation: Arc<Relation>,
 }
 
-/// What happens to referencing rows when the referenced one goes or changes.
+/// The action on referencing rows when the referenced row is deleted or updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForeignAction {
     /// NO ACTION: checked at the end of the statement (or when deferred constraints are).
@@ -405,35 +412,38 @@ pub struct ForeignKey {
     pub name: Arc<str>,
     /// The referencing table.
     pub table: Oid,
-    /// Its name, for messages.
+    /// The referencing table's name, for messages.
     pub table_name: Arc<str>,
-    /// Its schema's name.
+    /// The referencing table's schema name.
     pub table_schema: Arc<str>,
-    /// Whether it is partitioned; its partitions have constraints of their own, and leave actions to this one.
+    /// Whether the referencing table is partitioned. Its partitions have their own constraints, but only this one
+    /// performs the referential actions.
     pub is_partitioned: bool,
     /// The referencing columns.
     pub columns: Vec<i16>,
     /// The referenced table.
     pub referenced: Oid,
-    /// Its name.
+    /// The referenced table's name.
     pub referenced_name: Arc<str>,
-    /// Its schema's name.
+    /// The referenced table's schema name.
     pub referenced_schema: Arc<str>,
-    /// Whether it is partitioned: `index` then has no entries.
+    /// Whether the referenced table is partitioned, in which case `index` has no entries.
     pub referenced_is_partitioned: bool,
     /// The referenced columns.
     pub referenced_columns: Vec<i16>,
-    /// The referenced table's definition that this was made from. No lock keeps it until the key is enforced.
+    /// The definition of the referenced table when this struct was built. It may change, because the table is not
+    /// locked until the key is enforced.
     pub referenced_definition: Arc<Relation>,
-    /// The same of the referencing table.
+    /// The definition of the referencing table when this struct was built.
     pub definition: Arc<Relation>,
     /// The unique index on the referenced columns.
     pub index: Arc<IndexFacts>,
     /// The SQL condition that finds the rows which refer to the key `$1`, `$2`, ...
     pub referencing_condition: String,
-    /// The one that finds the referenced row of referencing values; nothing if they can be looked up in `index`.
+    /// The SQL condition that finds the referenced row from values of the referencing columns. `None` if they can be
+    /// looked up directly in `index`.
     pub referenced_condition: Option<String>,
-    /// The same for values of the referenced columns.
+    /// Like `referenced_condition`, but for values of the referenced columns.
     pub same_key_condition: Option<String>,
     /// ON DELETE.
     pub on_delete: ForeignAction,
@@ -443,37 +453,37 @@ pub struct ForeignKey {
     pub delete_set_columns: Vec<i16>,
     /// MATCH FULL, as opposed to SIMPLE.
     pub match_full: bool,
-    /// The last column is a PERIOD, in which the conditions ask only for an overlap.
+    /// Whether the last column is a PERIOD, for which the conditions test only for overlap.
     pub has_period: bool,
 }
 
-/// The catalog as the planner sees it. Every method may read catalog pages and fail as that does.
+/// The planner's interface to the catalog. Every method may read catalog pages, and fails if that fails.
 pub trait PlanCatalog {
     /// The size of a relation now and at its last ANALYZE.
     #[allow(missing_docs)]
     fn relation_size(&self, relid: Oid) -> PgResult<RelationSize>;
-    /// The sizes of these tables and of their indexes are about to be asked for.
+    /// Prefetches these tables and their indexes, whose sizes will be needed shortly.
     fn open_ahead(&self, _tables: &[Oid]) -> PgResult<()> {
         Ok(())
     }
     /// Describes a foreign table, if its wrapper is `postgres_fdw`.
     fn remote_table(&self, relid: Oid) -> PgResult<Option<RemoteTable>>;
-    /// Runs a statement on such a table's server, with the user mapping of `user`, and returns its first value.
+    /// Runs a statement on a foreign table's server, with the user mapping of `user`, and returns its first value.
     fn remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String>;
     /// The relation's indexes, in order of OID.
     fn indexes(&self, relid: Oid) -> PgResult<Vec<Arc<IndexFacts>>>;
-    /// A table and those that inherit from it, in the order in which they are read; `None` if none does.
+    /// Returns a table and its inheritance descendants in scan order, or `None` if it has no descendants.
     fn inheritance_tree(&self, relid: Oid) -> PgResult<Option<Vec<TreeTable>>> {
         let _ = relid;
         Ok(None)
     }
-    /// How a partitioned table is cut.
+    /// Returns the key and the partitions of a partitioned table.
     fn partition_facts(&self, relid: Oid) -> PgResult<Arc<PartitionFacts>> {
         Err(PgError::internal(format!("table {relid} is not partitioned")))
     }
     /// The name of a table or an index.
     fn relation_name(&self, relid: Oid) -> PgResult<Arc<str>>;
-    /// The indexes of partitioned tables that an index is a part of, innermost first.
+    /// Returns the partitioned indexes that an index is attached to, nearest first.
     fn index_parents(&self, index: Oid) -> PgResult<Vec<Oid>> {
         let _ = index;
         Ok(Vec::new())
@@ -483,18 +493,18 @@ pub trait PlanCatalog {
         let _ = (family, type_oid);
         Ok(None)
     }
-    /// What all rows of a table satisfy.
+    /// Returns the conditions that all rows of a table satisfy.
     fn table_constraints(&self, relid: Oid) -> PgResult<Vec<TableConstraint>> {
         let _ = relid;
         Ok(Vec::new())
     }
-    /// Whether a type is a domain that refuses some values.
+    /// Whether a type is a domain with constraints.
     fn has_constraints(&self, type_oid: Oid) -> PgResult<bool>;
 
     /// The type of arrays of a type, if it has one.
     fn array_type(&self, element: Oid) -> PgResult<Option<Oid>>;
 
-    /// A function's facts.
+    /// Looks up a function.
     fn proc(&self, oid: Oid) -> PgResult<Option<Arc<ProcFacts>>>;
     /// The implementation of an internal function, session functions included, by C symbol.
     fn function(&self, source: &str) -> Option<ScalarFn>;
@@ -502,30 +512,32 @@ pub trait PlanCatalog {
     fn set_function(&self, source: &str) -> Option<SrfFn> {
         redoubt_functions::set_returning(source)
     }
-    /// The analyzed body of a function in language SQL that may stand in the place of a call with
-    /// arguments of these types; `None` when there is none.
+    /// Returns the analyzed body of a SQL-language function that may replace a call with these argument types, or
+    /// `None` if there is none.
     fn sql_body(&self, oid: Oid, arg_types: &[Oid]) -> PgResult<Option<SqlBody>> {
         let _ = (oid, arg_types);
         Ok(None)
     }
-    /// An operator's facts.
+    /// Looks up an operator.
     fn operator(&self, oid: Oid) -> PgResult<Option<Arc<OperatorFacts>>>;
     /// The B-tree families that an operator belongs to.
     fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>>;
 
-    /// The function by which a B-tree family compares values of a type, if it is a user's.
+    /// Returns the function by which a B-tree family compares values of a type, if it is user-defined.
     fn user_comparison(&self, _family: Oid, _type_oid: Oid) -> PgResult<Option<SupportFunction>> {
         Ok(None)
     }
-    /// All B-tree families of an operator, also that of `*=`, which joins cannot use.
+    /// Returns all B-tree families of an operator, including that of `*=`, which joins cannot use.
     fn btree_families(&self, operator: Oid) -> PgResult<Vec<Oid>>;
-    /// An operator's strategy in an index's operator family, whatever the access method; none if it is no member, or one that no index can serve.
+    /// Returns an operator's strategy number in an operator family of any access method. Returns `None` if it is not a
+    /// member, or if no index can evaluate it.
     fn strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
         let members = self.btree_members(operator)?;
         let member = members.iter().find(|member| member.family == family);
         Ok(member.map(|member| i16::from(member.strategy)))
     }
-    /// Operators' calls that hold wherever this call does, with its argument 0 or 1 on their left.
+    /// Returns operator conditions that are true whenever this call is true. Their left operand is the call's argument
+    /// `side` (0 or 1).
     fn implied_conditions(&self, call: &Call, side: usize) -> PgResult<Vec<Expr>>;
     /// The operator of a family with this strategy and these operand types, 0 if none.
     fn btree_operator(&self, family: Oid, strategy: u8, left: Oid, right: Oid) -> PgResult<Oid>;
@@ -547,13 +559,13 @@ pub trait PlanCatalog {
         let _ = type_oid;
         Ok(true)
     }
-    /// An aggregate's facts.
+    /// Looks up an aggregate.
     fn aggregate(&self, proc_oid: Oid) -> PgResult<Option<Arc<AggregateFacts>>>;
-    /// What a change of the table's rows must obey.
+    /// Returns the constraints, indexes and triggers that apply when the table's rows are modified.
     fn table_rules(&self, relid: Oid) -> PgResult<Arc<TableRules>>;
     /// The expressions of a table's virtual columns.
     fn virtual_columns(&self, relid: Oid) -> PgResult<redoubt_analyze::VirtualColumns>;
-    /// The default of a column, coerced to its type; `None` is NULL.
+    /// Returns the default of a column, coerced to its type. `None` means NULL.
     fn column_default(&self, relid: Oid, attno: i16) -> PgResult<Option<Expr>>;
     /// Statistics of a column over a whole inheritance tree, if ANALYZE has gathered any.
     fn tree_stats(&self, relid: Oid, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
@@ -562,14 +574,14 @@ pub trait PlanCatalog {
     }
     /// Statistics of a column, if ANALYZE has gathered any.
     fn column_stats(&self, relid: Oid, attno: i16) -> PgResult<Option<Arc<ColumnStats>>>;
-    /// What a table's statistics objects say about sets of its columns.
+    /// Returns the data of a table's extended statistics objects.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if the catalogs cannot be read.
     fn joint_stats(&self, relid: Oid, inherited: bool) -> PgResult<Vec<crate::joint_stats::JointStats>>;
 }
 
-/// What one run of the planner works with.
+/// The inputs of one planner run, other than the query.
 pub struct PlannerContext<'a> {
     /// Catalog.
     pub catalog: &'a dyn PlanCatalog,
@@ -577,8 +589,8 @@ pub struct PlannerContext<'a> {
     pub env: &'a dyn Env,
     /// Settings.
     pub settings: &'a PlannerSettings,
-    /// Values of `$n` for a plan that is made for them alone; `None` for a generic plan.
+    /// The values of `$n` for a custom plan, or `None` for a generic plan.
     pub params: Option<&'a [Datum]>,
-    /// The fraction of rows that will be fetched, 0 for all: a cursor's.
+    /// The fraction of rows that a cursor is expected to fetch, or 0 for all rows.
     pub tuple_fraction: f64,
 }

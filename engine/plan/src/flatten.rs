@@ -1,12 +1,11 @@
-//! Numbering: every range-table entry of every query level gets a number of its own.
+//! Renumbers the range-table entries of all query levels, so that each has a statement-wide number.
 //!
-//! After this pass a `Var` says by its number alone which column of which entry it means, whatever
-//! level it stands in: `levels_up` is 0 everywhere, and expressions can be moved between levels
-//! freely. (PostgreSQL's planner adjusts `varlevelsup` and range-table offsets at each such move.)
-//! Aggregates and GROUPING keep their `levels_up`, relative to where they stand.
-//! Subqueries, window functions and volatile aggregates get their [`Identity`], so that equal ones have one value.
-//! WITH queries that are used once are put in the place of their use here, as PostgreSQL's
-//! `inline_cte` does (src/backend/optimizer/plan/subselect.c).
+//! After this pass a `Var` identifies its column without regard to the level it appears in. `levels_up` is 0
+//! everywhere, and expressions can be moved between levels freely. (PostgreSQL's planner adjusts `varlevelsup` and
+//! range-table offsets at each such move.) Aggregates and GROUPING keep their `levels_up`, relative to the level they
+//! appear in. Subqueries, window functions and volatile aggregates get an [`Identity`], so that two of them compare
+//! equal only if they have the same value. WITH queries that are referenced once are inlined here, as by PostgreSQL's
+//! `inline_cte` (src/backend/optimizer/plan/subselect.c).
 
 use crate::builder::{Builder, CteState};
 use crate::node::Permission;
@@ -17,36 +16,37 @@ use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 
-/// One query level as its inner levels see it.
+/// The information about a query level that its nested levels need.
 pub(crate) struct Level {
     /// The number of the level's first range-table entry.
     base: usize,
     /// Its WITH queries.
     ctes: Vec<CteUse>,
-    /// What its window functions have in common.
+    /// The identity shared by the level's window functions.
     identity: Identity,
-    /// The subqueries in the keys of its grouping sets, before and after numbering. One that repeats a key must stay equal.
+    /// The subqueries in the keys of the level's grouping sets, before and after renumbering. A subquery that repeats a
+    /// key must stay equal to it.
     key_subqueries: Vec<(SubLink, Option<SubLink>)>,
 }
 
-/// What a reference to a WITH query turns into.
+/// How a reference to a WITH query is replaced.
 #[derive(Clone)]
 enum CteUse {
-    /// The query itself, not yet numbered, to be copied in.
+    /// By a copy of this query, which is not yet renumbered.
     Inline(Box<Query>),
-    /// A store, by number.
+    /// By a scan of the materialized WITH query with this number.
     Stored(usize),
 }
 
 impl Builder<'_> {
-    /// Numbers a whole statement and notes which columns are used.
+    /// Renumbers a whole statement and records which columns it uses.
     pub(crate) fn flatten_statement(&mut self, query: &mut Query) -> PgResult<()> {
         self.flatten(query, &mut Vec::new())?;
         self.note_used(query);
         Ok(())
     }
 
-    /// Notes the columns that the query's expressions refer to.
+    /// Records the columns that the query's expressions refer to.
     pub(crate) fn note_used(&mut self, query: &Query) {
         visit::visit_query(query, 0, &mut |expr, _| {
             if let Expr::Var(var) = expr {
@@ -131,7 +131,7 @@ impl Builder<'_> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Renumbers one node; says whether the walker should go on to its children.
+    /// Renumbers one node. Returns whether the walker should descend into its children.
     fn flatten_node(&mut self, expr: &mut Expr, outer: &mut Vec<Level>) -> PgResult<bool> {
         redoubt_functions::interrupts::check_periodically()?;
         match expr {
@@ -145,7 +145,7 @@ impl Builder<'_> {
                 Ok(true)
             }
             Expr::SubLink(link) => self.flatten_sublink(link, outer).map(|()| false),
-            // A field is written once, and stands in both calls.
+            // Each field is written once in the query, but appears in both calls.
             Expr::RowCompare { calls, equalities, .. } => {
                 for (call, equality) in calls.iter_mut().zip(equalities) {
                     call.args.iter_mut().try_for_each(|arg| self.flatten_expr(arg, outer))?;
@@ -214,7 +214,8 @@ impl Builder<'_> {
                 match outer[level].ctes.get(*index).cloned() {
                     Some(CteUse::Stored(number)) => {
                         (*levels_up, *index) = (0, number);
-                        // Whoever asks what the query around depends on cannot see the definition any more.
+                        // List the definition's dependencies here, because code that inspects the enclosing query can
+                        // no longer see the definition.
                         let definition = self.ctes[number].definition.as_ref();
                         *reads = definition.map_or_else(Vec::new, |cte| store_inputs(&cte.query));
                         self.ranges[range].kind = if *self_reference {
@@ -233,7 +234,7 @@ impl Builder<'_> {
                         self.ranges[range].kind = RangeKind::Subquery;
                         result
                     }
-                    // The term of a recursive query refers to the query that is being numbered.
+                    // The recursive term refers to the query that is currently being renumbered.
                     None => Err(PgError::internal("reference to an unknown WITH query")),
                 }
             }
@@ -252,7 +253,7 @@ impl Builder<'_> {
         let number = self.ctes.len();
         self.ctes.push(CteState::default());
         if cte.recursive {
-            // Its own query must find it while it is numbered.
+            // A recursive query must be able to find itself while it is renumbered.
             outer.last_mut().expect("the level was pushed").ctes.push(CteUse::Stored(number));
         }
         let result = self.flatten(&mut cte.query, outer);
@@ -308,7 +309,7 @@ impl Builder<'_> {
     }
 }
 
-/// See [`Level::key_subqueries`].
+/// See [`EnclosingLevel::key_subqueries`].
 fn key_subqueries(query: &Query) -> Vec<(SubLink, Option<SubLink>)> {
     let mut found = Vec::new();
     for key in query.group_by.iter().filter(|_| query.grouping_sets.is_some()) {
@@ -321,8 +322,8 @@ fn key_subqueries(query: &Query) -> Vec<(SubLink, Option<SubLink>)> {
     found
 }
 
-/// What the rows of a stored WITH query vary with: outer columns and, since those make it run again, the volatile
-/// functions that it calls.
+/// Returns the expressions that the result of a materialized WITH query depends on. These are its outer columns and, if
+/// it has any and so can run again, its volatile function calls.
 fn store_inputs(query: &Query) -> Vec<Expr> {
     let mut inputs = outer_columns(query);
     if !inputs.is_empty() {
@@ -337,7 +338,7 @@ fn store_inputs(query: &Query) -> Vec<Expr> {
     inputs
 }
 
-/// PostgreSQL's conditions for replacing the references to a WITH query by the query.
+/// Whether a WITH query may be inlined at its references, by PostgreSQL's conditions.
 fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
     let wanted = match cte.materialized {
         Some(true) => false,
@@ -349,7 +350,7 @@ fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
         && cte.query.command == CommandType::Select
         && !any_level(&mut cte.query, |query| !query.row_marks.is_empty())
         && !properties::is_volatile_query(&cte.query);
-    // A level finds its aggregates in the tree, which a stored query is not part of.
+    // A query level finds its aggregates by walking its tree, which does not include materialized WITH queries.
     let computed_outside = visit::any_in_query(&cte.query, &mut |expr, depth| own_level(expr) > depth);
     if computed_outside && !(simple && cte.references == 1) {
         return Err(PgError::unsupported("an aggregate of an outer query in a WITH query that is kept"));
@@ -357,7 +358,7 @@ fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
     Ok(simple && (wanted || computed_outside))
 }
 
-/// Copies of copies would grow as a power of their depth.
+/// Whether a query reads another WITH query. Inlining nested WITH queries would grow the statement exponentially.
 pub(crate) fn reads_ctes(query: &mut Query) -> bool {
     any_level(query, |query| query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { .. })))
 }
@@ -377,7 +378,7 @@ fn own_level(expr: &Expr) -> usize {
     }
 }
 
-/// Says of a query that is put some levels further in that what it has of outer levels is that much further out.
+/// Adjusts the references to outer levels in a query that is moved `by` levels deeper.
 fn shift_levels(query: &mut Query, by: usize) {
     visit::rewrite_query(query, 0, &mut |expr, depth| {
         match expr {

@@ -11,33 +11,34 @@ use redoubt_functions::{Datum, Oid};
 /// A node whose rows come from a foreign data wrapper.
 #[derive(Debug)]
 pub struct ForeignScan {
-    /// What the rows are computed from.
+    /// The table, join or grouping that produces the rows.
     pub source: ForeignSource,
     /// The OIDs of its tables.
     pub relids: Vec<Oid>,
-    /// Where a row goes, if it is a row of one table. Otherwise each [`RemoteColumn`] has a slot.
+    /// The destination slots, if the rows come from a single table. Otherwise each [`RemoteColumn`] has a slot.
     pub table: Option<ScanColumns>,
-    /// The command that changes the rows. Unless the remote query does that, each row ends with its `tableoid` and `ctid`.
+    /// The command that modifies the scanned rows, if any. Unless the remote query performs it, each row ends with its
+    /// `tableoid` and `ctid`.
     pub target_of: Option<CommandType>,
     /// The query for the remote server. A table of `file_fdw` has none.
     pub remote: Option<RemoteQuery>,
 }
 
 impl ForeignScan {
-    /// The UPDATE or DELETE that the remote server runs in one statement, if the node is one.
+    /// Returns the command, if this node is an UPDATE or DELETE that the remote server runs as one statement.
     pub fn direct_command(&self) -> Option<CommandType> {
         self.target_of.filter(|_| self.table.is_none())
     }
 }
 
-/// The relations behind a foreign scan.
+/// The relations that a foreign scan reads.
 #[derive(Clone, Debug)]
 pub enum ForeignSource {
     /// A foreign table, by its range-table entry.
     Table(usize),
     /// A join on the remote server.
     Join(JoinType, Box<[ForeignSource; 2]>),
-    /// A grouping on the remote server, with the computed range that stands for its results.
+    /// A grouping on the remote server, with the computed range-table entry that represents its results.
     Aggregate(usize, Box<ForeignSource>),
 }
 
@@ -63,13 +64,14 @@ pub struct RemoteQuery {
     pub value_exprs: Vec<Expr>,
     /// The columns of its result.
     pub columns: Vec<RemoteColumn>,
-    /// The remote conditions, if they read other tables. They are tested locally after a concurrent update of such a table.
+    /// The conditions sent to the remote server, if they read other tables. They are tested locally after a concurrent
+    /// update of such a table.
     pub recheck: Option<Filter>,
     /// The slots that the values are computed from. The query is sent again when one of them changes.
     pub value_reads: SlotSet,
     /// Whether it has LIMIT or OFFSET.
     pub is_limited: bool,
-    /// Whether it only scans a table, in any order and once for the statement.
+    /// Whether the query is a simple table scan that needs no order and runs once per statement.
     pub is_plain_scan: bool,
 }
 
@@ -80,7 +82,7 @@ pub struct RemoteColumn {
     pub range: usize,
     /// Its position in that entry, from 0.
     pub index: usize,
-    /// Where its value goes, unless [`ForeignScan::table`] says so.
+    /// The destination slot, unless [`ForeignScan::table`] gives it.
     pub slot: Option<Slot>,
 }
 
@@ -96,7 +98,7 @@ pub struct RemoteStatement<'a> {
     pub is_plain_scan: bool,
 }
 
-/// What the planner knows of a table of `postgres_fdw`.
+/// The planner's information about a `postgres_fdw` table.
 #[derive(Debug)]
 pub struct RemoteTable {
     /// The foreign table's OID.
@@ -115,7 +117,7 @@ pub struct RemoteTable {
     pub tuple_cost: f64,
 }
 
-/// Quotes a name for any server's SQL, whatever its key words.
+/// Quotes a name unconditionally, because the remote server may have different keywords.
 pub fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -1,6 +1,7 @@
-//! The hints of `pg_hint_plan` for one statement, and what has become of each.
+//! The `pg_hint_plan` hints of one statement, and the outcome of each.
 //!
-//! `planner/path/hinted` applies those for scans and joins. `engine/statement/src/hints.rs` applies `Set` and reports.
+//! `planner/path/hinted` applies the scan and join hints. `engine/statement/src/hints.rs` applies `Set` and reports the
+//! outcomes.
 
 mod parse;
 
@@ -16,40 +17,40 @@ pub struct Hints(Vec<Arc<Hint>>);
 /// One hint.
 #[derive(Debug)]
 pub struct Hint {
-    /// The hint with single spaces, or the text from a syntax error on.
+    /// The hint's text with normalized spacing. After a syntax error, all the remaining text.
     pub text: String,
     pub(crate) kind: HintKind,
-    /// A later hint is about the same thing.
+    /// Whether a later hint of the same kind overrides this one.
     is_duplicate: bool,
     is_used: AtomicBool,
     error: OnceLock<String>,
 }
 
-/// What has become of a hint.
+/// The outcome of a hint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HintOutcome {
-    /// The planner has followed it.
+    /// The planner followed the hint.
     Used,
-    /// It names nothing in the statement, or asks for the impossible.
+    /// The hint matches nothing in the statement, or cannot be satisfied.
     NotUsed,
-    /// A later hint has replaced it.
+    /// A later hint overrides this one.
     Duplicate,
-    /// It is wrong; see [`Hint::error`].
+    /// The hint is invalid. See [`Hint::error`].
     Error,
 }
 
-/// What the `Parallel` hints of a statement ask for.
+/// The parallelism that the `Parallel` hints of a statement request.
 #[derive(Clone, Copy, Debug)]
 pub struct Parallelism {
-    /// 0 for a single thread.
+    /// The number of workers, or 0 for serial execution.
     pub workers: usize,
-    /// Whatever the costs say.
+    /// Whether the hint applies regardless of cost (`hard`).
     pub is_hard: bool,
 }
 
 #[derive(Debug)]
 pub(crate) enum HintKind {
-    /// `is_forced` hints switch their methods on. The others only take methods away.
+    /// A scan hint. With `is_forced` it enables its methods; otherwise it only rules methods out.
     Scan {
         table: String,
         methods: Methods,
@@ -69,7 +70,8 @@ pub(crate) enum HintKind {
         tables: Vec<String>,
         is_allowed: bool,
     },
-    /// The joins in an order in which they can be made. With `is_directed`, the first side of each is its outer side.
+    /// A join order. Each join is listed after the joins that it depends on. With `is_directed`, the first side of each
+    /// is its outer side.
     Leading {
         tables: Vec<String>,
         joins: Vec<LeadingJoin>,
@@ -90,7 +92,7 @@ pub(crate) enum HintKind {
     Invalid,
 }
 
-/// The two sides of a join, as places in its hint's list of tables.
+/// The two sides of a join, as index ranges into its hint's list of tables.
 pub(crate) type LeadingJoin = [std::ops::Range<usize>; 2];
 
 /// The indexes that a hint names.
@@ -101,7 +103,7 @@ pub(crate) enum IndexNames {
     Patterns(Vec<String>),
 }
 
-/// A set of ways to scan or to join.
+/// A set of scan or join methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Methods(u8);
 
@@ -119,13 +121,14 @@ impl Methods {
         self.0 & method.0 != 0
     }
 
-    /// Whether a hint for these methods allows one, which the session may have switched off.
+    /// Whether a hint for these methods allows `method`. `is_enabled` says whether the session's settings enable that
+    /// method.
     pub(crate) fn allows(self, is_forced: bool, method: Methods, is_enabled: bool) -> bool {
         self.contains(method) && (is_forced || is_enabled)
     }
 }
 
-/// How `Rows` changes an estimate.
+/// How a `Rows` hint changes a row estimate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Correction {
     Replace(f64),
@@ -144,12 +147,12 @@ impl Correction {
 }
 
 impl Hints {
-    /// All hints, whatever has become of them.
+    /// Returns all hints, regardless of their outcome.
     pub fn all(&self) -> impl Iterator<Item = &Hint> {
         self.0.iter().map(|hint| &**hint)
     }
 
-    /// Those that were well-formed and have not been replaced.
+    /// Returns the hints that are well-formed and not overridden.
     pub(crate) fn active(&self) -> impl Iterator<Item = &Arc<Hint>> {
         self.0.iter().filter(|hint| !hint.is_duplicate && !matches!(hint.kind, HintKind::Invalid))
     }
@@ -162,7 +165,7 @@ impl Hints {
         })
     }
 
-    /// Whether some hint has chosen a scan, a join method or a join order.
+    /// Whether a hint determined a scan method, a join method or the join order.
     pub fn have_shaped_plan(&self) -> bool {
         self.active().any(|hint| {
             matches!(hint.kind, HintKind::Scan { .. } | HintKind::Join { .. } | HintKind::Leading { .. })
@@ -170,7 +173,8 @@ impl Hints {
         })
     }
 
-    /// What `Parallel` asks for the tables of a plan. It holds for the whole plan, and 0 workers win.
+    /// Returns the parallelism that `Parallel` hints request for a plan's tables. It applies to the whole plan, and a
+    /// request for 0 workers takes precedence.
     pub fn parallelism(&self, plan: &Plan) -> Option<Parallelism> {
         self.parallel_hints(plan).map(|(_, asked)| asked).reduce(|one, other| Parallelism {
             workers: if one.workers.min(other.workers) == 0 { 0 } else { one.workers.max(other.workers) },
@@ -178,7 +182,7 @@ impl Hints {
         })
     }
 
-    /// Notes which `Parallel` hints a finished plan follows.
+    /// Marks the `Parallel` hints that a finished plan follows as used.
     pub fn note_parallelism(&self, plan: &Plan) {
         let is_parallel = plan.offloaded().next().is_some();
         for (hint, asked) in self.parallel_hints(plan) {
@@ -199,22 +203,22 @@ impl Hints {
 }
 
 impl Hint {
-    /// Notes that it has been followed.
+    /// Marks the hint as used.
     pub fn note_use(&self) {
         self.is_used.store(true, Ordering::Relaxed);
     }
 
-    /// Notes why it is wrong. The first reason is kept.
+    /// Records why the hint is invalid. Only the first reason is kept.
     pub fn note_error(&self, detail: String) {
         self.error.get_or_init(|| detail);
     }
 
-    /// Why it is wrong, if it is.
+    /// Returns the reason why the hint is invalid, if it is.
     pub fn error(&self) -> Option<&str> {
         self.error.get().map(String::as_str)
     }
 
-    /// What has become of it so far.
+    /// Returns the hint's outcome so far.
     pub fn outcome(&self) -> HintOutcome {
         if self.error().is_some() {
             HintOutcome::Error

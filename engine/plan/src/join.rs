@@ -1,4 +1,4 @@
-//! Joins.
+//! The join nodes of a plan.
 
 use crate::node::{Filter, KeyEquality, NodeId};
 use crate::program::{SiteId, Value};
@@ -11,35 +11,35 @@ use redoubt_functions::{Oid, ScalarFn};
 pub enum JoinType {
     /// Matching pairs.
     Inner,
-    /// Outer rows without match come with NULLs.
+    /// Matching pairs, plus unmatched outer rows extended with NULLs.
     Left,
-    /// Inner rows without match come with NULLs; hash and merge joins only.
+    /// Matching pairs, plus unmatched inner rows extended with NULLs. Only for hash and merge joins.
     Right,
-    /// Both.
+    /// Matching pairs, plus the unmatched rows of both sides.
     Full,
-    /// Outer rows with a match, once.
+    /// Each outer row that has a match, returned once.
     Semi,
     /// Outer rows without match.
     Anti,
 }
 
 impl JoinType {
-    /// Whether DataFusion makes a hash join's table of the outer side, which no plan node says.
+    /// Whether DataFusion builds a hash join's table from the outer side. The plan does not record this.
     pub fn hashes_outer(self, outer_rows: f64, inner_rows: f64) -> bool {
         matches!(self, JoinType::Semi | JoinType::Anti) && outer_rows < inner_rows
     }
 }
 
-/// For each outer row, the inner rows.
+/// A nested loop join, which scans the inner input for each outer row.
 #[derive(Debug)]
 pub struct NestedLoop {
     /// Outer input.
     pub outer: NodeId,
     /// Inner input, rescanned for each outer row.
     pub inner: NodeId,
-    /// Kind.
+    /// The join type.
     pub join: JoinType,
-    /// The join condition; the node's filter is what is tested after null extension.
+    /// The join condition. The node's filter, in contrast, is tested after null extension.
     pub condition: Option<Filter>,
     /// At most one inner row can match: the search stops at the first.
     pub single_match: bool,
@@ -50,34 +50,34 @@ pub struct NestedLoop {
 /// One column of a hash join's key.
 #[derive(Debug)]
 pub struct HashKey {
-    /// The outer side.
+    /// The key value of the outer row.
     pub outer: Value,
-    /// The inner side.
+    /// The key value of the inner row.
     pub inner: Value,
-    /// How they compare. Values of both sides hash alike if they are equal.
+    /// How the two values are compared. Equal values of both sides have the same hash code.
     pub equality: KeyEquality,
-    /// The outer side's type, to hash by.
+    /// The type by which the outer value is hashed.
     pub outer_type: Oid,
-    /// The inner side's type, to hash by.
+    /// The type by which the inner value is hashed.
     pub inner_type: Oid,
 }
 
-/// Probes a hash table of the inner input.
+/// A hash join, which probes a hash table of the inner input.
 #[derive(Debug)]
 pub struct HashJoin {
     /// Outer input.
     pub outer: NodeId,
     /// The `Hash` node over the inner input.
     pub inner: NodeId,
-    /// Kind.
+    /// The join type.
     pub join: JoinType,
-    /// Keys.
+    /// The hash keys.
     pub keys: Vec<HashKey>,
-    /// What the inner sides of the keys read. If an outer query changes any of it, the table is built anew.
+    /// The slots that the inner key expressions read. The hash table is rebuilt if an outer query changes one of them.
     pub inner_key_reads: crate::SlotSet,
     /// The keys as expressions, for EXPLAIN.
     pub exprs: Vec<Expr>,
-    /// What else must hold for a pair to match.
+    /// The remaining join condition that a pair must satisfy.
     pub condition: Option<Filter>,
     /// At most one inner row can match.
     pub single_match: bool,
@@ -86,19 +86,20 @@ pub struct HashJoin {
 /// One column of a merge join's key.
 #[derive(Debug)]
 pub struct MergeKey {
-    /// The outer side.
+    /// The key value of the outer row.
     pub outer: Value,
-    /// The inner side.
+    /// The key value of the inner row.
     pub inner: Value,
     /// The outer side's type.
     pub outer_type: Oid,
     /// The inner side's type.
     pub inner_type: Oid,
-    /// `outer < inner` and `outer = inner`, unless the sides are of one type or both integers.
+    /// The functions for `outer < inner` and `outer = inner`. `None` if the sides have the same type or are both
+    /// integers.
     pub operators: Option<[(ScalarFn, SiteId); 2]>,
     /// Both inputs are descending.
     pub descending: bool,
-    /// Both have NULLs first.
+    /// Whether both inputs sort NULLs first.
     pub nulls_first: bool,
 }
 
@@ -109,13 +110,13 @@ pub struct MergeJoin {
     pub outer: NodeId,
     /// Inner input.
     pub inner: NodeId,
-    /// Kind.
+    /// The join type.
     pub join: JoinType,
-    /// Keys.
+    /// The merge keys.
     pub keys: Vec<MergeKey>,
     /// The keys as expressions, for EXPLAIN.
     pub exprs: Vec<Expr>,
-    /// What else must hold for a pair to match.
+    /// The remaining join condition that a pair must satisfy.
     pub condition: Option<Filter>,
     /// At most one inner row can match.
     pub single_match: bool,

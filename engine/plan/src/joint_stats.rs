@@ -1,19 +1,20 @@
-//! What ANALYZE has found for a statistics object.
+//! The data that ANALYZE collects for an extended statistics object.
 
 use crate::facts::ColumnStats;
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::common_combinations::Combination;
 use std::sync::Arc;
 
-/// The data of one object.
+/// The data of one extended statistics object.
 pub struct JointStats {
-    /// Its columns, then its expressions.
+    /// The object's columns, followed by its expressions.
     pub keys: Vec<Expr>,
-    /// Of each key that is an expression, what a column has in `pg_statistic`.
+    /// For each key that is an expression, its statistics in the form that `pg_statistic` has for a column.
     pub of_keys: Vec<Option<Arc<ColumnStats>>>,
-    /// Sets of keys, by their places, with the number of their combinations.
+    /// The n-distinct statistics: sets of key indexes, each with its number of distinct combinations.
     pub distinct: Vec<(Vec<usize>, f64)>,
-    /// Sets of keys, with the share of rows in which the others determine the last.
+    /// The functional dependencies: sets of key indexes, each with the fraction of rows in which the other keys
+    /// determine the last one.
     pub dependencies: Vec<(Vec<usize>, f64)>,
     /// The most common combinations of all keys.
     pub common: Vec<Combination>,

@@ -1,8 +1,8 @@
-//! Row plans: an analyzed query made a tree of physical nodes.
+//! The planner, which turns an analyzed query into a tree of physical nodes.
 //!
-//! [`plan`] turns a typed query tree into a [`Plan`]: immutable, shareable, and resolved down to
-//! numbered slots of one frame, so that executing it looks nothing up. Costs and choices follow
-//! PostgreSQL's planner, so that EXPLAIN shows plans of the same shape.
+//! [`plan`] turns a typed query tree into a [`Plan`]. A plan is immutable and shareable, and all its references are
+//! resolved to numbered slots of one frame, so execution needs no lookups. Costs and choices follow PostgreSQL's
+//! planner, so that EXPLAIN shows plans of the same shape.
 
 pub mod aggregate;
 pub mod bloom;

@@ -14,9 +14,9 @@ use std::sync::Arc;
 pub struct ModifyTable {
     /// The rows to insert, or the target rows to change.
     pub child: NodeId,
-    /// Which.
+    /// The kind of modification.
     pub operation: CommandType,
-    /// The target.
+    /// The target table.
     pub relid: Oid,
     /// Its range-table entry.
     pub range: usize,
@@ -28,9 +28,10 @@ pub struct ModifyTable {
     pub old_row: Option<RowSlots>,
     /// UPDATE: attributes assigned and where the child puts their values.
     pub assigned: Vec<(i16, Slot)>,
-    /// What the rows must obey.
+    /// The constraints, indexes and triggers of the target table.
     pub rules: Arc<TableRules>,
-    /// Of one table of several: what the table has that the statement names. Its triggers fire for the statement.
+    /// For a member of an inheritance tree, the information of the table that the statement names. That table's
+    /// statement triggers fire.
     pub named: Option<Arc<TableRules>>,
     /// Computes stored generated columns in the new row.
     pub generated: Program,
@@ -38,80 +39,83 @@ pub struct ModifyTable {
     pub required: Vec<(i16, Value)>,
     /// COPY FROM ... WHERE over the new row: rows that do not satisfy it are left out.
     pub condition: Option<Value>,
-    /// COPY FROM: a default or the condition may read the rows that came before.
+    /// For COPY FROM, whether a default or the condition may read the rows inserted earlier.
     pub reads_earlier_rows: bool,
-    /// Of a partition that is changed directly, or whose rows may have to move: whether the new row belongs to it.
+    /// Tests the partition constraint on the new row. Set for a partition that is modified directly or whose rows may
+    /// have to move.
     pub partition: Option<Value>,
     /// CHECK constraints over the new row: a result of false fails.
     pub checks: Vec<(Arc<str>, Value)>,
-    /// WITH CHECK OPTION: what views demand of the new row once it is there. Only true passes.
+    /// The WITH CHECK OPTION conditions of views, tested after the new row is stored. Only true passes.
     pub view_checks: Vec<(Arc<str>, Value)>,
-    /// What row security demands, before any constraint.
+    /// The row security checks, which are tested before any constraint.
     pub policy_checks: Vec<PolicyCheck<Value>>,
-    /// Indexes.
+    /// The indexes to maintain.
     pub indexes: Vec<IndexMaintenance>,
-    /// Per attribute: some index needs it, in a column, an expression or a predicate.
+    /// For each attribute, whether an index uses it in a column, an expression or a predicate.
     pub indexed: Vec<bool>,
-    /// Per attribute: other tables may refer to it, by a unique index that is neither partial nor on
-    /// expressions.
+    /// For each attribute, whether a foreign key could reference it, because it is in a unique index that is neither
+    /// partial nor on expressions.
     pub referable: Vec<bool>,
-    /// UPDATE, per attribute: no expression or index reads it and nothing writes it, so a long value need not be fetched. May be empty.
+    /// For each attribute of an UPDATE, whether no expression or index reads it and nothing writes it, so that a
+    /// TOASTed value need not be fetched. May be empty.
     pub unread: Vec<bool>,
     /// ON CONFLICT.
     pub conflict: Option<Conflict>,
     /// MERGE: its WHEN clauses.
     pub merge: Vec<MergeWhen>,
-    /// MERGE with NOT MATCHED BY SOURCE: whether the child's row has one of the source.
+    /// For MERGE with NOT MATCHED BY SOURCE, tests whether the input row includes a source row.
     pub has_source: Option<Value>,
-    /// What RETURNING reads of OLD, NEW and `merge_action()`.
+    /// The slots through which RETURNING reads OLD, NEW and `merge_action()`.
     pub returned: ReturnedSlots,
-    /// RETURNING is present: the node delivers a row per changed row, computed by its projection.
+    /// Whether there is a RETURNING clause. If so, the node's projection computes an output row for each modified row.
     pub returning: bool,
     /// System columns of the changed row that RETURNING reads.
     pub returning_system: Vec<(i16, Slot)>,
     /// Counts rows for the command tag (false inside a WITH query).
     pub sets_tag: bool,
-    /// How a row is checked again after a concurrent update. Empty in the tables of a tree, which use the tree's.
+    /// How a row is rechecked after a concurrent update. Empty for the members of an inheritance tree, which use their
+    /// parent node's.
     pub recheck: Recheck,
-    /// The target's rows are in several tables.
+    /// The member tables, if the target is an inheritance tree or a partitioned table.
     pub tree: Option<Box<TargetTree>>,
-    /// Of one table of several: the row's columns as the statement's target has them, with their types, for messages.
-    /// Empty for a table by itself.
+    /// For a member table, the slots and types of the row's columns in the layout of the statement's target, for error
+    /// messages. Empty for a standalone table.
     pub shown: Vec<(Slot, Oid)>,
-    /// The target is partitioned: new rows, and those that an UPDATE moves, go to the partitions that they belong to.
+    /// For a partitioned target, routes new rows, and rows that an UPDATE moves, to their partitions.
     pub routing: Option<Box<Routing>>,
 }
 
 impl ModifyTable {
-    /// Whether a row is looked at again when it has been changed: by RETURNING, or by views.
+    /// Whether RETURNING or a view's check option reads a row after it is modified.
     pub fn shows_rows(&self) -> bool {
         self.returning || !self.view_checks.is_empty()
     }
 
-    /// Whether somebody wants to know what happens to the rows.
+    /// Whether the target, or the table that the statement names, has triggers.
     pub fn has_triggers(&self) -> bool {
         let named = self.named.as_ref().is_some_and(|rules| !rules.triggers.is_empty());
         named || !self.rules.triggers.is_empty()
     }
 }
 
-/// Where RETURNING finds what is not a column of the statement's tables.
+/// The slots for the values that RETURNING reads other than the columns of the statement's tables.
 #[derive(Debug, Default)]
 pub struct ReturnedSlots {
-    /// OLD, by the attribute numbers of the node's own table.
+    /// The slots of OLD, by the attribute numbers of the node's own table.
     pub old: Vec<(i16, Slot)>,
-    /// NEW: from the changed row's slots to its own.
+    /// The copies that fill NEW, as (slot of the modified row, slot of NEW).
     pub new: Vec<(Slot, Slot)>,
-    /// `merge_action()`.
+    /// The slot for the result of `merge_action()`.
     pub action: Option<Slot>,
 }
 
-/// The way of a partitioned table's new rows.
+/// Tuple routing: directs the new rows of a partitioned table to their partitions.
 #[derive(Debug)]
 pub struct Routing {
     /// Finds the partition.
     pub router: Router,
-    /// Partitions that have rows.
+    /// The leaf partitions.
     pub leaves: Vec<RoutedTable>,
 }
 
@@ -120,9 +124,9 @@ pub struct Routing {
 pub struct RoutedTable {
     /// An INSERT into the partition.
     pub node: ModifyTable,
-    /// The row's columns: from the partitioned table's slots to the partition's.
+    /// Copies the row's columns, as (partitioned table's slot, partition's slot).
     pub given: Vec<(Slot, Slot)>,
-    /// The way back, for RETURNING.
+    /// Copies the columns back to the partitioned table's slots, for RETURNING.
     pub returned: Vec<(Slot, Slot)>,
 }
 
@@ -139,77 +143,77 @@ pub struct Router {
     pub keys: Vec<RouterKey>,
     /// The bounds.
     pub table: PartitionTable,
-    /// The partitions, as `table` numbers them.
+    /// The partitions, in the numbering of `lookup`.
     pub places: Vec<RouterPlace>,
 }
 
-/// One column of the key that a row is placed by.
+/// One column of the partition key by which rows are routed.
 #[derive(Debug)]
 pub struct RouterKey {
     /// The attribute number of the table's column, or 0 for an expression.
     pub attno: i16,
-    /// Where its value is.
+    /// The slot that holds its value.
     pub slot: Slot,
     /// Its type.
     pub type_oid: Oid,
-    /// What messages call it.
+    /// Its name or expression text, for error messages.
     pub text: Arc<str>,
-    /// The function that makes its hash code, where rows are placed by that.
+    /// Its hash function, for hash partitioning.
     pub hash: Option<(ScalarFn, SiteId)>,
 }
 
-/// A partition: a table with rows, or one that is partitioned in its turn.
+/// The destination of a routed row: a leaf partition, or a partition that is itself partitioned.
 #[derive(Debug)]
 pub enum RouterPlace {
-    /// By its place in [`Routing::leaves`].
+    /// A leaf partition, by its index in [`Routing::leaves`].
     Leaf(usize),
-    /// Cut further.
+    /// A partition that is itself partitioned.
     Further(Box<Router>),
 }
 
 /// The tables that an UPDATE or DELETE of an inheritance tree changes.
 #[derive(Debug)]
 pub struct TargetTree {
-    /// Which of them the row is in.
+    /// The slot with the OID of the table that contains the current row.
     pub tableoid: Slot,
-    /// What is done in each.
+    /// The modification of each member table.
     pub tables: Vec<TreeTarget>,
 }
 
 /// One table of a [`TargetTree`].
 #[derive(Debug)]
 pub struct TreeTarget {
-    /// As for a table by itself; its `child` is the tree's.
+    /// The same node as for a standalone table, except that its `child` is that of the whole tree.
     pub node: ModifyTable,
-    /// Where RETURNING looks for the row's columns: from the table's own slots to the tree's.
+    /// Copies the row's columns for RETURNING, as (member table's slot, parent's slot).
     pub returned: Vec<(Slot, Slot)>,
 }
 
-/// The tables that one item of FROM reads. Whose row it is, its tableoid says.
+/// The member tables that one FROM item reads. A row's `tableoid` identifies its table.
 #[derive(Clone, Debug)]
 pub struct TreeMembers {
     /// The row's tableoid.
     pub tableoid: Slot,
-    /// Range-table entries and tables.
+    /// The range-table entry and OID of each table.
     pub tables: Vec<(usize, Oid)>,
 }
 
 /// One WHEN clause of MERGE.
 #[derive(Debug)]
 pub struct MergeWhen {
-    /// Which rows it is about.
+    /// The rows that the clause applies to: matched or not matched.
     pub kind: MatchKind,
     /// Its condition.
     pub condition: Option<Value>,
-    /// What is done.
+    /// The action to perform.
     pub command: MergeCommand,
-    /// Computes the values of the attributes that are written; UPDATE's go to where [`ModifyTable::assigned`] says.
+    /// Computes the values of the written attributes. For UPDATE they go to the slots in [`ModifyTable::assigned`].
     pub set: Program,
-    /// INSERT: these attributes, and where their values are.
+    /// For INSERT, the assigned attributes and the slots of their values.
     pub assigned: Vec<(i16, Slot)>,
 }
 
-/// How one index of the target is kept.
+/// Describes how one index of the target table is maintained.
 #[derive(Debug)]
 pub struct IndexMaintenance {
     /// The index.
@@ -238,7 +242,7 @@ pub struct ConflictUpdate {
     pub excluded: RowSlots,
     /// The existing row's system columns that the clauses read.
     pub system: Vec<(i16, Slot)>,
-    /// WHERE.
+    /// The WHERE condition of DO UPDATE.
     pub condition: Option<Filter>,
     /// Computes the assigned columns.
     pub set: Program,
@@ -246,10 +250,11 @@ pub struct ConflictUpdate {
     pub assigned: Vec<(i16, Slot)>,
 }
 
-/// What a node needs to run its input again for a single row.
+/// The information that a node needs to rerun its input for a single row after a concurrent update, like PostgreSQL's
+/// EvalPlanQual.
 #[derive(Debug, Default)]
 pub struct Recheck {
-    /// One for each FROM item that the input scans.
+    /// One row mark for each FROM item that the input scans.
     pub marks: Vec<SourceMark>,
     /// The slots that the input writes.
     pub written: SlotSet,
@@ -257,25 +262,25 @@ pub struct Recheck {
     pub is_forced: bool,
 }
 
-/// How to find a FROM item's current row again.
+/// A row mark, which identifies the current row of a FROM item so that it can be fetched again.
 #[derive(Debug)]
 pub struct SourceMark {
     /// The item's range-table entry.
     pub range: usize,
-    /// The OID of the table that the row is in, 0 if the item is no table.
+    /// The slot with the OID of the row's table, which is 0 if the item is not a table.
     pub table: Slot,
     /// The row.
     pub row: MarkedRow,
-    /// The item is a UNION ALL, which is searched for another row if the marked one no longer joins.
+    /// Whether the item is a UNION ALL, which is searched for another row if the marked one no longer joins.
     pub is_searchable: bool,
 }
 
-/// What identifies a row. Where an outer join has no row of the item, the ctid or the mark's table is NULL.
+/// The identity of a marked row. If an outer join has null-extended the item, the ctid or the mark's table is NULL.
 #[derive(Debug)]
 pub enum MarkedRow {
     /// Its ctid.
     Place(Slot),
-    /// Its columns, if it cannot be read again.
+    /// The row's column values, if it cannot be fetched again.
     Values(Vec<Slot>),
 }
 
@@ -327,7 +332,7 @@ impl NodeKind {
     }
 }
 
-/// FOR UPDATE and its kin.
+/// The node for FOR UPDATE and the other row-locking clauses.
 #[derive(Debug)]
 pub struct LockRows {
     /// Input.
@@ -347,10 +352,10 @@ pub struct RowLock {
     pub relid: Oid,
     /// The row's ctid; NULL if null-extended.
     pub ctid: Slot,
-    /// Strength.
+    /// The lock strength.
     pub strength: LockStrength,
-    /// What to do when it is locked.
+    /// What to do if another transaction holds a conflicting lock.
     pub wait: LockWait,
-    /// The tables that it may be in, if they are several.
+    /// The member tables that may contain the row, if the relation has several.
     pub tree: Option<TreeMembers>,
 }

@@ -1,8 +1,8 @@
 //! Plans: immutable trees of physical nodes over one frame of slots.
 //!
-//! A plan holds nothing that an execution changes, so one plan serves any number of executions in
-//! any number of sessions at once. Nodes live in an arena and name their children by number; the
-//! executor keeps its per-node state beside it under the same numbers.
+//! Execution never modifies a plan, so any number of executions in any number of sessions can share it. Nodes are
+//! stored in an arena and refer to their children by number. The executor keeps its per-node state separately, under
+//! the same numbers.
 
 use crate::aggregate::Aggregation;
 use crate::foreign::ForeignScan;
@@ -39,13 +39,13 @@ impl NodeId {
 /// One statement, ready to run any number of times.
 #[derive(Debug)]
 pub struct Plan {
-    /// What the statement does.
+    /// The kind of statement.
     pub command: CommandType,
     /// All nodes of all query levels.
     pub nodes: Vec<PlanNode>,
     /// The top node.
     pub root: NodeId,
-    /// What the frame holds when an execution starts: constants, and NULL elsewhere.
+    /// The initial contents of the frame: constants, and NULL elsewhere.
     pub frame: Vec<Datum>,
     /// The slots that take the values of `$1`, `$2`, ...; `None` for one that is not used.
     pub params: Vec<Option<Slot>>,
@@ -53,50 +53,53 @@ pub struct Plan {
     pub call_sites: Vec<CallSite>,
     /// Subqueries in expressions.
     pub subplans: Vec<SubPlan>,
-    /// WITH queries that are kept in a store of their own; `None` for one that nobody reads.
+    /// The materialized WITH queries. An entry is `None` if nothing reads it.
     pub ctes: Vec<Option<CtePlan>>,
     /// Every range-table entry of every level.
     pub ranges: Vec<PlanRange>,
-    /// Where their columns lie, by entry and attribute number; for EXPLAIN.
+    /// The slot of each column, by range-table entry and attribute number. Used by EXPLAIN.
     pub column_slots: std::collections::HashMap<(usize, i16), Slot>,
     /// The visible columns of the result; empty for DML without RETURNING.
     pub columns: Vec<OutputColumn>,
-    /// Visible columns lie in consecutive slots from here.
+    /// The first of the consecutive slots that hold the visible columns.
     pub first_column: Slot,
     /// Number of array caches that executions must keep.
     pub array_caches: u32,
     /// Privileges to check before execution.
     pub permissions: Vec<Permission>,
-    /// Whether the statement changes anything or locks rows.
+    /// Whether the statement neither changes data nor locks rows.
     pub read_only: bool,
-    /// When it was planned, until `pg_stat_statements` takes that for its first execution.
+    /// The start and end time of planning. `pg_stat_statements` takes the value out at the first execution.
     pub planning: std::sync::Mutex<Option<std::ops::Range<std::time::Instant>>>,
-    /// How many partitions the values of parameters would choose among, if they were known.
+    /// The number of partitions that would be subject to pruning if the parameter values were known.
     pub prunable_partitions: usize,
-    /// Knowing the values of its parameters, the planner might find a much better plan.
+    /// Whether the planner might find a much better plan if it knew the parameter values.
     pub guesses_values: bool,
-    /// Some table of it had pages. The estimates take a new table for one of ten pages even while it has none.
+    /// Whether any of the plan's tables had pages at planning time. The estimates assume ten pages for a new table even
+    /// while it is empty.
     pub has_pages: bool,
-    /// One of its casts may run a domain's constraints, whose calls are not among its call sites.
+    /// Whether a cast may run a domain's constraints, whose calls are not among the plan's call sites.
     pub checks_domains: bool,
-    /// Whether its calls may change something or see changes. The first PL/pgSQL loop over it works that out.
+    /// Whether the plan's calls may change data or observe changes. Computed by the first PL/pgSQL loop over the plan.
     pub has_effects: std::sync::OnceLock<bool>,
-    /// Policies hide rows of its tables.
+    /// Whether row security policies apply to any of the plan's tables.
     pub has_policies: bool,
-    /// What the SQL functions that it calls read. These are locked with its own tables, before its snapshot is taken.
+    /// The tables read by the SQL functions that the plan calls. They are locked with the plan's own tables, before its
+    /// snapshot is taken.
     pub tables_of_functions: Vec<Oid>,
-    /// Relations of which it uses the row type. It waits for changes of them before it runs.
+    /// The relations whose row types the plan uses. Execution first waits for concurrent changes to them.
     pub row_types: Vec<Oid>,
-    /// What it was planned under, for EXPLAIN.
+    /// The settings that the plan was made with, for EXPLAIN.
     pub settings: crate::facts::PlannerSettings,
-    /// For each domain among its columns' types the type below, and `anyenum` for each enum. Only filled for another executor.
+    /// Maps each domain among the column types to its base type, and each enum to `anyenum`. Only filled for an
+    /// offloaded plan.
     pub base_types: std::collections::BTreeMap<Oid, Oid>,
-    /// The other plans that rules have made of the statement.
+    /// The additional plans that rewrite rules produced from the statement.
     pub rewritten: Option<Box<redoubt_analyze::query::Rewritten<Arc<Plan>>>>,
 }
 
 impl Plan {
-    /// For each node, whether it is one of these or below one.
+    /// Returns, for each node, whether it is one of the given nodes or a descendant of one.
     pub fn subtrees(&self, mut open: Vec<NodeId>) -> Vec<bool> {
         let mut is_inside = vec![false; self.nodes.len()];
         while let Some(id) = open.pop() {
@@ -106,7 +109,7 @@ impl Plan {
         is_inside
     }
 
-    /// The other plans of the statement.
+    /// Returns the additional plans that rewrite rules produced from the statement.
     pub fn others(&self) -> &[Arc<Plan>] {
         self.rewritten.as_ref().map_or(&[], |rewritten| &rewritten.others)
     }
@@ -119,20 +122,20 @@ pub struct OutputColumn {
     pub name: Arc<str>,
     /// Type.
     pub ty: ColumnType,
-    /// Table and attribute it comes from unchanged, or zeros.
+    /// The table and attribute that the column comes from unchanged, or zeros.
     pub origin: (Oid, i16),
 }
 
 /// Privileges that a statement needs on a relation.
 #[derive(Clone, Debug)]
 pub struct Permission {
-    /// The range-table entry that needs it.
+    /// The range-table entry that needs the privileges.
     pub range: usize,
     /// The relation.
     pub relid: Oid,
     /// Its kind, for the message.
     pub relkind: char,
-    /// The role whose privileges count; 0 for the current user.
+    /// The role whose privileges are checked, or 0 for the current user.
     pub check_as_user: Oid,
     /// Privileges on the whole table.
     pub perms: Perms,
@@ -140,33 +143,35 @@ pub struct Permission {
     pub selected: Vec<i16>,
     /// Columns that must be writable.
     pub modified: Vec<i16>,
-    /// Columns updated by a statement that inserts the `modified` ones.
+    /// The columns that the statement updates, if `modified` lists the columns that it inserts.
     pub also_updated: Vec<i16>,
 }
 
 /// One node.
 #[derive(Debug)]
 pub struct PlanNode {
-    /// What it does.
+    /// The kind of node, with its specific data.
     pub kind: NodeKind,
-    /// Rows that do not satisfy it are skipped.
+    /// The filter condition. Rows that do not satisfy it are skipped.
     pub filter: Option<Filter>,
-    /// Late slots of the scans below, whose long values are read between its filter and its projection.
+    /// The slots whose TOASTed values the scans below leave unread. This node fetches them between its filter and its
+    /// projection.
     pub completes: Vec<Slot>,
-    /// Computed for every row that is delivered.
+    /// The projection, which is computed for every returned row.
     pub project: Program,
     /// The subqueries that its own expressions call.
     pub subplans: Vec<crate::subplan::SubPlanId>,
-    /// What a nested loop resets for each outer row, and a recursive union for each round.
+    /// The subplans and WITH queries that a nested loop resets for each outer row, and a recursive union for each
+    /// iteration.
     pub dependents: Dependents,
-    /// Slots written in this subtree and read above it: what a node that holds rows back must save,
-    /// and what an outer join sets to NULL.
+    /// The slots that are written in this subtree and read above it. A node that buffers rows must save them, and an
+    /// outer join sets them to NULL.
     pub live: Box<[Slot]>,
     /// Slots read in this subtree but written outside it.
     pub external: SlotSet,
     /// The planner's estimate.
     pub estimate: Estimate,
-    /// What `project` was compiled from, in order; for EXPLAIN.
+    /// The projections that `project` was compiled from, in order. Used by EXPLAIN.
     pub output: Vec<Projection>,
 }
 
@@ -186,7 +191,7 @@ pub struct Estimate {
 /// A compiled condition and, for EXPLAIN, what it was compiled from.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// Ends with "no" at the first conjunct that is not true.
+    /// Evaluates the conjuncts, and rejects the row at the first one that is not true.
     pub program: Program,
     /// The conjuncts.
     pub exprs: Vec<Expr>,
@@ -195,16 +200,16 @@ pub struct Filter {
 /// How two keys are compared for equality.
 #[derive(Clone, Debug)]
 pub struct KeyEquality {
-    /// The type whose default operator class decides (and hashes).
+    /// The type whose default operator class compares and hashes the keys.
     pub type_oid: Oid,
-    /// Another equality function, if the query asks for one.
+    /// The equality function, if the query requires one other than the type's default.
     pub function: Option<(ScalarFn, SiteId)>,
-    /// That of a nondeterministic collation.
+    /// The collator, if the collation is nondeterministic.
     pub collator: Option<&'static Collator>,
 }
 
 impl KeyEquality {
-    /// What decides where there is no function.
+    /// Returns the comparison to use if there is no `function`.
     pub fn order(&self) -> ValueOrder {
         ValueOrder { type_oid: self.type_oid, collator: self.collator }
     }
@@ -213,19 +218,19 @@ impl KeyEquality {
 /// One key of a sort order.
 #[derive(Clone, Debug)]
 pub struct SortKey {
-    /// The input is in order by this key and those before it.
+    /// Whether the input is already sorted by this key and those before it.
     pub presorted: bool,
-    /// Where the value is.
+    /// The slot that holds the value.
     pub slot: Slot,
     /// Its type.
     pub type_oid: Oid,
-    /// Descending.
+    /// Whether the order is descending.
     pub descending: bool,
-    /// NULLs before all others.
+    /// Whether NULLs sort first.
     pub nulls_first: bool,
     /// A `<` function other than the type's own (`ORDER BY ... USING`).
     pub less: Option<(ScalarFn, SiteId)>,
-    /// The order of strings, unless it is that of code points.
+    /// The collator for strings, or `None` for code point order.
     pub collator: Option<&'static Collator>,
     /// The key, for EXPLAIN.
     pub expr: Expr,
@@ -236,9 +241,9 @@ pub struct SortKey {
 /// One key of a grouping.
 #[derive(Clone, Debug)]
 pub struct GroupKey {
-    /// Where the input row has it.
+    /// The slot that holds the key in the input row.
     pub slot: Slot,
-    /// How groups are told apart.
+    /// How key values are compared.
     pub equality: KeyEquality,
     /// The key, for EXPLAIN.
     pub expr: Expr,
@@ -247,11 +252,11 @@ pub struct GroupKey {
 /// The kinds of nodes.
 #[derive(Debug)]
 pub enum NodeKind {
-    /// Delivers one row, or its child's rows, if the condition (evaluated once) is true.
+    /// Returns one row, or its child's rows, if a condition that is evaluated once is true.
     Result {
         /// Input.
         child: Option<NodeId>,
-        /// The condition.
+        /// The one-time filter.
         once: Option<Filter>,
     },
     /// Expands set-returning functions in the target list.
@@ -260,20 +265,20 @@ pub enum NodeKind {
     SeqScan(SeqScan),
     /// Reads a table by an index.
     IndexScan(IndexScan),
-    /// Reads the pages of a table that a bitmap names.
+    /// Reads the table pages that a bitmap lists.
     BitmapHeapScan(BitmapHeapScan),
     /// Makes a bitmap from an index.
     BitmapIndexScan(BitmapIndexScan),
     /// Intersects bitmaps.
     BitmapAnd(Vec<NodeId>),
-    /// Unites bitmaps.
+    /// Computes the union of bitmaps.
     BitmapOr(Vec<NodeId>),
     /// Reads rows by ctid.
     TidScan(TidScan),
     /// Gets rows from a foreign data wrapper.
     ForeignScan(Box<ForeignScan>),
-    /// A subquery in FROM that was not pulled up. It only names the subquery: its columns are
-    /// the subquery's slots.
+    /// A subquery in FROM that was not pulled up. The node only labels the subquery, and its columns are the subquery's
+    /// own slots.
     SubqueryScan {
         /// The subquery.
         child: NodeId,
@@ -286,11 +291,11 @@ pub enum NodeKind {
     TuplestoreScan(TuplestoreScan),
     /// VALUES lists.
     ValuesScan(ValuesScan),
-    /// Reads a WITH query's store.
+    /// Reads a materialized WITH query.
     CteScan(CteScan),
     /// Reads the working table of a recursive WITH query.
     WorkTableScan(CteScan),
-    /// For each outer row, the matching inner rows.
+    /// Scans the inner input for each outer row.
     NestedLoop(NestedLoop),
     /// Joins two sorted inputs.
     MergeJoin(MergeJoin),
@@ -298,7 +303,7 @@ pub enum NodeKind {
     HashJoin(HashJoin),
     /// The hash table's input, as EXPLAIN shows it.
     Hash(NodeId),
-    /// Keeps its input's rows for reading again.
+    /// Buffers its input's rows so that they can be read again.
     Material(NodeId),
     /// Caches its input's rows by the outer values that they depend on.
     Memoize {
@@ -306,16 +311,16 @@ pub enum NodeKind {
         child: NodeId,
         /// The outer values.
         keys: Vec<GroupKey>,
-        /// The join asks for no second row, so the first completes a result.
+        /// Whether the join reads only the first row, so that one row completes a cache entry.
         first_row_only: bool,
     },
-    /// Sorts.
+    /// Sorts its input.
     Sort {
         /// Input.
         child: NodeId,
         /// Keys, most significant first.
         keys: Vec<SortKey>,
-        /// The parent limit's slots, if only that many rows are wanted: (count, offset).
+        /// The LIMIT and OFFSET of the parent node, if only that many rows are needed.
         bound: Option<Bound>,
     },
     /// LIMIT and OFFSET.
@@ -324,7 +329,7 @@ pub enum NodeKind {
     Unique {
         /// Sorted input.
         child: NodeId,
-        /// What makes two rows equal.
+        /// The keys by which rows are compared.
         keys: Vec<GroupKey>,
     },
     /// GROUP BY over sorted input without aggregates.
@@ -334,7 +339,7 @@ pub enum NodeKind {
         /// Keys.
         keys: Vec<GroupKey>,
     },
-    /// Aggregates.
+    /// Groups rows and computes aggregates.
     Aggregate(Aggregation),
     /// Window functions.
     Window(Windowing),
@@ -342,24 +347,24 @@ pub enum NodeKind {
     Append {
         /// Inputs.
         children: Vec<NodeId>,
-        /// The range-table entry whose tables they read; none for a set operation.
+        /// The range-table entry whose member tables the inputs read, or `None` for a set operation.
         range: Option<usize>,
-        /// Leaves partitions out by values that planning does not know.
+        /// Run-time partition pruning, by values that are not known at planning time.
         pruning: Option<Box<Pruning>>,
     },
-    /// The rows of sorted inputs in their order.
+    /// Merges sorted inputs, preserving their order.
     MergeAppend(MergeAppend),
     /// INTERSECT and EXCEPT over an Append of both inputs.
     SetOp(SetOperationNode),
     /// Repeats the recursive term until it yields nothing new.
     RecursiveUnion(RecursiveUnion),
-    /// FOR UPDATE and its kin.
+    /// Locks rows for FOR UPDATE and the other row-locking clauses.
     LockRows(LockRows),
     /// INSERT, UPDATE, DELETE.
     ModifyTable(Box<ModifyTable>),
-    /// A subtree that another executor runs as a whole; this node hands its rows on.
+    /// Returns the rows of a subtree that another executor runs as a whole.
     Offload {
-        /// The subtree's top node, which says what is computed.
+        /// The top node of the offloaded subtree.
         child: NodeId,
         /// The executor's name, for EXPLAIN.
         executor: &'static str,
@@ -367,7 +372,7 @@ pub enum NodeKind {
 }
 
 impl NodeKind {
-    /// The columns of a scan that may deliver many rows of a table.
+    /// Returns the columns of a sequential, index or bitmap heap scan.
     pub(crate) fn table_scan_mut(&mut self) -> Option<&mut crate::scan::ScanColumns> {
         match self {
             NodeKind::SeqScan(SeqScan { scan, .. })
@@ -378,24 +383,24 @@ impl NodeKind {
     }
 }
 
-/// Sorted inputs merged. They write the same columns: one row of each is kept back.
+/// Merges sorted inputs. They all write the same slots, so the node buffers one row of each.
 #[derive(Debug)]
 pub struct MergeAppend {
     /// Inputs.
     pub children: Vec<NodeId>,
-    /// The range-table entry whose tables they read.
+    /// The range-table entry whose member tables the inputs read.
     pub range: usize,
     /// The order, most significant key first; the slots are the first input's.
     pub keys: Vec<SortKey>,
-    /// Where each input has its keys.
+    /// The key slots of each input.
     pub slots: Vec<Box<[Slot]>>,
-    /// All rows of an input come before those of the next, so it runs and is shown as an Append.
+    /// Whether all rows of each input sort before those of the next. The node then runs, and is shown, as an Append.
     pub is_disjoint: bool,
-    /// As that of an Append.
+    /// Run-time partition pruning, as for an Append.
     pub pruning: Option<Box<Pruning>>,
 }
 
-/// How many sorted rows are wanted.
+/// The bound of a top-N sort: how many sorted rows are needed.
 #[derive(Clone, Debug)]
 pub struct Bound {
     /// LIMIT.
@@ -413,7 +418,7 @@ pub struct Limit {
     pub offset: Option<Value>,
     /// LIMIT, int8; NULL is no limit.
     pub count: Option<Value>,
-    /// WITH TIES: rows equal to the last one by these keys come too.
+    /// For WITH TIES, the keys by which further rows that equal the last one are also returned.
     pub ties: Option<Vec<GroupKey>>,
 }
 
@@ -430,7 +435,7 @@ pub struct ProjectSet {
 /// A call of a set-returning function.
 #[derive(Debug)]
 pub struct SetCall {
-    /// The function; `None` where it has no implementation: `0A000` when called.
+    /// The function, or `None` if it is not implemented. Calling it then raises `0A000`.
     pub function: Option<SrfFn>,
     /// Computes the arguments.
     pub program: Program,
@@ -438,11 +443,11 @@ pub struct SetCall {
     pub args: Slot,
     /// Number of arguments.
     pub count: u16,
-    /// No rows if an argument is NULL.
+    /// Whether the function is strict, and so returns no rows if an argument is NULL.
     pub strict: bool,
     /// Call site.
     pub site: SiteId,
-    /// Where each row's value goes.
+    /// The slot for each returned value.
     pub out: Slot,
     /// The call, for EXPLAIN.
     pub expr: Expr,
@@ -451,17 +456,17 @@ pub struct SetCall {
 /// INTERSECT or EXCEPT.
 #[derive(Debug)]
 pub struct SetOperationNode {
-    /// Both inputs, appended: left rows first, told apart by `flag`.
+    /// An Append of both inputs. Left rows come first, and `flag` identifies the side.
     pub child: NodeId,
     /// INTERSECT or EXCEPT.
     pub op: SetOp,
-    /// ALL.
+    /// Whether ALL was specified.
     pub all: bool,
-    /// Hashed, as opposed to over sorted input.
+    /// Whether the node uses a hash table instead of sorted input.
     pub hashed: bool,
     /// 0 for a row of the left input, 1 for the right.
     pub flag: Slot,
-    /// The columns that make rows equal.
+    /// The columns by which rows are compared.
     pub keys: Vec<GroupKey>,
 }
 
@@ -474,11 +479,11 @@ pub struct RecursiveUnion {
     pub step: NodeId,
     /// The working table's number among `Plan::ctes`.
     pub cte: usize,
-    /// The slot that stands for the working table's contents.
+    /// The slot that represents the contents of the working table.
     pub work: Slot,
     /// Result columns, which both terms write.
     pub columns: Vec<Slot>,
-    /// UNION: what makes two rows equal; `None` for UNION ALL.
+    /// For UNION, the keys by which duplicates are detected. `None` for UNION ALL.
     pub distinct: Option<Vec<GroupKey>>,
 }
 

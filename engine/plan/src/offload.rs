@@ -1,17 +1,17 @@
-//! Giving a subtree of a plan to another executor.
+//! Offloads a subtree of a plan to another executor.
 //!
-//! The row executor runs every plan. Where another one is better at a subtree, an
-//! [`NodeKind::Offload`] node is put above it: what the subtree computes is still what the plan says,
-//! node by node and slot by slot; only who computes it changes.
+//! The row executor runs every plan. If another executor is better suited to a subtree, a [`NodeKind::Offload`] node is
+//! inserted above it. The subtree's nodes and slots keep their meaning, and only the executor changes.
 
 use crate::node::{NodeId, NodeKind, Plan, PlanNode};
 use crate::planner::children;
 use crate::program::Program;
 
 impl Plan {
-    /// Hands the subtree under `child` to the named executor. The new node delivers what `child` did.
+    /// Offloads the subtree under `child` to the named executor. The new node returns the same rows as `child`.
     pub fn offload(&mut self, child: NodeId, executor: &'static str) {
-        // The other executor takes rows from scans, and does the work of the nodes that would complete them.
+        // The other executor reads rows from the scans and replaces the nodes that would fetch deferred values, so
+        // scans must not defer any.
         self.nodes
             .iter_mut()
             .filter_map(|node| node.kind.table_scan_mut())
@@ -19,7 +19,7 @@ impl Plan {
         self.put_above(child, NodeKind::Offload { child, executor });
     }
 
-    /// Makes the plan keep its rows, so that a cursor can go back among them.
+    /// Adds a Material node on top, so that a cursor can scroll backwards.
     pub fn materialize(&mut self) {
         self.put_above(self.root, NodeKind::Material(self.root));
     }
@@ -55,7 +55,7 @@ impl Plan {
         }
     }
 
-    /// Nodes that run their subtrees elsewhere.
+    /// Returns the root of each offloaded subtree, with its executor's name.
     pub fn offloaded(&self) -> impl Iterator<Item = (NodeId, &'static str)> + '_ {
         self.nodes.iter().filter_map(|node| match node.kind {
             NodeKind::Offload { child, executor } => Some((child, executor)),

@@ -1,5 +1,5 @@
-//! How partitioned tables are cut: their keys, the bounds of partitions, and which one a row belongs to
-//! (PostgreSQL's src/backend/partitioning/partbounds.c).
+//! Partition keys, partition bounds, and the lookup of a row's partition (PostgreSQL's
+//! src/backend/partitioning/partbounds.c).
 
 mod user_order;
 
@@ -12,19 +12,19 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// PARTITION BY.
+/// The partitioning strategy of PARTITION BY.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionStrategy {
-    /// Each partition has some values.
+    /// Each partition holds a list of key values.
     List,
     /// Each partition has the values between two bounds.
     Range,
-    /// Each partition has some remainders of the values' hash codes.
+    /// Each partition holds the keys whose hash code has a given remainder.
     Hash,
 }
 
 impl PartitionStrategy {
-    /// By `pg_partitioned_table.partstrat`.
+    /// Converts from `pg_partitioned_table.partstrat`.
     pub fn of_letter(letter: char) -> PartitionStrategy {
         match letter {
             'l' => PartitionStrategy::List,
@@ -33,7 +33,7 @@ impl PartitionStrategy {
         }
     }
 
-    /// Its `pg_partitioned_table.partstrat`.
+    /// Converts to `pg_partitioned_table.partstrat`.
     pub fn letter(self) -> char {
         match self {
             PartitionStrategy::List => 'l',
@@ -42,7 +42,7 @@ impl PartitionStrategy {
         }
     }
 
-    /// What messages call it.
+    /// Returns the strategy's name, for messages.
     pub fn word(self) -> &'static str {
         match self {
             PartitionStrategy::List => "list",
@@ -57,7 +57,7 @@ impl PartitionStrategy {
 pub struct PartitionColumn {
     /// Its attribute number, 0 for an expression.
     pub attno: i16,
-    /// What messages call it: the column's name, or the expression as SQL text.
+    /// The column's name or the expression's SQL text, for messages.
     pub text: Arc<str>,
     /// The value, over range-table entry 0.
     pub expr: Expr,
@@ -71,14 +71,15 @@ pub struct PartitionColumn {
     pub family: Oid,
     /// The type that the operator class is for.
     pub class_type: Oid,
-    /// The order of its strings, unless it is that of code points.
+    /// The collator for strings, or `None` for code point order.
     pub collator: Option<&'static Collator>,
-    /// What orders its values in the place of [`PartitionColumn::order`].
+    /// A user-defined comparison that replaces [`PartitionColumn::order`].
     pub user_order: Option<UserOrder>,
 }
 
 impl PartitionColumn {
-    /// Whether stored rows lie where the values that a query computes and compares would put them.
+    /// Whether the planner can infer a row's partition from this column: a query computes and compares its values
+    /// exactly as they were when the rows were stored.
     pub(crate) fn tells_partition(&self, env: &dyn redoubt_functions::Env) -> redoubt_error::PgResult<bool> {
         Ok(self.user_order.is_none()
             && !redoubt_functions::collation::nests_loose_domain(env, self.type_oid)?
@@ -95,41 +96,41 @@ impl PartitionColumn {
     }
 }
 
-/// How a partitioned table is cut.
+/// The partition key of a table.
 #[derive(Clone, Debug)]
 pub struct PartitionKey {
-    /// By what rule.
+    /// The partitioning strategy.
     pub strategy: PartitionStrategy,
-    /// By which values.
+    /// The key's columns and expressions.
     pub columns: Vec<PartitionColumn>,
 }
 
-/// One end of a range, per column of the key.
+/// One column of the lower or upper bound of a range partition.
 #[derive(Clone, Debug)]
 pub enum RangeEnd {
-    /// Below all values.
+    /// MINVALUE, which is below all values.
     Min,
     /// A value.
     Value(Datum),
-    /// Above all values.
+    /// MAXVALUE, which is above all values.
     Max,
 }
 
-/// Which rows a partition has.
+/// The bound of a partition, which defines the rows that it holds.
 #[derive(Clone, Debug)]
 pub enum PartitionBound {
-    /// Those that no other partition has.
+    /// The rows that fit no other partition.
     Default,
-    /// Those with one of these values, which may be NULL.
+    /// The rows whose key is one of these values, which may include NULL.
     List(Vec<Datum>),
-    /// Those from the one (included) to the other (excluded).
+    /// The rows whose key is between `from` (inclusive) and `to` (exclusive).
     Range {
-        /// The lower end.
+        /// The lower bound.
         from: Vec<RangeEnd>,
-        /// The upper end.
+        /// The upper bound.
         to: Vec<RangeEnd>,
     },
-    /// Those whose hash code has this remainder.
+    /// The rows whose key's hash code has this remainder.
     Hash {
         /// The divisor.
         modulus: i32,
@@ -139,18 +140,18 @@ pub enum PartitionBound {
 }
 
 impl PartitionBound {
-    /// DEFAULT.
+    /// Whether this is the bound of a DEFAULT partition.
     pub fn is_default(&self) -> bool {
         matches!(self, PartitionBound::Default)
     }
 }
 
-/// How two ends of ranges compare.
+/// Compares two range bounds.
 pub fn compare_ends(types: &[ValueOrder], a: &[RangeEnd], b: &[RangeEnd]) -> Ordering {
     for ((a, b), ty) in a.iter().zip(b).zip(types) {
         let order = match (a, b) {
             (RangeEnd::Value(a), RangeEnd::Value(b)) => ty.compare(a, b),
-            // Where both are beyond all values, what follows does not count.
+            // After MINVALUE or MAXVALUE in both bounds, the remaining columns are ignored.
             (RangeEnd::Min, RangeEnd::Min) | (RangeEnd::Max, RangeEnd::Max) => return Ordering::Equal,
             (RangeEnd::Min, _) | (_, RangeEnd::Max) => Ordering::Less,
             (RangeEnd::Max, _) | (_, RangeEnd::Min) => Ordering::Greater,
@@ -162,7 +163,7 @@ pub fn compare_ends(types: &[ValueOrder], a: &[RangeEnd], b: &[RangeEnd]) -> Ord
     Ordering::Equal
 }
 
-/// How a row's key compares with one end of a range.
+/// Compares a row's key with a range bound.
 fn compare_key(types: &[ValueOrder], key: &[Datum], end: &[RangeEnd]) -> Ordering {
     for ((value, end), ty) in key.iter().zip(end).zip(types) {
         let order = match end {
@@ -177,17 +178,19 @@ fn compare_key(types: &[ValueOrder], key: &[Datum], end: &[RangeEnd]) -> Orderin
     Ordering::Equal
 }
 
-/// The values that a query wants of each column of a key.
+/// The interval of values that a query selects for each column of a partition key.
 pub(crate) trait KeyIntervals {
-    /// Whether a value is below, in or above the column's interval. `side` asks about what lies just below or above the value.
+    /// Returns whether a value is below, inside or above the column's interval. With `side`, it tests the position just
+    /// below or just above the value.
     fn locate(&self, column: usize, value: &Datum, side: Ordering) -> Ordering;
     /// Whether the interval is at most one value.
     fn is_point(&self, column: usize) -> bool;
     fn excludes_null(&self, column: usize) -> bool;
 }
 
-/// Where the last keys before one end of a range lie among those that are wanted, or else the first keys from it on.
-/// A column counts only if those before it have one value each.
+/// Returns the position, relative to the selected intervals, of the last keys before a range bound (with `is_before`)
+/// or else of the first keys from that bound on. A column is considered only if each earlier column is restricted to
+/// one value.
 fn locate_end(wanted: &impl KeyIntervals, end: &[RangeEnd], is_before: bool) -> Ordering {
     for (column, part) in end.iter().enumerate() {
         let side = match (end.get(column + 1), is_before) {
@@ -207,31 +210,31 @@ fn locate_end(wanted: &impl KeyIntervals, end: &[RangeEnd], is_before: bool) -> 
     Ordering::Equal
 }
 
-/// The bounds of a partitioned table's partitions, made for looking up rows.
+/// The partition bounds of a table, organized for looking up a row's partition.
 #[derive(Clone, Debug)]
 pub struct PartitionTable {
-    /// By what rule.
+    /// The partitioning strategy.
     pub strategy: PartitionStrategy,
     types: Vec<ValueOrder>,
-    /// Values of a list and their partitions, in order.
+    /// For list partitioning, the sorted values, each with its partition.
     values: Vec<(Datum, usize)>,
-    /// The partition for NULL in a list.
+    /// For list partitioning, the partition that accepts NULL.
     null: Option<usize>,
-    /// Ranges and their partitions, in order.
+    /// For range partitioning, the sorted ranges, each with its partition.
     ranges: Vec<(Vec<RangeEnd>, Vec<RangeEnd>, usize)>,
-    /// Per remainder of the greatest modulus.
+    /// For hash partitioning, the partition for each remainder of the greatest modulus.
     remainders: Vec<Option<usize>>,
     default: Option<usize>,
     /// The partitions in the order of their bounds: the order in which they are read.
     order: Vec<usize>,
-    /// Per partition: its place in `order`.
+    /// For each partition, its position in `order`.
     ranks: Vec<usize>,
-    /// The columns for which it holds ranks and not values.
+    /// The key columns with a user-defined order, for which the bounds hold ranks instead of values.
     user_ranks: Vec<user_order::Ranks>,
 }
 
 impl PartitionTable {
-    /// Sorts the partitions' bounds, given in any order; partitions are known by their places in it.
+    /// Sorts the bounds, which may be given in any order. A partition is identified by its index in `bounds`.
     pub fn new(
         strategy: PartitionStrategy,
         types: Vec<ValueOrder>,
@@ -296,8 +299,8 @@ impl PartitionTable {
         &self.order
     }
 
-    /// The partitions of a list or of ranges that may have keys within these intervals, as places in
-    /// [`PartitionTable::in_order`].
+    /// Returns the list or range partitions that may hold keys within these intervals, as positions in
+    /// [`PartitionLookup::in_order`].
     pub(crate) fn candidates(&self, wanted: &impl KeyIntervals) -> BTreeSet<usize> {
         let locate = |value: &Datum| wanted.locate(0, value, Ordering::Equal);
         let values = &self.values[self.values.partition_point(|(value, _)| locate(value).is_lt())..];
@@ -306,7 +309,7 @@ impl PartitionTable {
         let none_from = |end: &[RangeEnd]| locate_end(wanted, end, false).is_gt();
         let ranges = &self.ranges[self.ranges.partition_point(|(_, to, _)| none_before(to))..];
         let ranges = &ranges[..ranges.partition_point(|(from, ..)| !none_from(from))];
-        // The default partition has the gaps between ranges, and each key with a NULL in it.
+        // The default partition holds the gaps between ranges, and every key that contains a NULL.
         let is_covered = || match ranges.first().zip(ranges.last()) {
             Some(((from, ..), (_, to, _))) => {
                 (0..self.types.len()).all(|column| wanted.excludes_null(column))
@@ -320,12 +323,12 @@ impl PartitionTable {
         found.chain(self.default.filter(|_| !is_covered())).map(|at| self.ranks[at]).collect()
     }
 
-    /// A partition's place in [`PartitionTable::in_order`].
+    /// Returns a partition's position in [`PartitionLookup::in_order`].
     pub(crate) fn place_of(&self, partition: usize) -> usize {
         self.ranks[partition]
     }
 
-    /// A table of the same key in which one partition takes every row.
+    /// Returns a lookup with the same key in which a single partition accepts every row.
     pub(crate) fn of_one(&self) -> PartitionTable {
         PartitionTable::new(self.strategy, self.types.clone(), &[PartitionBound::Default])
     }
@@ -350,7 +353,7 @@ impl PartitionTable {
                     place.ok().map(|place| self.values[place].1)
                 }
             },
-            // Ranges have no place for NULL.
+            // No range contains NULL.
             PartitionStrategy::Range if key.iter().any(Datum::is_null) => None,
             PartitionStrategy::Range => {
                 let after =
@@ -364,8 +367,8 @@ impl PartitionTable {
         found.or(self.default)
     }
 
-    /// The pairs of partitions, of this table and of one with a like key, that may have equal keys other than NULL. Some come
-    /// several times. Nothing for hash moduli of which neither divides the other.
+    /// Returns the pairs of partitions, one from each of two tables with compatible keys, that may hold equal non-NULL
+    /// keys. Pairs may be repeated. Returns `None` if neither hash modulus divides the other.
     pub(crate) fn meeting(&self, other: &PartitionTable) -> Option<Vec<(usize, usize)>> {
         let mut pairs = Vec::from_iter(self.default.zip(other.default));
         for (value, _) in self.values.iter().chain(&other.values) {
@@ -381,7 +384,7 @@ impl PartitionTable {
         moduli.iter().all(|modulus| greatest.is_multiple_of(*modulus)).then_some(pairs)
     }
 
-    /// The partition of the first keys from one end of a range on.
+    /// Returns the partition that holds the first keys at or after a range bound.
     fn following(&self, end: &[RangeEnd]) -> Option<usize> {
         let begun = self.ranges.partition_point(|(from, ..)| compare_ends(&self.types, from, end).is_le());
         let last =
@@ -389,7 +392,7 @@ impl PartitionTable {
         last.map(|(.., at)| *at).or(self.default)
     }
 
-    /// A partition that has rows which `bound` claims, too.
+    /// Returns an existing partition whose bound overlaps `bound`.
     pub fn overlapping(&self, bound: &PartitionBound) -> Option<usize> {
         match bound {
             PartitionBound::Default => self.default,
@@ -422,10 +425,11 @@ impl PartitionTable {
 /// `pg_proc.oid` of `satisfies_hash_partition`.
 pub const SATISFIES_HASH: Oid = 5028;
 
-/// The seed of the hash codes that rows are placed by (`HASH_PARTITION_SEED`).
+/// The seed of the hash function for hash partitioning (`HASH_PARTITION_SEED`).
 pub const HASH_SEED: i64 = 0x7A5B_2236_7996_DCFD;
 
-/// The seeded hash functions that may come upon a `jsonb` value, which format 4 hashed otherwise than PostgreSQL.
+/// The seeded hash functions that may encounter a `jsonb` value. Data format 4 hashed those differently from
+/// PostgreSQL.
 pub const HASHES_OF_JSONB: [&str; 5] = [
     "jsonb_hash_extended",
     "hash_array_extended",
@@ -434,7 +438,8 @@ pub const HASHES_OF_JSONB: [&str; 5] = [
     "hash_multirange_extended",
 ];
 
-/// What stands for any of those in a table that was partitioned up to format 4.
+/// The function that replaces each of `JSONB_HASH_FUNCTIONS` for a table that was partitioned under data format 4 or
+/// earlier.
 pub const FORMAT_4_HASH: &str = "hash_extended_format_4";
 
 /// Adds a column's hash code to that of the columns before it (`hash_combine64`).

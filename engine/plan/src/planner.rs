@@ -1,9 +1,9 @@
-//! The planner: an analyzed query into a plan.
+//! Turns an analyzed query into a plan.
 //!
-//! One level at a time, bottom up, in PostgreSQL's order (src/backend/optimizer/README): the query
-//! is numbered and simplified, conditions are distributed, ways to scan and join are costed, and
-//! grouping, windows, DISTINCT, ORDER BY and LIMIT are put on top. The cheapest path then becomes
-//! nodes, and a last pass works out which slots live where.
+//! Query levels are planned one at a time, bottom up, in PostgreSQL's order (src/backend/optimizer/README). The query
+//! is renumbered and simplified, conditions are distributed, and scan and join paths are costed. Grouping, windows,
+//! DISTINCT, ORDER BY and LIMIT are added on top. The cheapest path is then converted to nodes, and a final pass
+//! computes the live slots of each node.
 
 pub(crate) mod collation;
 pub(crate) mod conditions;
@@ -29,8 +29,7 @@ use redoubt_error::{PgError, PgResult};
 /// Plans one SELECT, INSERT, UPDATE or DELETE.
 ///
 /// # Errors
-/// Those of evaluating constant expressions and reading the catalog; `0A000` for what is not
-/// supported yet.
+/// Fails if evaluating a constant expression or reading the catalog fails, and with `0A000` for an unsupported feature.
 pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     if let Some(rewritten) = query.rewritten.take() {
         let Rewritten { command, others, place, counted, kind } = *rewritten;
@@ -46,8 +45,8 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     if !prep::constant_relations::has_lone_values(&mut query) && !prep::fold::rows::has_constant_row(&query) {
         return plan_statement(query, ctx);
     }
-    // With the values or fields in their places, folding may fail at an expression that no row reaches. Older SQL relies on that
-    // not being computed.
+    // Once VALUES or row fields are substituted, constant folding may fail on an expression that no row reaches.
+    // Existing SQL relies on such an expression not being evaluated, so retry without these rewrites.
     redoubt_error::unless_transient(plan_statement(query.clone(), ctx))?.or_else(|_| {
         let mut settings = ctx.settings.clone();
         settings.rewrites = settings.rewrites.without(Rewrite::ValuesPullup).without(Rewrite::RowFolding);
@@ -67,11 +66,11 @@ fn plan_statement(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> 
     builder.finish(command, planned)
 }
 
-/// Plans what COPY FROM does with each row: an INSERT of one row of parameters, to be run with
-/// many rows of them. `condition` is its WHERE, over the table's row as range-table entry 0.
+/// Plans COPY FROM as an INSERT of one row of parameters, which is executed for many rows. `condition` is its WHERE
+/// clause, which refers to the table as range-table entry 0.
 ///
 /// # Errors
-/// As [`plan`].
+/// The same as [`plan`].
 pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     let mut builder = Builder::new(ctx);
     let condition_reads = condition.as_ref().is_some_and(may_read_changes);
@@ -86,7 +85,7 @@ pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext
     builder.finish(CommandType::Insert, planned)
 }
 
-/// A planned statement: its top node, the visible columns and where they lie.
+/// A planned statement: its top node, its visible columns and their first slot.
 pub(crate) struct TopPlan {
     pub root: crate::node::NodeId,
     pub columns: Vec<OutputColumn>,
@@ -122,7 +121,8 @@ impl<'a> Builder<'a> {
             })
             .collect();
         let first_column = self.new_slots(columns.len());
-        // A plain column's scan writes straight into the result row. A grouping delivers columns of its own.
+        // The scan of a plain column writes directly into the result row. This does not apply to a grouping, which has
+        // its own output slots.
         for (index, &at) in visible.iter().enumerate().filter(|_| query.group_by.is_empty()) {
             if let Expr::Var(var) = &query.target_list[at].expr {
                 self.columns.entry((var.rt, var.attno)).or_insert(first_column.plus(index));

@@ -25,7 +25,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// Adds another program behind this one; its jumps move with it.
+    /// Appends another program, adjusting its jump targets.
     pub fn append(&mut self, other: Program) {
         if self.steps.is_empty() {
             *self = other;
@@ -48,20 +48,20 @@ impl Program {
 /// An expression with the slot that holds its value once its program has run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Value {
-    /// What to run first; empty for a column, parameter or constant.
+    /// The steps that compute the value. Empty for a column, parameter or constant.
     pub program: Program,
-    /// Where the value is then.
+    /// The slot that holds the value after the program has run.
     pub slot: Slot,
 }
 
 impl Value {
-    /// A value that needs no computing.
+    /// Returns a value that is already in a slot and needs no program.
     pub fn of(slot: Slot) -> Value {
         Value { program: Program::default(), slot }
     }
 }
 
-/// What a call site passes to its function besides the arguments.
+/// The context that a call site passes to its function in addition to the arguments.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CallSite {
     /// Actual argument types.
@@ -73,7 +73,7 @@ pub struct CallSite {
     pub result_desc: Option<TupleDesc>,
     /// The collation the function runs under.
     pub collation: Oid,
-    /// Written with VARIADIC, or an array was built for a VARIADIC parameter.
+    /// Whether the call was written with VARIADIC, or an array was built for a VARIADIC parameter.
     pub variadic: bool,
     /// `pg_proc.oid`, for privileges and messages.
     pub proc_oid: Oid,
@@ -86,7 +86,7 @@ pub struct CallSite {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteId(pub u32);
 
-/// A comparison between two numbers of one kind.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum Comparison {
@@ -98,8 +98,8 @@ pub enum Comparison {
     Ge,
 }
 
-/// Built-in operators that have a step of their own: the interpreter computes them in place,
-/// without gathering arguments. All are strict.
+/// Built-in operators that have a specialized step, which the interpreter evaluates inline without gathering arguments.
+/// All are strict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FastOp {
     /// Any mixture of int2, int4 and int8.
@@ -130,7 +130,7 @@ pub enum FastOp {
     Int8Mul,
 }
 
-/// One step. `out` is where the result goes; jumps name the index of the next step.
+/// One step of a program. `out` is the slot for the result, and a jump target is the index of the next step.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Step {
     /// Copies a slot.
@@ -149,7 +149,7 @@ pub enum Step {
         args: Slot,
         /// Number of arguments.
         count: u16,
-        /// NULL if any argument is.
+        /// Whether the result is NULL if any argument is NULL.
         strict: bool,
         /// Result.
         out: Slot,
@@ -158,7 +158,7 @@ pub enum Step {
     },
     /// A built-in operator computed in place.
     Fast {
-        /// Which.
+        /// The operator.
         op: FastOp,
         /// Left operand.
         left: Slot,
@@ -167,29 +167,29 @@ pub enum Step {
         /// Result.
         out: Slot,
     },
-    /// Fails with `0A000`: a call of a function that has no implementation here. Only reached
-    /// when the call is, so that an unused branch does no harm.
+    /// Fails with `0A000` in place of a function that is not implemented. The error is raised only when the call is
+    /// reached, so an unused branch is harmless.
     #[serde(skip)]
     Unsupported(Arc<str>),
-    /// Goes on elsewhere.
+    /// Jumps unconditionally.
     Jump(u32),
-    /// Goes on elsewhere unless the condition is true.
+    /// Jumps unless the condition is true.
     JumpUnless {
         /// Condition.
         condition: Slot,
         /// Target.
         to: u32,
     },
-    /// Goes on elsewhere if the value is not NULL.
+    /// Jumps if the value is not NULL.
     JumpIfNotNull {
         /// Value.
         value: Slot,
         /// Target.
         to: u32,
     },
-    /// Ends the program with "no" unless the condition is true: one conjunct of a filter.
+    /// One conjunct of a filter. Ends the program and rejects the row unless the condition is true.
     Require(Slot),
-    /// One argument of an AND; jumps behind it as soon as the answer is false.
+    /// One argument of an AND. Jumps past the AND as soon as the result is false.
     And {
         /// The argument.
         arg: Slot,
@@ -197,10 +197,10 @@ pub enum Step {
         out: Slot,
         /// Whether this is the first argument.
         first: bool,
-        /// Behind the AND.
+        /// The first step after the AND.
         end: u32,
     },
-    /// One argument of an OR; jumps behind it as soon as the answer is true.
+    /// One argument of an OR. Jumps past the OR as soon as the result is true.
     Or {
         /// The argument.
         arg: Slot,
@@ -208,7 +208,7 @@ pub enum Step {
         out: Slot,
         /// Whether this is the first argument.
         first: bool,
-        /// Behind the OR.
+        /// The first step after the OR.
         end: u32,
     },
     /// NOT.
@@ -227,7 +227,7 @@ pub enum Step {
         /// Result.
         out: Slot,
     },
-    /// IS [NOT] NULL of a row: all fields are, or none is.
+    /// `IS [NOT] NULL` of a row, which tests that all fields are NULL, or that none is.
     RowIsNull {
         /// Argument.
         arg: Slot,
@@ -240,14 +240,15 @@ pub enum Step {
     BooleanTest {
         /// Argument.
         arg: Slot,
-        /// `None` for UNKNOWN.
+        /// The truth value to test for, or `None` for UNKNOWN.
         value: Option<bool>,
         /// IS NOT.
         negated: bool,
         /// Result.
         out: Slot,
     },
-    /// IS [NOT] DISTINCT FROM. Two NULLs are equal, one is not; the equality function decides the rest.
+    /// `IS [NOT] DISTINCT FROM`. Two NULLs are not distinct, and NULL is distinct from any other value. Otherwise the
+    /// equality function decides.
     Distinct {
         /// The equality function.
         #[serde(with = "redoubt_functions::by_name::function")]
@@ -275,7 +276,7 @@ pub enum Step {
     },
     /// GREATEST or LEAST over consecutive slots.
     MinMax {
-        /// GREATEST.
+        /// True for GREATEST, false for LEAST.
         greatest: bool,
         /// First argument.
         args: Slot,
@@ -304,13 +305,13 @@ pub enum Step {
     /// ROW(...) over consecutive slots.
     #[serde(skip)]
     MakeRow(Box<MakeRow>),
-    /// A field of a composite; NULL if the composite is.
+    /// Selects a field of a composite value. The result is NULL if the composite is NULL.
     Field {
         /// The composite.
         arg: Slot,
         /// Attribute number, 1-based.
         field: i16,
-        /// The type and modifier that the plan takes it for.
+        /// The type and type modifier that the plan expects the field to have.
         ty: (Oid, i32),
         /// Result.
         out: Slot,
@@ -320,7 +321,7 @@ pub enum Step {
     /// A value with one part replaced.
     #[serde(skip)]
     Store(Box<StoreOp>),
-    /// A cast by way of text.
+    /// An I/O conversion cast, which goes through the text representation.
     ViaText {
         /// Argument.
         arg: Slot,
@@ -338,7 +339,7 @@ pub enum Step {
     ArrayCast(Box<ArrayCast>),
     /// A subquery's value.
     SubPlan {
-        /// Which.
+        /// The subplan to evaluate.
         id: SubPlanId,
         /// Result.
         out: Slot,
@@ -360,9 +361,9 @@ pub struct ArrayOp {
     /// The element operator.
     #[serde(with = "redoubt_functions::by_name::function")]
     pub function: ScalarFn,
-    /// Strict.
+    /// Whether the operator is strict.
     pub strict: bool,
-    /// Its argument pair; the scalar is in the first.
+    /// The first of the operator's two argument slots. It holds the scalar.
     pub args: Slot,
     /// The array.
     pub array: Slot,
@@ -372,8 +373,8 @@ pub struct ArrayOp {
     pub out: Slot,
     /// Call site.
     pub site: SiteId,
-    /// Where only equal elements decide, a long array that is met again is hashed.
-    /// The type to hash by, and the number of the cache in the execution.
+    /// The type to hash by and the number of the execution's array cache, if only equal elements affect the result. A
+    /// long array is hashed when it is seen again.
     pub hashed: Option<(Oid, u32)>,
 }
 
@@ -406,7 +407,7 @@ pub struct SubscriptOp {
     pub result_type: Oid,
     /// Lower and upper subscripts.
     pub indexes: Box<[(Option<Slot>, Option<Slot>)]>,
-    /// A slice.
+    /// Whether this is a slice.
     pub slice: bool,
     /// Result.
     pub out: Slot,
@@ -415,9 +416,9 @@ pub struct SubscriptOp {
 /// An assignment to a part of a value.
 #[derive(Debug, Clone)]
 pub struct StoreOp {
-    /// The value as it was.
+    /// The old value.
     pub old: Slot,
-    /// The part.
+    /// The part to replace.
     pub part: StoredPart,
     /// Its new value.
     pub new: Slot,
@@ -430,7 +431,7 @@ pub struct StoreOp {
 pub enum StoredPart {
     /// A field of a composite, by attribute number.
     Field {
-        /// Which.
+        /// The field's attribute number.
         field: i16,
         /// The composite type, for a value that was NULL.
         type_oid: Oid,
@@ -441,14 +442,14 @@ pub enum StoredPart {
     Subscript {
         /// Lower and upper subscripts.
         indexes: Box<[(Option<Slot>, Option<Slot>)]>,
-        /// A slice.
+        /// Whether this is a slice.
         slice: bool,
-        /// What the container is.
+        /// The kind of container.
         container: Container,
     },
 }
 
-/// What can be subscripted.
+/// The kinds of values that can be subscripted.
 #[derive(Clone, Copy, Debug)]
 pub enum Container {
     /// An array of this element type.
@@ -466,7 +467,7 @@ pub enum Container {
 pub struct ArrayCast {
     /// The array.
     pub arg: Slot,
-    /// Where the element is put.
+    /// The slot that holds each element while it is cast.
     pub element: Slot,
     /// The cast.
     pub cast: Value,
@@ -477,7 +478,7 @@ pub struct ArrayCast {
 }
 
 impl FastOp {
-    /// The fast form of a function, by `pg_proc.oid`; its operands then need not be adjacent.
+    /// Returns the specialized operator for a function, by `pg_proc.oid`. Its operands need not be in adjacent slots.
     pub fn of_function(proc_oid: Oid) -> Option<FastOp> {
         use Comparison::*;
         Some(match proc_oid {

@@ -1,7 +1,7 @@
-//! What a node's projection was compiled from.
+//! Records the expressions that a node's projection was compiled from.
 //!
-//! Any node can compute values on its rows, and does so for all query levels that end at it. EXPLAIN tells those
-//! levels apart again by these notes.
+//! Any node can compute values from its rows, and does so for all query levels that end at it. EXPLAIN uses these
+//! records to separate those levels again.
 
 use crate::builder::Builder;
 use crate::node::{NodeId, PlanNode};
@@ -11,11 +11,11 @@ use redoubt_analyze::query::{Expr, TargetEntry};
 /// One part of a node's projection.
 #[derive(Clone, Debug)]
 pub struct Projection {
-    /// What it is for.
+    /// The purpose of this part.
     pub(crate) kind: ProjectionKind,
-    /// The values and where they go.
+    /// The expressions and their destination slots.
     pub(crate) values: Vec<(Expr, Slot)>,
-    /// The other targets of the query level, such as sort keys, with their places among all.
+    /// The level's other targets, such as sort keys, each with its position in the full target list.
     pub(crate) hidden: Vec<(usize, Expr)>,
 }
 
@@ -23,9 +23,9 @@ pub struct Projection {
 pub(crate) enum ProjectionKind {
     /// The row of a statement, a subplan or a WITH query, or the input of a ModifyTable.
     Row,
-    /// The columns of a computed range.
+    /// The columns of a computed range-table entry.
     Computed(usize),
-    /// The columns of a subquery in FROM. A plain one only joins and filters.
+    /// The columns of a subquery in FROM. `is_plain` says that it only joins and filters.
     Subquery { range: usize, is_plain: bool },
     /// One input of a set operation, which writes the columns of `result`.
     Branch { range: usize, result: usize },
@@ -49,7 +49,7 @@ impl Projection {
         matches!(self.kind, ProjectionKind::Subquery { .. } | ProjectionKind::Branch { .. })
     }
 
-    /// The range whose columns it computes.
+    /// Returns the range-table entry whose columns this projection computes.
     pub(crate) fn range(&self) -> Option<usize> {
         match self.kind {
             ProjectionKind::Row => None,
@@ -61,21 +61,21 @@ impl Projection {
 }
 
 impl PlanNode {
-    /// The values that it computes last.
+    /// Returns the expressions of the node's last projection.
     pub(crate) fn last_values(&self) -> impl Iterator<Item = &Expr> {
         self.output.last().into_iter().flat_map(|last| &last.values).map(|(expr, _)| expr)
     }
 }
 
 impl Builder<'_> {
-    /// Says more about the row that was just projected on a node.
+    /// Sets the kind and the hidden targets of the projection that was just added to a node.
     pub(crate) fn describe_row(&mut self, node: NodeId, kind: ProjectionKind, hidden: Vec<(usize, Expr)>) {
         let row = self.node_mut(node).output.last_mut().expect("a row was projected");
         (row.kind, row.hidden) = (kind, hidden);
     }
 }
 
-/// The targets that are no columns of their query, as [`Projection::hidden`].
+/// Returns the junk targets of a query, in the form of [`Projection::hidden`].
 pub(crate) fn junk_targets(targets: &[TargetEntry]) -> Vec<(usize, Expr)> {
     targets.iter().filter(|entry| entry.junk).map(|entry| (usize::MAX, entry.expr.clone())).collect()
 }

@@ -1,7 +1,7 @@
-//! The partitions that conditions on the key leave, found by search in the bounds: while planning for constants, and
-//! whenever a scan starts for all other values.
+//! Partition pruning: searches the bounds for the partitions that conditions on the key allow. This runs at planning
+//! time for constants, and whenever a scan starts for all other values.
 //!
-//! The answer may have too many partitions, never too few.
+//! The result may include too many partitions, but never too few.
 
 use crate::facts::PartitionFacts;
 use crate::partition::{HASH_SEED, KeyIntervals, PartitionStrategy, combine_hashes};
@@ -18,26 +18,27 @@ use std::sync::Arc;
 const LESS: u8 = 1;
 pub(crate) const EQUAL: u8 = 3;
 const GREATER: u8 = 5;
-/// Lists and ORs over a key of several columns are searched in all their combinations, up to so many.
+/// The maximum number of combinations of lists and ORs that are searched for a key of several columns.
 const MAX_COMBINATIONS: usize = 256;
 
-/// How an Append or MergeAppend chooses among its children.
+/// The run-time pruning of an Append or Merge Append, which selects the children to scan.
 #[derive(Debug)]
 pub struct Pruning {
-    /// What the keys are compared with.
+    /// The values that the keys are compared with.
     pub operands: Vec<Value>,
     /// For each operand, whether it needs an outer row or a subquery.
     pub(crate) is_late: Vec<bool>,
-    /// For each operand, whether its error may be ignored. The scans raise it again if a row gets that far.
+    /// For each operand, whether an error in it may be ignored. The scans raise the error again if a row reaches the
+    /// condition.
     pub(crate) is_tried: Vec<bool>,
     pub(crate) root: Choice,
 }
 
 impl Pruning {
-    /// The places of the children that may have rows; ascending.
+    /// Returns the indexes of the children that may have matching rows, in ascending order.
     ///
     /// # Errors
-    /// Those of hash functions, and those of `compute` that cannot be ignored.
+    /// Fails if a hash function fails, or if `compute` fails for an operand whose errors cannot be ignored.
     pub fn choose<'a>(
         &'a self,
         compute: impl FnMut(&'a Value) -> PgResult<Datum>,
@@ -46,10 +47,11 @@ impl Pruning {
         self.choose_without(Vec::new(), compute, env)
     }
 
-    /// The same by the operands that are known before the first row. Each later choice is among these.
+    /// Like [`Pruning::choose`], but uses only the operands that are known before the first row. Every later choice is
+    /// a subset of this one.
     ///
     /// # Errors
-    /// As [`Pruning::choose`].
+    /// The same as [`Pruning::choose`].
     pub fn choose_at_start<'a>(
         &'a self,
         compute: impl FnMut(&'a Value) -> PgResult<Datum>,
@@ -96,22 +98,22 @@ impl Pruning {
     }
 }
 
-/// A table of the tree.
+/// One table of the partition tree that is pruned.
 #[derive(Debug)]
 pub(crate) enum Choice {
-    /// The child that reads it, unless planning has left it out.
+    /// A leaf partition, with the index of the child that scans it. `None` if planning already excluded it.
     Child(Option<usize>),
-    /// A partitioned one, with its partitions in the order of their bounds.
+    /// A partitioned table, with its partitions in the order of their bounds.
     Among { facts: Arc<PartitionFacts>, tests: Vec<KeyTest>, partitions: Vec<Choice> },
 }
 
-/// A condition on the key.
+/// A condition on the partition key.
 #[derive(Debug)]
 pub(crate) enum KeyTest {
     Compare(Comparison),
-    /// With some element of the operand.
+    /// A comparison with any element of an array operand.
     CompareAny(Comparison),
-    /// All tests of some arm hold.
+    /// An OR, which is true if all tests of some arm are.
     Or(Vec<Vec<KeyTest>>),
     /// A column is NULL, or has a boolean value.
     Is {
@@ -121,7 +123,7 @@ pub(crate) enum KeyTest {
 }
 
 impl KeyTest {
-    /// Whether it says something of this column, in all of its arms.
+    /// Whether the test restricts this column, in all of its arms.
     pub(crate) fn restricts(&self, column: usize) -> bool {
         match self {
             KeyTest::Compare(test) | KeyTest::CompareAny(test) => test.column == column,
@@ -131,28 +133,29 @@ impl KeyTest {
     }
 }
 
-/// `key op operand`.
+/// A comparison of the form `key op operand`.
 #[derive(Debug)]
 pub(crate) struct Comparison {
-    /// The place in the key.
+    /// The index of the column in the partition key.
     pub column: usize,
     pub strategy: u8,
-    /// The operand's place among the values.
+    /// The index of the operand among the values.
     pub operand: usize,
-    /// Of a hash key: the operand's hash function. Otherwise the operator's, for an operand of another type.
+    /// For a hash key, the operand's hash function. Otherwise the operator's function, which is used for an operand of
+    /// another type.
     pub function: ScalarFn,
     pub arg_types: [Oid; 2],
-    /// The key is the operator's second argument.
+    /// Whether the key is the operator's second argument.
     pub commuted: bool,
 }
 
-/// Places in the order of a table's partitions; `None` for all of them.
+/// A set of partitions, as positions in the order of their bounds. `None` means all partitions.
 type Candidates = Option<BTreeSet<usize>>;
 
 pub(crate) struct Search<'a> {
     pub facts: &'a PartitionFacts,
     pub values: &'a [Datum],
-    /// Which of the values must not be used; empty for none.
+    /// For each value, whether it must not be used. Empty if all may be used.
     pub is_unknown: &'a [bool],
     pub env: &'a dyn Env,
 }
@@ -162,7 +165,7 @@ pub(crate) struct Search<'a> {
 struct Restriction<'a> {
     column: usize,
     value: &'a Datum,
-    /// Nothing for [`KeyTest::Is`].
+    /// The comparison, or `None` for [`KeyTest::Is`].
     test: Option<&'a Comparison>,
 }
 
@@ -176,7 +179,7 @@ impl<'a> Restriction<'a> {
     }
 }
 
-/// Tests of which one holds.
+/// A set of alternative tests, of which at least one must hold.
 #[derive(Clone, Copy)]
 enum Alternatives<'a> {
     Elements(&'a Comparison, &'a [Datum]),
@@ -193,14 +196,15 @@ impl Alternatives<'_> {
 }
 
 impl<'a> Search<'a> {
-    /// Places in the order of the partitions that may have rows which pass all tests.
+    /// Returns the partitions that may have rows which pass all tests, as positions in the order of their bounds.
     pub(crate) fn places(&self, tests: &'a [KeyTest]) -> PgResult<BTreeSet<usize>> {
         let budget = if self.facts.key.columns.len() > 1 { MAX_COMBINATIONS } else { 0 };
         let found = self.for_all(tests, Vec::new(), Vec::new(), budget)?;
         Ok(found.unwrap_or_else(|| (0..self.facts.table.in_order().len()).collect()))
     }
 
-    /// For rows that pass `tests`, `known` and `open`. At most `budget` combinations of alternatives are tried.
+    /// Returns the candidates for rows that pass all of `tests`, `known` and `open`. At most `budget` combinations of
+    /// alternatives are tried.
     fn for_all(
         &self,
         tests: &'a [KeyTest],
@@ -279,7 +283,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The key's hash code, if each column is given. NULLs add nothing to it.
+    /// Returns the key's hash code, if every column has a known value. NULLs do not contribute to it.
     fn hash(&self, known: &[Restriction<'_>]) -> PgResult<Option<u64>> {
         let mut all = 0;
         for column in 0..self.facts.key.columns.len() {
@@ -295,7 +299,8 @@ impl<'a> Search<'a> {
         Ok(Some(all))
     }
 
-    /// Whether a bound, or what lies just on one side of it, is below, among or above the keys that pass a test.
+    /// Returns whether a bound, or the position just on one `side` of it, is below, among or above the keys that pass a
+    /// test.
     fn locate(&self, one: &Restriction<'_>, bound: &Datum, side: Ordering) -> PgResult<Option<Ordering>> {
         let Some(order) = order_of_datums(self.facts.key.columns[one.column].order(), bound, one.value)
         else {
@@ -324,11 +329,12 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Restrictions by values other than NULL, during one search in the bounds.
+/// The restrictions with non-NULL values during one search of the bounds.
 struct Intervals<'a> {
     search: &'a Search<'a>,
     known: &'a [Restriction<'a>],
-    /// One whose value has no place among the bounds. The search must be repeated without it.
+    /// The index of a restriction whose value cannot be compared with the bounds. The search must be repeated without
+    /// it.
     incomparable: Cell<Option<usize>>,
     failure: Cell<Option<PgError>>,
 }

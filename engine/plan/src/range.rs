@@ -1,4 +1,4 @@
-//! Range-table entries of a plan: what EXPLAIN and error messages need to know about them.
+//! The range-table entries of a plan, with the information that EXPLAIN and error messages need.
 
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::{ColumnType, Expr, TableSample};
@@ -14,15 +14,15 @@ pub struct PlanRange {
     pub column_names: Vec<Arc<str>>,
     /// Column types.
     pub columns: Vec<ColumnType>,
-    /// What it is.
+    /// The kind of entry.
     pub kind: RangeKind,
-    /// TABLESAMPLE, of a table.
+    /// The TABLESAMPLE clause of a table.
     pub sample: Option<Box<TableSample>>,
-    /// Of a table that is read because a FROM item's table has its rows too: that item's entry.
+    /// For a partition or inheritance child, the range-table entry of the parent that FROM names.
     pub parent: Option<usize>,
 }
 
-/// What a range-table entry stands for once it is planned.
+/// The kind of a range-table entry after planning.
 #[derive(Clone, Debug)]
 pub enum RangeKind {
     /// A table.
@@ -46,12 +46,12 @@ pub enum RangeKind {
     Cte(usize),
     /// The working table of a recursive WITH query.
     WorkTable(usize),
-    /// Values computed by an inner node (aggregates, window functions, sets); EXPLAIN prints the
-    /// expressions in their place.
+    /// Values computed by a lower node, such as aggregates, window functions and set-returning calls. EXPLAIN prints
+    /// the expressions instead of the columns.
     Computed(Vec<Expr>),
     /// A row that is being inserted or updated.
     NewRow,
-    /// A subquery in an expression: in expressions that are kept for EXPLAIN, a column of such a range
-    /// stands for the subquery's value.
+    /// A subquery in an expression. In the expressions kept for EXPLAIN, a column of such an entry represents the
+    /// subquery's value.
     SubPlan(SubPlanId),
 }

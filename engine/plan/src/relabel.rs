@@ -1,28 +1,29 @@
-//! Casts that change nothing but a value's label in PostgreSQL, and its kind of datum here: integers and object
-//! identifiers share their bits, and so do whatever types a user's cast without a function joins.
+//! Binary-compatible casts. In PostgreSQL they only relabel a value, but here they may also change its kind of datum.
+//! Integers and object identifiers share their bits, and so do any types that a user-defined cast without a function
+//! connects.
 
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, types};
 
-/// What turns values of one built-in type into datums of the other, whose number the call has for its result type;
-/// `None` where they are the same.
+/// Returns the function that converts datums of one built-in type to the other, which must be the call's result type.
+/// Returns `None` if both use the same kind of datum.
 pub(crate) fn conversion(from: Oid, to: Oid) -> Option<ScalarFn> {
     let (from, to) = (of_bits(from, 0)?, of_bits(to, 0)?);
     (std::mem::discriminant(&from) != std::mem::discriminant(&to)).then_some(reinterpret as ScalarFn)
 }
 
-/// Whether a datum of one built-in type is one of the other as it stands, given that they can be relabelled.
+/// Whether a datum of one built-in type is valid unchanged for the other, given that they are binary-compatible.
 pub fn relabel_keeps_datum(from: Oid, to: Oid) -> bool {
     conversion(from, to).is_none()
 }
 
-/// A constant under another label.
+/// Relabels a constant as another type.
 pub(crate) fn relabel(value: Datum, to: Oid) -> Datum {
     bits(&value).and_then(|bits| of_bits(to, bits)).unwrap_or(value)
 }
 
-/// Whether values of one built-in type can be had from the other's by their bits. PostgreSQL lets a superuser join any
-/// two types of the same length.
+/// Whether values of one built-in type can be reinterpreted as the other. PostgreSQL lets a superuser create such a
+/// cast between any two types of the same length.
 pub fn can_relabel(from: Oid, to: Oid) -> bool {
     let is_text = |oid| redoubt_functions::is_string_type(oid);
     from == to || (is_text(from) && is_text(to)) || (of_bits(from, 0).is_some() && of_bits(to, 0).is_some())

@@ -1,5 +1,5 @@
-//! Expressions over one row of a table, compiled without a query around them: for building indexes, rewriting
-//! tables, checking rows that are there already.
+//! Compiles expressions over one table row without an enclosing query. Used for building indexes, rewriting tables and
+//! validating existing rows.
 
 use crate::builder::Builder;
 use crate::facts::{PlannerContext, column_type};
@@ -11,26 +11,26 @@ use redoubt_analyze::query::{AttributeKind, CommandType, Expr};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::TupleDesc;
 
-/// Compiled expressions.
+/// Compiled expressions over one table row.
 #[derive(Debug)]
 pub struct RowProgram {
-    /// Frame and call sites. It has no nodes.
+    /// A plan without nodes that holds the frame and the call sites.
     pub plan: Plan,
     /// Computes all outputs.
     pub program: Program,
     /// The row, one slot per attribute.
     pub row: Slot,
-    /// How many attributes.
+    /// The number of attributes.
     pub columns: usize,
     /// The values, in the order of the expressions.
     pub outputs: Vec<Slot>,
 }
 
-/// Compiles expressions whose columns are `Var`s with `rt` 0, as [`redoubt_analyze::analyze_check`] and its kin
-/// give them.
+/// Compiles expressions whose columns are `Var`s with `rt` 0, as produced by [`redoubt_analyze::analyze_check`] and
+/// similar functions.
 ///
 /// # Errors
-/// `0A000` for system columns; those of evaluating constant parts.
+/// Fails with `0A000` for system columns, and if evaluating a constant subexpression fails.
 pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> PgResult<RowProgram> {
     let mut builder = Builder::new(ctx);
     let count = desc.len();
@@ -96,5 +96,5 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
     Ok(RowProgram { plan, program, row, columns: count, outputs })
 }
 
-/// The range that stands for the row; range 0 is what the expressions call it.
+/// The range-table entry that represents the row. The input expressions refer to it as entry 0.
 const ROW_RANGE: usize = 1;

@@ -7,7 +7,7 @@ use redoubt_analyze::query::{Expr, SampleMethod};
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use std::sync::Arc;
 
-/// What a scan of a table delivers, and where.
+/// The columns that a table scan produces, and their slots.
 #[derive(Clone, Debug, Default)]
 pub struct ScanColumns {
     /// The range-table entry scanned.
@@ -16,11 +16,12 @@ pub struct ScanColumns {
     pub relid: Oid,
     /// User columns: attribute number (1-based) and slot, ascending by number.
     pub columns: Box<[(i16, Slot)]>,
-    /// Those of their slots that get the place of a long value, not the value. A node above `completes` them.
+    /// The column slots that receive only the location of a TOASTed value. A node above fetches it, as listed in its
+    /// `deferred_fetches`.
     pub late: crate::slot::SlotSet,
-    /// Those of their slots that are text columns of the result, which no node reads or keeps on the way there.
+    /// The slots of text columns that go directly to the result, without any node reading or storing them.
     pub only_sent: crate::slot::SlotSet,
-    /// Set if some of them are worth decoding only for the rows that pass the filter.
+    /// Set if some columns should be decoded only for the rows that pass the filter.
     pub split: Option<Box<SplitColumns>>,
     /// System columns: attribute number (negative) and slot.
     pub system: Box<[(i16, Slot)]>,
@@ -28,7 +29,7 @@ pub struct ScanColumns {
     pub whole_row: Option<Slot>,
     /// The type of that composite.
     pub row_type: Oid,
-    /// Of a table in an inheritance tree: how its row becomes one of the item's table.
+    /// For an inheritance child, the conversion of its row to the parent's row type.
     pub as_item: Option<Arc<ItemRow>>,
 }
 
@@ -40,30 +41,30 @@ impl ScanColumns {
     }
 }
 
-/// A scan's user columns in two parts.
+/// A scan's user columns, split by whether they are needed before the filter.
 #[derive(Clone, Debug)]
 pub struct SplitColumns {
-    /// Those that its recheck and its filter read.
+    /// The columns that the recheck and the filter read.
     pub tested: Box<[(i16, Slot)]>,
-    /// The others.
+    /// The remaining columns.
     pub rest: Box<[(i16, Slot)]>,
 }
 
-/// The row of another table, made of this one's columns.
+/// Describes how to build a row of the parent table from a child table's columns.
 #[derive(Debug)]
 pub struct ItemRow {
-    /// The other table's columns.
+    /// The parent's columns.
     pub desc: TupleDesc,
-    /// Per column: its attribute number in this table; 0 for one that was dropped.
+    /// For each of the parent's columns, its attribute number in the child, or 0 if it was dropped.
     pub attnos: Box<[i16]>,
 }
 
 /// A table read from end to end.
 #[derive(Debug)]
 pub struct SeqScan {
-    /// What is read.
+    /// The table and the columns to read.
     pub scan: ScanColumns,
-    /// TABLESAMPLE: which rows are passed over.
+    /// The TABLESAMPLE clause, if any.
     pub sample: Option<Sample>,
 }
 
@@ -76,22 +77,22 @@ pub struct Sample {
     pub size: Value,
     /// REPEATABLE's seed, `float8`.
     pub seed: Option<Value>,
-    /// Both for EXPLAIN.
+    /// The size and seed expressions, for EXPLAIN.
     pub exprs: Vec<Expr>,
 }
 
-/// One end of an index condition, or a search for NULLs.
+/// One condition on an index column: a comparison, or a test for NULL.
 #[derive(Debug)]
 pub struct IndexCondition {
     /// Key column of the index, from 0.
     pub column: usize,
-    /// What is asked of it.
+    /// The test on the column.
     pub test: IndexTest,
-    /// Of a row comparison: the bound's values for the columns that follow.
+    /// For a row comparison, the bound's values for the following index columns.
     pub further: Vec<Value>,
 }
 
-/// What an index condition asks of its column.
+/// The test that an index condition applies to its column.
 #[derive(Debug)]
 pub enum IndexTest {
     /// Compares with a value: B-tree strategy 1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`.
@@ -105,7 +106,7 @@ pub enum IndexTest {
     },
     /// `column op ANY (array)`.
     AnyOf {
-        /// As of a comparison. In B-trees and hash indexes it is `=`.
+        /// The strategy number, as in `Compare`. In B-trees and hash indexes it is always `=`.
         strategy: u8,
         /// The array.
         array: Value,
@@ -121,64 +122,66 @@ pub enum IndexTest {
 /// A table read by an index.
 #[derive(Debug)]
 pub struct IndexScan {
-    /// What is read.
+    /// The table and the columns to read.
     pub scan: ScanColumns,
     /// The index.
     pub index: Arc<crate::facts::IndexFacts>,
     /// Conditions that position the scan or are checked on index entries.
     pub conditions: Vec<IndexCondition>,
-    /// The conditions as expressions, for EXPLAIN and for checking again.
+    /// The conditions as a filter, for EXPLAIN and for rechecking rows.
     pub recheck: Filter,
-    /// If ranges of keys can say all that `recheck` does.
+    /// Set if the index's key ranges can express the conditions exactly, so that `recheck` may be skipped.
     pub exact: Option<ExactSearch>,
     /// How many rows the index is expected to find, before the filter.
     pub fetched_rows: f64,
-    /// Read from the high end.
+    /// Whether the index is scanned backward.
     pub backward: bool,
     /// Columns come from the index entry where the page is all-visible: an index-only scan.
     pub index_only: bool,
-    /// For EXPLAIN, the distance that rows come by. The only condition then has the value that it is measured from.
+    /// The distance by which rows are ordered, for EXPLAIN. For a vector index, the only condition then holds the value
+    /// that the distance is measured from.
     pub order_by: Vec<Expr>,
-    /// How a GiST index finds that order.
+    /// The distance ordering, for a GiST index.
     pub distance: Option<Box<Distance>>,
-    /// Columns that only the predicate of a partial index asks for.
+    /// The columns that only the predicate of a partial index refers to, and that are therefore not read.
     pub unread: Vec<i16>,
-    /// How many entries it is expected to read before a LIMIT above stops it.
+    /// The number of entries that the scan is expected to read before a LIMIT above stops it.
     pub wanted_entries: Option<usize>,
 }
 
-/// How a scan goes without its recheck. Whether it may depends on the values, so each search decides that anew.
+/// Describes how a scan runs without its recheck. Whether it may do so depends on the search values, so it is decided
+/// for each search.
 #[derive(Debug)]
 pub struct ExactSearch {
     /// [`ScanColumns::before_filter`] without those that only the recheck reads.
     pub columns: Box<[(i16, Slot)]>,
-    /// For `redoubt.verify_plans`: the recheck runs all the same, and a row that fails it is an error.
+    /// Whether the recheck runs anyway, and a row that fails it is an error. Used by `redoubt.verify_plans`.
     pub is_verified: bool,
 }
 
 /// An order by the distance of a column from a point.
 #[derive(Debug)]
 pub struct Distance {
-    /// Of the index.
+    /// The index column.
     pub column: usize,
-    /// Which of the distances of the column's operator class it is.
+    /// The strategy number of the distance operator in the column's operator class.
     pub strategy: i16,
     /// The point.
     pub origin: Value,
-    /// The distance of the scan's row.
+    /// Computes the exact distance of the current row.
     pub exact: Value,
 }
 
-/// Rows of the pages that a bitmap names, in page order.
+/// Reads the rows of the pages in a bitmap, in page order.
 #[derive(Debug)]
 pub struct BitmapHeapScan {
-    /// What is read.
+    /// The table and the columns to read.
     pub scan: ScanColumns,
     /// The bitmap.
     pub bitmap: NodeId,
     /// The index conditions, checked again on the rows.
     pub recheck: Filter,
-    /// If ranges of keys can say all that `recheck` does.
+    /// Set if the index's key ranges can express the conditions exactly, so that `recheck` may be skipped.
     pub exact: Option<ExactSearch>,
 }
 
@@ -187,7 +190,7 @@ pub struct BitmapHeapScan {
 pub struct BitmapIndexScan {
     /// The table, for its key values' types.
     pub relid: Oid,
-    /// Its range, for EXPLAIN.
+    /// The table's range-table entry, for EXPLAIN.
     pub range: usize,
     /// The index.
     pub index: Arc<crate::facts::IndexFacts>,
@@ -200,15 +203,15 @@ pub struct BitmapIndexScan {
 /// Rows read by ctid.
 #[derive(Debug)]
 pub struct TidScan {
-    /// What is read.
+    /// The table and the columns to read.
     pub scan: ScanColumns,
-    /// Places of which any will do, or bounds that must all hold.
+    /// Either alternative TIDs, or range bounds that must all hold.
     pub tids: Vec<(Value, TidTest)>,
     /// The conditions, for EXPLAIN.
     pub exprs: Vec<Expr>,
 }
 
-/// Functions in FROM, side by side.
+/// Scans functions in FROM. The results of several functions are combined row by row.
 #[derive(Debug)]
 pub struct FunctionScan {
     /// The range-table entry.
@@ -230,21 +233,21 @@ pub struct ScanFunction {
     pub correlated: bool,
     /// The call, for EXPLAIN.
     pub expr: Expr,
-    /// Where each column goes; a column that nobody reads has no slot.
+    /// The slot of each column, or `None` for a column that is not read.
     pub columns: Box<[Option<Slot>]>,
-    /// The value is a composite that is taken apart.
+    /// Whether the value is a composite that is split into columns.
     pub composite: bool,
-    /// What the query expects of rows that describe themselves: the types of their columns. Empty where the
-    /// function's definition says what they are.
+    /// The column types that the query expects, for a function that returns anonymous records. Empty if the function's
+    /// definition determines them.
     pub expected: Box<[redoubt_functions::Oid]>,
 }
 
 /// A function in FROM returns a set or one value.
 #[derive(Debug)]
 pub enum ScanCall {
-    /// A set.
+    /// A set-returning call.
     Set(SetCall),
-    /// One value: the set of that.
+    /// A call that returns one value, which becomes a single row.
     Scalar(Value),
 }
 
@@ -273,29 +276,29 @@ pub struct ValuesScan {
 /// One row of a VALUES list.
 #[derive(Debug)]
 pub enum ValuesRow {
-    /// Nothing but constants: in step with `ValuesScan::columns`.
+    /// A row of constants, one for each of `ValuesScan::columns`.
     Constant(Box<[Datum]>),
     /// Computed; the program writes the columns' slots itself.
     Computed(Program),
 }
 
-/// A reader of a WITH query's store, or of the working table.
+/// Scans a materialized WITH query, or a working table.
 #[derive(Debug)]
 pub struct CteScan {
     /// The range-table entry.
     pub range: usize,
     /// The number in `Plan::ctes`.
     pub cte: usize,
-    /// Columns that are read: column index in the store and slot.
+    /// The columns that are read, as (column index in the WITH query, slot).
     pub columns: Box<[(usize, Slot)]>,
-    /// Expressions for EXPLAIN are found by the range-table entry.
+    /// The alias of the range-table entry.
     pub name: Arc<str>,
-    /// Of a working table: the slot that stands for its contents, so that what depends on them starts over when
-    /// they change.
+    /// For a working table, the slot that represents its contents, so that dependent nodes restart when the contents
+    /// change.
     pub work: Option<Slot>,
 }
 
-/// How ctid stands to a value.
+/// How ctid is compared with a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // The variants say it.
 pub enum TidTest {
@@ -308,7 +311,7 @@ pub enum TidTest {
 }
 
 impl TidTest {
-    /// Whether it is an end of a range.
+    /// Whether the test is a bound of a TID range.
     pub fn is_bound(self) -> bool {
         !matches!(self, TidTest::Equal | TidTest::AnyOf)
     }

@@ -1,11 +1,10 @@
 //! Slots: the registers of a statement's frame.
 //!
-//! One execution of a plan owns one frame, a flat vector of datums. Every column that a scan
-//! delivers, every constant, parameter and intermediate result has a slot of its own in it, over
-//! all query levels, so that an expression reads its inputs where the scans have put them: rows
-//! are never copied on their way up the tree, and a correlated subquery sees the outer row for
-//! free. Nodes that hold rows back (sorts, hash tables, materialised inputs) save the live slots
-//! and write them back when they hand the row out.
+//! Each execution of a plan owns one frame, a flat vector of datums. Every scanned column, constant, parameter and
+//! intermediate result of every query level has its own slot in it. An expression therefore reads its inputs where the
+//! scans have put them. Rows are never copied on their way up the tree, and a correlated subquery sees the outer row at
+//! no cost. Nodes that buffer rows (sorts, hash tables, materialized inputs) save the live slots, and restore them when
+//! they return a row.
 
 use std::fmt;
 
@@ -20,15 +19,15 @@ impl Slot {
         self.0 as usize
     }
 
-    /// The slot `offset` places behind this one, inside a range that was allocated together.
+    /// Returns the slot `offset` positions after this one, within a group that was allocated together.
     #[inline]
     pub fn plus(self, offset: usize) -> Slot {
         Slot(self.0 + offset as u32)
     }
 }
 
-/// The slots of a table's row, one for each attribute. It is no range of the frame, because long values in it may be unread:
-/// the executor hands out the whole row only after reading them.
+/// The slots of a table's row, one for each attribute. This is not a plain range of the frame, because TOASTed values
+/// in it may not have been fetched yet. The executor provides the whole row only after fetching them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowSlots(pub(crate) Slot);
 
@@ -58,7 +57,7 @@ impl SlotSet {
         Self::default()
     }
 
-    /// Adds one slot; says whether it was new.
+    /// Adds one slot, and returns whether it was new.
     pub fn insert(&mut self, slot: Slot) -> bool {
         let (word, bit) = (slot.index() / 64, slot.index() % 64);
         if self.words.len() <= word {

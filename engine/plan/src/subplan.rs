@@ -20,23 +20,25 @@ impl SubPlanId {
 /// A subquery in an expression.
 #[derive(Debug)]
 pub struct SubPlan {
-    /// That of the subquery.
+    /// The identity of the subquery that this plan implements.
     pub identity: Identity,
     /// Its top node.
     pub root: NodeId,
-    /// What is asked of it.
+    /// The kind of subquery.
     pub kind: SubPlanKind,
-    /// Slots it reads that are written outside: what makes it correlated.
+    /// The slots that it reads and that are written outside it, which make it correlated.
     pub external: SlotSet,
-    /// An init plan: a value that refers to no column of the row that asks for it.
+    /// Whether this is an init plan, which refers to no column of the calling row.
     pub init: bool,
-    /// A value that does not depend on the row that asks for it. It is kept until it is reset as one of some [`Dependents`].
+    /// Whether the result is independent of the calling row, and so is cached until it is reset through some
+    /// [`Dependents`].
     pub is_kept: bool,
-    /// What is reset for each row that asks.
+    /// The cached results to reset for each calling row.
     pub dependents: Dependents,
-    /// A correlated aggregate without volatile calls: the same outer values give the same answer.
+    /// Whether this is a correlated aggregate without volatile calls, so that the same outer values give the same
+    /// result.
     pub is_repeatable: bool,
-    /// Of the source of `SET (a, b) = (SELECT ...)`: how many values its row has. Otherwise 0.
+    /// For the source of `SET (a, b) = (SELECT ...)`, the number of assigned columns. Otherwise 0.
     pub assigned_columns: usize,
     /// The columns that it reads from outside, for EXPLAIN.
     pub outer_columns: Vec<Expr>,
@@ -46,16 +48,16 @@ pub struct SubPlan {
     pub tests: Vec<Expr>,
 }
 
-/// The kept results that depend on some slots. Whoever gives those slots new values resets them.
+/// The cached results that depend on some slots. The node that writes new values to those slots resets them.
 #[derive(Debug, Default)]
 pub struct Dependents {
-    /// Subqueries that keep a value or a hash table.
+    /// Subqueries that cache a value or a hash table.
     pub subplans: Vec<SubPlanId>,
-    /// Stored WITH queries.
+    /// Materialized WITH queries.
     pub ctes: Vec<usize>,
 }
 
-/// What is asked of a subquery.
+/// The kind of a subquery, which defines how its rows become a value.
 #[derive(Debug)]
 pub enum SubPlanKind {
     /// EXISTS.
@@ -71,11 +73,11 @@ pub enum SubPlanKind {
     },
     /// ANY or ALL: compares with each row.
     Quantified {
-        /// ANY.
+        /// True for ANY, false for ALL.
         any: bool,
         /// Computes the left sides, before the subquery runs.
         left: Program,
-        /// Where they are.
+        /// The slots of the left operands.
         left_slots: Vec<Slot>,
         /// Compares the left sides with the current row.
         test: Value,
@@ -84,7 +86,7 @@ pub enum SubPlanKind {
     RowCompare {
         /// Computes the left sides.
         left: Program,
-        /// Where they are.
+        /// The slots of the left operands.
         left_slots: Vec<Slot>,
         /// The comparison.
         test: Value,
@@ -97,7 +99,7 @@ pub enum SubPlanKind {
         keys: Vec<HashedKey>,
         /// Compares the left sides with one row, for keys that contain NULLs.
         test: Value,
-        /// NULL need not be told from false.
+        /// Whether a NULL result may be returned as false.
         unknown_is_false: bool,
     },
 }
@@ -109,11 +111,11 @@ pub struct HashedKey {
     pub left: Slot,
     /// The subquery's column.
     pub right: Slot,
-    /// How they are hashed and compared.
+    /// How the two values are hashed and compared.
     pub equality: KeyEquality,
 }
 
-/// A WITH query that is evaluated into a store.
+/// The plan of a materialized WITH query.
 #[derive(Debug)]
 pub struct CtePlan {
     /// Its name.
@@ -122,7 +124,7 @@ pub struct CtePlan {
     pub root: NodeId,
     /// The columns it writes, in order.
     pub columns: Vec<Slot>,
-    /// What it does; one that changes data always runs to its end.
+    /// The kind of statement. One that modifies data always runs to completion.
     pub command: CommandType,
     /// Slots it reads that are written outside.
     pub external: SlotSet,

@@ -10,13 +10,14 @@ use redoubt_functions::{Oid, ScalarFn};
 /// A window node: all functions over one window definition.
 #[derive(Debug)]
 pub struct Windowing {
-    /// What EXPLAIN calls it.
+    /// The window's name in EXPLAIN.
     pub name: std::sync::Arc<str>,
     /// The start and end of the frame, for EXPLAIN.
     pub bounds: Box<[redoubt_analyze::query::FrameBound; 2]>,
-    /// Once a row fails this, the rest of its partition would.
+    /// The run condition. Once a row fails it, the rest of its partition would fail it too.
     pub run_condition: Option<crate::node::Filter>,
-    /// Such rows are dropped. A window below another passes them on, with NULL for results.
+    /// Whether this is the topmost window, which drops rows that fail the run condition. A lower window passes them on
+    /// with NULL results.
     pub is_top: bool,
     /// Input, sorted by partition and order.
     pub child: NodeId,
@@ -34,7 +35,7 @@ pub struct Windowing {
     pub calls: Vec<WindowCall>,
 }
 
-/// A frame.
+/// A window frame.
 #[derive(Debug)]
 pub struct Frame {
     /// ROWS, RANGE, GROUPS.
@@ -45,7 +46,7 @@ pub struct Frame {
     pub end: Bound,
     /// EXCLUDE.
     pub exclude: FrameExclude,
-    /// RANGE with an offset: the order key plus or minus an offset, by `in_range`.
+    /// For RANGE with an offset, the `in_range` functions that compare with the order key plus or minus the offset.
     pub in_range: Option<InRange>,
 }
 
@@ -65,7 +66,7 @@ pub enum Bound {
 pub struct InRange {
     /// `in_range(value, base, offset, subtract, less)` for the frame's start, if that has an offset.
     pub start: Option<(ScalarFn, SiteId)>,
-    /// The same for its end.
+    /// The `in_range` function for the frame's end, if that has an offset.
     pub end: Option<(ScalarFn, SiteId)>,
     /// Five consecutive slots for the arguments.
     pub args: Slot,
@@ -74,9 +75,9 @@ pub struct InRange {
 /// One window function call.
 #[derive(Debug)]
 pub struct WindowCall {
-    /// What it computes.
+    /// The function to compute.
     pub function: WindowFunction,
-    /// The result.
+    /// The slot for the result.
     pub out: Slot,
     /// The result's type.
     pub result_type: Oid,
@@ -87,11 +88,11 @@ pub struct WindowCall {
 /// The built-in window functions, and aggregates.
 #[derive(Debug)]
 pub enum WindowFunction {
-    /// An aggregate over the frame; `inverse` takes rows out again.
+    /// An aggregate over the frame. Its `inverse` function removes rows that leave the frame.
     Aggregate(Box<AggCall>),
-    /// An extension's function, which takes a whole partition at once.
+    /// An extension's function, which processes a whole partition at once.
     Extension {
-        /// Its code.
+        /// The function's implementation.
         code: redoubt_functions::extension::WindowFn,
         /// Computes the arguments for a row.
         program: Program,
@@ -100,13 +101,14 @@ pub enum WindowFunction {
         /// Number of arguments.
         count: u16,
     },
-    /// A function that looks at the partition.
+    /// A built-in window function.
     Builtin {
-        /// Which.
+        /// Which built-in function it is.
         kind: BuiltinWindow,
         /// Computes the arguments for a row.
         program: Program,
-        /// The same for each argument alone: the value is computed on another row than the offset and the default.
+        /// A separate program for each argument, because the value is computed on a different row than the offset and
+        /// the default.
         each: Box<[Program]>,
         /// First argument.
         args: Slot,
@@ -115,7 +117,7 @@ pub enum WindowFunction {
     },
 }
 
-/// Window functions proper (pg_proc's `window_*`).
+/// The built-in window functions that are not aggregates (`window_*` in `pg_proc`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum BuiltinWindow {

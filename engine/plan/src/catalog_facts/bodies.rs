@@ -1,4 +1,4 @@
-//! Built-in functions in language SQL: their bodies, analyzed.
+//! Analyzes the bodies of built-in SQL-language functions.
 
 use super::CatalogFacts;
 use crate::facts::SqlBody;
@@ -8,15 +8,15 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
 
-/// `pg_namespace.oid` of `pg_catalog`, in which alone the names of a built-in body are looked up.
+/// The OID of `pg_catalog`, the only schema that is searched for the names in a built-in function's body.
 const PG_CATALOG: Oid = 11;
 /// `pg_language.oid` of `sql`.
 const SQL_LANGUAGE: Oid = 14;
 
 impl CatalogFacts<'_> {
-    /// The body of a built-in function in language SQL, for a call with arguments of these types.
+    /// Returns the analyzed body of a built-in SQL-language function, for a call with these argument types.
     pub(super) fn body_in_sql(&self, oid: Oid, arg_types: &[Oid]) -> PgResult<Option<SqlBody>> {
-        // What a user's body means depends on more than its text.
+        // The meaning of a user-defined body depends on more than its text.
         if !is_built_in(oid) {
             return Ok(None);
         }
@@ -44,7 +44,7 @@ impl CatalogFacts<'_> {
         Ok(Some(SqlBody { query, strict: proc.proisstrict }))
     }
 
-    /// Whether an expression's values are values of a type, or of the type that it is a domain over.
+    /// Whether an expression has the declared type, or is binary-coercible to that type's base type.
     fn same_type(&self, expr: &Expr, declared: Oid) -> PgResult<bool> {
         let found = expr.ty().type_oid;
         Ok(found == declared || self.view.is_binary_coercible(found, self.view.base_type(declared, -1)?.0)?)

@@ -1,4 +1,4 @@
-//! What a session keeps of the planner's facts from one statement to the next.
+//! The catalog information that a session caches for the planner across statements.
 
 use super::{CatalogFacts, PartitionCache};
 use crate::facts::{ColumnStats, OperatorFacts};
@@ -9,7 +9,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Of each kind. Every session has its own, and a column's statistics may be long.
+/// The maximum number of entries in each cache. It is small because every session has its own caches, and a column's
+/// statistics can be large.
 const MAX_ANSWERS: usize = 64;
 
 /// One session's cache.
@@ -18,13 +19,13 @@ pub struct FactsCache {
     /// Bounds of partitions.
     pub partitions: PartitionCache,
     pub(super) operators: Answers<Oid, OperatorFacts>,
-    /// By row of `pg_amop`.
+    /// The extension that owns an operator family member, keyed by the OID of its `pg_amop` row.
     pub(super) member_extensions: Answers<Oid, Oid>,
-    /// By table, column, and whether those that inherit from the table count.
+    /// Column statistics, keyed by table, column and whether inheritance children are included.
     pub(super) statistics: Answers<(Oid, i16, bool), ColumnStats>,
 }
 
-/// Answers that are good for one state of the catalogs.
+/// Cached lookup results, valid for one state of the catalogs.
 pub(super) struct Answers<K, V> {
     state: std::cell::Cell<Option<CatalogState>>,
     known: RefCell<BTreeMap<K, Option<Arc<V>>>>,

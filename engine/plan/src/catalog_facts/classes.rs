@@ -1,4 +1,4 @@
-//! Operator classes: their code and options.
+//! Finds the implementations and options of operator classes.
 
 use super::CatalogFacts;
 use crate::bloom::{BloomColumn, BloomLayout};
@@ -11,11 +11,13 @@ use std::f64::consts::LN_2;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// What a negative `n_distinct_per_range` is a share of.
+/// The assumed number of rows per page. A negative `n_distinct_per_range` is a fraction of the resulting rows per
+/// range.
 const MAX_ROWS_PER_PAGE: f64 = 291.0;
 
 impl CatalogFacts<'_> {
-    /// By GiST's `consistent`, SP-GiST's `config`.
+    /// Describes a GiST or SP-GiST index. Its operator classes are identified by GiST's `consistent` or SP-GiST's
+    /// `config` function.
     pub(super) fn searched_form(&self, index: &Index) -> PgResult<IndexForm> {
         let sized = |(class, column): (&&'static dyn GistClass, &IndexColumn)| match signature_bytes(column) {
             Some(bytes) => class
@@ -61,7 +63,8 @@ impl CatalogFacts<'_> {
     }
 }
 
-/// intarray's `numranges` gives a signature the bytes that so many ranges would take.
+/// Returns the signature length that a column's options request. intarray's `numranges` requests the size of that many
+/// ranges.
 fn signature_bytes(column: &IndexColumn) -> Option<usize> {
     let of_ranges =
         || option(&column.options, "numranges=").map(|ranges: usize| ranges * size_of::<[i32; 2]>());

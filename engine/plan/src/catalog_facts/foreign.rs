@@ -1,4 +1,4 @@
-//! The options of `postgres_fdw` that say what a table is called remotely and what reading it costs.
+//! Reads the `postgres_fdw` options that give a table's remote names and its scan costs.
 
 use crate::foreign::{RemoteTable, quoted};
 use redoubt_catalog::rows::PgForeignServer;
@@ -14,7 +14,7 @@ impl RemoteTable {
     /// Describes a foreign table. Returns `None` if its wrapper is not `postgres_fdw`.
     ///
     /// # Errors
-    /// Those of reading the catalogs; `55000` if the wrapper has no handler.
+    /// Fails if the catalogs cannot be read, and with `55000` if the wrapper has no handler.
     pub fn of(catalog: CatalogView<'_>, relation: &Relation) -> PgResult<Option<RemoteTable>> {
         let table = catalog.foreign_table(relation.oid)?;
         if !catalog.is_postgres_server(table.ftserver)? {

@@ -1,4 +1,4 @@
-//! What the planner needs from the session and from storage.
+//! The services that the planner needs from the session and from storage.
 
 use super::{FactsCache, SampledTable};
 use crate::foreign::RemoteStatement;
@@ -7,67 +7,69 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Oid, ScalarFn, SrfFn};
 use std::sync::Arc;
 
-/// What the planner asks that the catalogs do not know.
+/// Supplies the planner with the information that is not in the catalogs.
 pub trait FactsHost {
-    /// Whether the statement is to use a partition whose detach is pending.
+    /// Whether the statement should still use a partition whose detach is pending.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     fn still_has_partition(&self, partition: Oid) -> PgResult<bool>;
 
-    /// Whether all tables are still partitioned by the hash of format 4.
+    /// Whether hash-partitioned tables still use the `jsonb` hash function of data format 4, because the migration is
+    /// pending.
     fn partitions_as_format_4(&self) -> bool;
 
     /// The session's cache.
     fn cache(&self) -> std::cell::Ref<'_, FactsCache>;
 
-    /// What stands in for the statistics of a table that was never analyzed.
+    /// Returns sampled statistics for a table that has never been analyzed.
     ///
     /// # Errors
-    /// Those of reading it.
+    /// Fails if the table cannot be read.
     fn sampled(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>>;
 
-    /// Opens the storage of tables and of their indexes together.
+    /// Opens the storage of several tables and their indexes in one batch.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if the catalogs cannot be read.
     fn open_ahead(&self, tables: &[Oid]) -> PgResult<()>;
 
     /// Runs a statement on a foreign table's server, and returns its first value.
     ///
     /// # Errors
-    /// Those of the connection and of the statement.
+    /// Fails if the connection or the remote statement fails.
     fn remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String>;
 
-    /// How many pages a relation with storage has.
+    /// Returns the number of pages of a relation that has storage.
     ///
     /// # Errors
-    /// Those of opening it.
+    /// Fails if the relation cannot be opened.
     fn relation_pages(&self, relation: &Relation) -> PgResult<u32>;
 
-    /// How many pages an index has, and how many levels above its leaves.
+    /// Returns the number of pages of an index, and the number of levels above its leaves.
     ///
     /// # Errors
-    /// Those of opening it.
+    /// Fails if the index cannot be opened.
     fn index_size(&self, index: &Index) -> PgResult<(u32, u32)>;
 
-    /// Whether the statement may read through an index: one that was built over chains of versions with several
-    /// keys (`indcheckxmin`) does not lead to what an older snapshot sees.
+    /// Whether the statement may use an index. An index that was built over broken HOT chains (`indcheckxmin`) misses
+    /// row versions that an older snapshot sees.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     fn index_serves_snapshot(&self, index: &Index) -> PgResult<bool>;
 
-    /// Whether a table's constraints and bounds held as of the statement's snapshot, which may see rows that a later one forbids.
+    /// Whether a table's constraints and partition bounds already held at the statement's snapshot. An older snapshot
+    /// may see rows that violate a newer constraint.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     fn constraints_serve_snapshot(&self, table: &Relation) -> PgResult<bool>;
 
-    /// The implementation of an internal function by C symbol, those of upper layers included.
+    /// Looks up an internal function by its C symbol, including the functions that higher layers implement.
     fn function(&self, source: &str) -> Option<ScalarFn>;
 
-    /// The implementation of an internal set-returning function, likewise.
+    /// Looks up an internal set-returning function by its C symbol.
     fn set_function(&self, source: &str) -> Option<SrfFn> {
         redoubt_functions::set_returning(source)
     }

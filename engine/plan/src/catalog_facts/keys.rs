@@ -1,4 +1,4 @@
-//! Foreign keys.
+//! Reads foreign key definitions from the catalogs.
 
 use super::CatalogFacts;
 use crate::facts::{ForeignAction, ForeignKey, IndexFacts};
@@ -10,9 +10,9 @@ use redoubt_functions::{Attribute, Oid, quote_identifier, types};
 use std::sync::Arc;
 
 impl CatalogFacts<'_> {
-    /// The foreign keys of any table that refer to this one, in order of OID.
+    /// Returns all foreign keys that reference this table, in OID order.
     pub(super) fn referencing(&self, relation: &Relation) -> PgResult<Vec<Arc<ForeignKey>>> {
-        // Each has triggers on the table referred to, as in PostgreSQL.
+        // Each foreign key has triggers on the referenced table, as in PostgreSQL.
         let mut constraints: Vec<_> = relation
             .triggers
             .iter()
@@ -73,7 +73,8 @@ impl CatalogFacts<'_> {
         })
     }
 
-    /// Compares the searched table's columns with parameters of the other's types.
+    /// Builds the SQL condition that compares the key columns of the searched table with parameters of the other
+    /// table's column types.
     fn key_condition(
         &self,
         operators: &Option<Vec<Oid>>,
@@ -93,7 +94,8 @@ impl CatalogFacts<'_> {
         Ok(parts.join(" AND "))
     }
 
-    /// Whether values of the `given` columns are keys of the index, but for the width of integers.
+    /// Whether values of the `given` columns can be used directly as search keys of the index, ignoring differences in
+    /// integer width.
     fn are_index_keys(
         &self,
         index: &IndexFacts,
@@ -122,7 +124,7 @@ impl CatalogFacts<'_> {
     }
 }
 
-/// The table of a foreign key that a condition is over.
+/// Which of a foreign key's two tables a condition searches.
 #[derive(Clone, Copy)]
 enum Searched {
     Referenced,

@@ -1,8 +1,9 @@
-//! Which operators of a family its indexes can answer.
+//! Decides which operators of a family its indexes can evaluate.
 //!
-//! An index does not call an operator. It runs the code that its class's support function names, which takes each strategy number
-//! for one of the operators that it was written for. So a member that a user has added counts only if it repeats a *supplied*
-//! one, which came with the server or with an extension: the same function under the same number, for the same code.
+//! An index does not call an operator. It runs the code that its class's support function names, and that code
+//! interprets each strategy number as one of the operators it was written for. A member added by a user is therefore
+//! usable only if it duplicates a *supplied* member, one that came with the server or an extension. It must have the
+//! same function, strategy number and operator class code.
 
 use super::CatalogFacts;
 use crate::facts::{ExclusionOperator, PlanCatalog, SupportFunction};
@@ -15,10 +16,12 @@ use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 impl CatalogFacts<'_> {
-    /// Whether a search by a member's strategy finds the rows that its operator is true for, or has its order.
+    /// Whether an index search with the member's strategy returns exactly the rows that its operator accepts, or the
+    /// order that it defines.
     pub(super) fn is_searchable(&self, member: &PgAmop) -> PgResult<bool> {
         let method = IndexMethod::behind(member.amopmethod);
-        // A class's hash function is called, and a B-tree's comparison was checked when its index was made.
+        // Hash and bloom indexes call the class's hash function, and a B-tree's comparison was checked when the index
+        // was created.
         let follows_class =
             matches!(method, HASH | BLOOM) || method == BTREE && member.amoplefttype == member.amoprighttype;
         if is_built_in(member.oid) || follows_class {
@@ -49,7 +52,8 @@ impl CatalogFacts<'_> {
         Ok(false)
     }
 
-    /// The family in whose order an index column's keys lie, and whether its class reverses that.
+    /// Returns the operator family that defines the order of an index column's keys, and whether the column's class
+    /// reverses that order.
     pub(super) fn key_family(
         &self,
         method: Oid,
@@ -67,7 +71,7 @@ impl CatalogFacts<'_> {
         function.ok_or_else(|| PgError::unsupported(format!("function {symbol}")))
     }
 
-    /// The operators of the exclusion constraint that an index enforces, if it does.
+    /// Returns the operators of the exclusion constraint that an index enforces, or an empty list.
     pub(super) fn exclusion_operators(
         &self,
         relation: &Relation,
@@ -96,7 +100,7 @@ impl CatalogFacts<'_> {
             .collect()
     }
 
-    /// The distance by which the indexes of a family of vectors order rows, or 0.
+    /// Returns the distance operator by which indexes of a vector operator family order rows, or 0.
     pub(super) fn distance_operator(&self, family: Oid) -> PgResult<Oid> {
         for member in self.view.operators_of_family(family)?.iter() {
             if self.is_searchable(member)? {
@@ -106,7 +110,8 @@ impl CatalogFacts<'_> {
         Ok(0)
     }
 
-    /// Whether the member's function has this strategy in its type's own order, in which BRIN summarizes any type.
+    /// Whether the member's function has this strategy in its type's default B-tree family. BRIN summarizes every type
+    /// in that order.
     fn is_in_default_order(&self, member: &PgAmop, strategy: i16) -> PgResult<bool> {
         for other in self.members_numbered(self.default_btree_family(member.amoplefttype)?, strategy)? {
             if self.operator_symbol(&other)? == self.operator_symbol(member)? && self.is_searchable(&other)? {
@@ -132,14 +137,14 @@ impl CatalogFacts<'_> {
             || self.host.cache().member_extensions.get_or_read(self, member.oid, read)?.is_some())
     }
 
-    /// The C symbol of the operator's function; none if that is written in SQL or PL/pgSQL.
+    /// Returns the C symbol of the operator's function, or `None` if the function is written in SQL or PL/pgSQL.
     fn operator_symbol(&self, member: &PgAmop) -> PgResult<Option<Arc<str>>> {
         let function = self.view.operator_by_oid(member.amopopr)?.map_or(0, |row| row.oprcode);
         Ok(self.proc(function)?.filter(|proc| proc.properties.is_native).map(|proc| proc.source.clone()))
     }
 
-    /// The symbols that name the code of the classes for which a member may be used: of the one for its left type, or else,
-    /// as for a polymorphic operator, of all in its family.
+    /// Returns the support function symbols of the operator classes that a member applies to. That is the class for its
+    /// left type or, if there is none (as for a polymorphic operator), all classes of its family.
     fn class_symbols(&self, member: &PgAmop) -> PgResult<Vec<Arc<str>>> {
         let number = if member.amopmethod == GIN { 2 } else { 1 };
         let mut rows = self.view.procs_of_family(member.amopfamily)?.to_vec();

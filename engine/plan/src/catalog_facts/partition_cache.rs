@@ -1,4 +1,4 @@
-//! Partition bounds that a session has read. The catalogs keep them as text, and a table may have thousands.
+//! A per-session cache of parsed partition bounds. The catalogs store bounds as text, and a table may have thousands.
 
 use super::CatalogFacts;
 use crate::facts::PartitionFacts;
@@ -10,20 +10,21 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-/// Bounds that are cached before those of dropped partitions are looked for.
+/// Entries of dropped partitions are evicted whenever the number of cached bounds is a multiple of this.
 const SWEEP_BOUNDS: usize = 1024;
 
 /// One session's cache.
 #[derive(Default)]
 pub struct PartitionCache {
-    /// By partitioned table.
+    /// The partitioning of each partitioned table, by OID.
     tables: RefCell<HashMap<Oid, (Dependencies, Arc<PartitionFacts>)>>,
-    /// By partition; good while the catalogs give the same description of it.
+    /// The bound of each partition, by OID. An entry is valid while the catalog returns the same `Relation` for the
+    /// partition.
     bounds: RefCell<HashMap<Oid, (Weak<Relation>, PartitionBound)>>,
 }
 
 impl PartitionCache {
-    /// Whether no partitioned table has been planned for.
+    /// Whether the cache holds no partitioned table.
     pub fn is_empty(&self) -> bool {
         self.tables.borrow().is_empty()
     }
@@ -74,7 +75,8 @@ impl CatalogFacts<'_> {
             return Ok(bound.clone());
         }
         let bound = self.partition_bound(key, partition)?;
-        // Values of a user's type may change with the type: an enum is renumbered.
+        // Values of a user-defined type are not cached, because they can change with the type, as when an enum is
+        // renumbered.
         if key.columns.iter().all(|column| builtin_type(column.type_oid).is_some()) {
             let mut bounds = bounds.borrow_mut();
             if bounds.len().is_multiple_of(SWEEP_BOUNDS) {

@@ -1,4 +1,4 @@
-//! Partitioned tables as the catalogs describe them: keys, bounds, and the conditions that these amount to
+//! Reads partition keys and bounds from the catalogs, and derives partition constraints from them
 //! (`RelationBuildPartitionKey` and `get_partition_qual_relid` in PostgreSQL's partcache.c).
 
 use super::CatalogFacts;
@@ -17,13 +17,13 @@ use std::sync::Arc;
 
 /// A partitioned table's partitions.
 pub struct Partitions {
-    /// How the table is cut.
+    /// The partition key.
     pub key: PartitionKey,
     /// The partitions, in order of OID.
     pub tables: Vec<Arc<Relation>>,
-    /// Their bounds, in step.
+    /// The bound of each partition in `tables`.
     pub bounds: Vec<PartitionBound>,
-    /// The bounds, made for looking up rows; it knows partitions by their places in `tables`.
+    /// The bounds, organized for looking up a row's partition. It identifies partitions by their index in `tables`.
     pub table: PartitionTable,
 }
 
@@ -43,10 +43,10 @@ impl CatalogFacts<'_> {
         }
     }
 
-    /// How a partitioned table is cut.
+    /// Returns the partition key of a table.
     ///
     /// # Errors
-    /// `XX000` for a table that is not partitioned; those of reading its key.
+    /// Fails with `XX000` if the table is not partitioned, or if its key cannot be read.
     pub fn partition_key(&self, table: &Relation) -> PgResult<PartitionKey> {
         let not_cut = || PgError::internal(format!("table \"{}\" is not partitioned", table.name));
         let row = table.partitioned.as_ref().ok_or_else(not_cut)?;
@@ -91,10 +91,10 @@ impl CatalogFacts<'_> {
         Ok(PartitionKey { strategy: PartitionStrategy::of_letter(row.partstrat), columns })
     }
 
-    /// The partitions of a table.
+    /// Returns the partitions of a table.
     ///
     /// # Errors
-    /// As [`CatalogFacts::partition_key`].
+    /// The same as [`CatalogReader::partition_key`].
     pub fn partitions_of(&self, table: &Relation) -> PgResult<Partitions> {
         self.partitions_among(table, &self.view.all_children_of(table.oid)?)
     }
@@ -115,7 +115,7 @@ impl CatalogFacts<'_> {
         Ok(Partitions { key, tables, bounds, table })
     }
 
-    /// The bound that a partition is kept with.
+    /// Parses the stored bound of a partition.
     pub(super) fn partition_bound(
         &self,
         key: &PartitionKey,
@@ -126,7 +126,7 @@ impl CatalogFacts<'_> {
         if let Some(stored) = StoredBound::read(text, self.analysis())? {
             return bound_from(stored).ok_or_else(damaged);
         }
-        // Up to format 3 it is SQL.
+        // Up to data format 3, the bound is stored as SQL text.
         let statement = redoubt_sql::parse(&format!("CREATE TABLE p PARTITION OF t {text}"))?.pop();
         let StatementKind::Utility(utility) = statement.ok_or_else(damaged)?.kind else {
             return Err(damaged());
@@ -169,11 +169,11 @@ impl CatalogFacts<'_> {
         io::input(column.type_oid, column.typmod, &text, self.env)
     }
 
-    /// What is true of all rows of a partition, over its own columns: its bound's condition and those of the
-    /// partitioned tables above it.
+    /// Returns the partition constraint in terms of the partition's own columns: the condition of its bound, and those
+    /// of its ancestors' bounds.
     ///
     /// # Errors
-    /// As [`CatalogFacts::partition_key`].
+    /// The same as [`CatalogReader::partition_key`].
     pub fn partition_conditions(&self, partition: &Relation) -> PgResult<Vec<Expr>> {
         let mut found = Vec::new();
         let mut current = self.relation(partition.oid)?;
@@ -188,12 +188,13 @@ impl CatalogFacts<'_> {
             }
             current = parent;
         }
-        // The outermost table's comes first.
+        // The condition of the topmost ancestor comes first.
         found.reverse();
         Ok(found)
     }
 
-    /// The condition that a partition's bound stands for, over its parent's columns; nothing if it has all rows.
+    /// Returns the condition equivalent to a partition's bound, in terms of its parent's columns. Returns `None` if the
+    /// partition accepts all rows.
     fn bound_condition(&self, parent: &Relation, partition: &Arc<Relation>) -> PgResult<Option<Expr>> {
         let key = &self.partition_key(parent)?;
         match &self.cached_bound(key, partition)? {
@@ -247,7 +248,7 @@ impl CatalogFacts<'_> {
         let equal = match present.as_slice() {
             [] => return Ok(is_null(false)),
             [only] => self.compare(column, 3, only)?,
-            // An array of arrays would be one array.
+            // Array values cannot be collected in an array, which would flatten them into one multidimensional array.
             several if self.view.array_element(column.type_oid)?.is_some() => {
                 let equal = several.iter().map(|value| self.compare(column, 3, value));
                 Expr::Or(equal.collect::<PgResult<_>>()?)
@@ -274,11 +275,12 @@ impl CatalogFacts<'_> {
         })
     }
 
-    /// `(a > 1 OR (a = 1 AND b >= 2)) AND ...`, without the part that says that no column is NULL.
+    /// Builds the condition of a range bound, such as `(a > 1 OR (a = 1 AND b >= 2)) AND ...`, without the IS NOT NULL
+    /// tests.
     fn range_condition(&self, key: &PartitionKey, from: &[RangeEnd], to: &[RangeEnd]) -> PgResult<Vec<Expr>> {
         let mut parts = Vec::new();
         let mut start = 0;
-        // Columns in which both ends are the same have just that value.
+        // A leading column with equal lower and upper bounds must have exactly that value.
         while let (Some(RangeEnd::Value(low)), Some(RangeEnd::Value(high))) = (from.get(start), to.get(start))
         {
             let order = || match key.columns[start].user_order {
@@ -296,7 +298,7 @@ impl CatalogFacts<'_> {
         Ok(parts)
     }
 
-    /// What the lower or the upper end says of the columns from `start` on.
+    /// Builds the condition that the lower or upper bound imposes on the columns from `start` on.
     fn end_condition(
         &self,
         key: &PartitionKey,
@@ -304,7 +306,7 @@ impl CatalogFacts<'_> {
         start: usize,
         lower: bool,
     ) -> PgResult<Option<Expr>> {
-        // The comparison that excludes the end, and the one that includes it.
+        // The strategies of the comparisons that exclude and include the bound.
         let (strict, loose) = if lower { (5, 4) } else { (1, 2) };
         let mut arms = Vec::new();
         for last in start..end.len() {
@@ -316,7 +318,7 @@ impl CatalogFacts<'_> {
                 }
             }
             let next = end.get(last + 1);
-            // The lower end belongs to the range, the upper one does not.
+            // The lower bound is inclusive, and the upper bound is exclusive.
             let includes = match next {
                 None => lower,
                 Some(next) if lower => matches!(next, RangeEnd::Min),
@@ -369,7 +371,7 @@ impl CatalogFacts<'_> {
         })))
     }
 
-    /// The default partition has what no other one has.
+    /// Builds the condition of the default partition, which accepts the rows that no other partition accepts.
     fn default_condition(&self, siblings: &Partitions) -> PgResult<Option<Expr>> {
         let key = &siblings.key;
         let mut others = Vec::from_iter(siblings.bounds.iter().enumerate());
@@ -424,7 +426,7 @@ fn not_null(key: &PartitionKey) -> Vec<Expr> {
     key.columns.iter().map(present).collect()
 }
 
-/// A conjunction of one or more; of none, what is always true.
+/// Returns the conjunction of the parts, or the constant true if there are none.
 fn and(mut parts: Vec<Expr>) -> Expr {
     match parts.len() {
         0 => Expr::Const { value: Datum::Bool(true), ty: BOOL_TYPE },

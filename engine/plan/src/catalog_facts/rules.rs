@@ -1,4 +1,4 @@
-//! What changing a table's rows must obey.
+//! Collects the constraints, indexes, generated columns and triggers that apply when a table's rows are modified.
 
 use super::CatalogFacts;
 use crate::facts::TableRules;
@@ -27,7 +27,7 @@ impl CatalogFacts<'_> {
             referenced_by: Vec::new(),
             triggers: relation.triggers.iter().filter(|trigger| trigger.fires()).cloned().collect(),
         };
-        // Those of a partitioned table have no entries.
+        // The indexes of a partitioned table have no entries.
         for index in self.view.indexes_of(relation)?.into_iter().filter(|_| relation.kind != 'p') {
             rules.indexes.push(Arc::new(self.index_facts(relation, &index)?));
         }

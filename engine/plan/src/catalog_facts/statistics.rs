@@ -20,18 +20,19 @@ const KIND_CORRELATION: i16 = 3;
 /// `stakind`: most common elements.
 const KIND_ELEMENTS: i16 = 4;
 
-/// Statistics of a table that are not in `pg_statistic`.
+/// Statistics obtained by sampling a table. They are not stored in `pg_statistic`.
 pub struct SampledTable {
-    /// Its pages when it was sampled.
+    /// The table's page count when it was sampled.
     pub pages: u32,
-    /// Its rows then.
+    /// The table's row count when it was sampled.
     pub rows: f64,
-    /// By column.
+    /// The statistics of each column.
     pub columns: Vec<Option<Arc<ColumnStats>>>,
 }
 
 impl CatalogFacts<'_> {
-    /// What ANALYZE has stored of a column: of the table's own rows, or with those of the tables that inherit from it.
+    /// Returns the statistics that ANALYZE stored for a column. With `inherited`, they also cover the table's
+    /// inheritance children.
     pub(super) fn stored_stats(
         &self,
         relid: Oid,
@@ -46,7 +47,7 @@ impl CatalogFacts<'_> {
     }
 
     fn stats_in(row: PgStatistic) -> Arc<ColumnStats> {
-        // A table's owner can import any numbers.
+        // Clamp the values, because a table's owner can import arbitrary statistics.
         let within = |number: f32, least, most| if number.is_nan() { 0.0 } else { number.clamp(least, most) };
         let mut stats = ColumnStats {
             null_fraction: within(row.stanullfrac, 0.0, 1.0).into(),
@@ -139,7 +140,7 @@ impl CatalogFacts<'_> {
     }
 }
 
-/// Reads `1, 2": 40` or `1, 2 => 3": 0.5`.
+/// Parses one n-distinct entry (`1, 2": 40`) or dependency entry (`1, 2 => 3": 0.5`).
 fn finding(text: &str, keys: &[i16]) -> Option<(Vec<usize>, f64)> {
     let (list, value) = text.split_once("\": ")?;
     let numbers = list.split(" => ").flat_map(|part| part.split(", "));

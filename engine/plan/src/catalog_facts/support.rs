@@ -1,4 +1,4 @@
-//! The conditions that follow from a call, by its function's planner support function.
+//! Derives the conditions that a function call implies, using the function's planner support function.
 
 use super::CatalogFacts;
 use crate::facts::{PlanCatalog, operator_call};

@@ -1,4 +1,4 @@
-//! The tables that have the rows of an inheritance tree.
+//! Lists the tables of an inheritance tree, and their constraints.
 
 use super::CatalogFacts;
 use crate::facts::{TableConstraint, TreeTable};
@@ -9,7 +9,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 
 impl CatalogFacts<'_> {
-    /// The table itself and all that inherit from it, nothing if none does.
+    /// Returns the table and all its inheritance descendants, or `None` if it has no descendants.
     pub(super) fn tables_of_tree(&self, relid: Oid) -> PgResult<Option<Vec<TreeTable>>> {
         let root = self.relation(relid)?;
 
@@ -25,12 +25,13 @@ impl CatalogFacts<'_> {
         Ok(Some(found.iter().map(|table| tree_table(table)).collect()))
     }
 
-    /// Temporary tables of other sessions inherit too, but nobody else can read them.
+    /// Whether this is another session's temporary table. Such a table can be an inheritance child, but only its own
+    /// session can read it.
     fn is_others_temporary(&self, table: &Relation) -> bool {
         table.persistence == 't' && !self.path.contains(&table.namespace)
     }
 
-    /// What all rows of a table satisfy: its valid CHECK constraints, and that columns are not NULL.
+    /// Returns the conditions that all rows of a table satisfy, such as its validated CHECK and NOT NULL constraints.
     pub(super) fn constraints_of(&self, table: &Relation) -> PgResult<Vec<TableConstraint>> {
         let shape = self.shape(table);
         let mut constraints = Vec::new();

@@ -1,4 +1,4 @@
-//! Function calls and what is built on them.
+//! Compiles function calls and the expressions that are based on them.
 
 use super::Compiler;
 use crate::program::{ArrayOp, CallSite, Comparison, FastOp, SiteId, Step};
@@ -17,7 +17,8 @@ impl Compiler<'_, '_> {
             )
             .at(call.position));
         }
-        // A cast may borrow the function of a compatible type: smallint to oid has the one to integer.
+        // A cast may use the function of a binary-compatible type. For example, smallint to oid uses the function for
+        // smallint to integer.
         if matches!(call.form, CallForm::ExplicitCast | CallForm::ImplicitCast)
             && let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)?
             && crate::relabel::conversion(proc.result_type, call.ty.type_oid).is_some()
@@ -39,7 +40,8 @@ impl Compiler<'_, '_> {
         self.unary(target, |out| Step::Call { function, args, count, strict, out, site })
     }
 
-    /// A DEFAULT that is no constant is computed only after a first search has shown that it is needed.
+    /// Compiles the arguments of a SQL/JSON query function. A non-constant DEFAULT is evaluated only after a first
+    /// search has shown that it is needed.
     fn json_query_args(&mut self, call: &Call) -> PgResult<(Slot, u16)> {
         if sql_json::DEFAULT_ARGS.iter().all(|at| matches!(call.args[*at], Expr::Const { .. })) {
             return self.args(&call.args);
@@ -63,7 +65,8 @@ impl Compiler<'_, '_> {
         Ok((args, count))
     }
 
-    /// The function behind a call: the analyzer's, or one that only upper layers know.
+    /// Returns the implementation of a call: the one that the analyzer resolved, or else one that a higher layer
+    /// provides.
     pub(super) fn implementation(&mut self, call: &Call) -> PgResult<Option<ScalarFn>> {
         if call.function.is_some() {
             return Ok(call.function);
@@ -128,7 +131,8 @@ impl Compiler<'_, '_> {
         })
     }
 
-    /// The type to hash by, if only equal elements decide: `= ANY` and `<> ALL` of built-in types.
+    /// Returns the type by which the array's elements can be hashed. This applies to `= ANY` and `<> ALL` over built-in
+    /// types, where only equal elements affect the result.
     fn hashed_type(&self, call: &Call, any: bool) -> PgResult<Option<Oid>> {
         let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
         let catalog = self.builder.ctx.catalog;
@@ -142,7 +146,7 @@ impl Compiler<'_, '_> {
                 && call.function.is_some()
                 && self.builder.is_deterministic(call.input_collation)
         });
-        // The fields of rows have collations of their own.
+        // Rows are excluded, because their fields have their own collations.
         Ok(equality
             .map(|operator| operator.left_type)
             .filter(|type_oid| !matches!(*type_oid, types::RECORD | types::ANYARRAY)))
@@ -182,7 +186,7 @@ impl Compiler<'_, '_> {
         self.internal_call(source, &[], &[], ty.type_oid, target)
     }
 
-    /// Calls a built-in by its OID and C symbol, outside of any call in the query.
+    /// Emits a call of a built-in function, given by OID and C symbol, that does not correspond to a call in the query.
     fn internal_call(
         &mut self,
         (proc_oid, source): (Oid, &str),
@@ -215,7 +219,7 @@ impl Compiler<'_, '_> {
     }
 }
 
-/// Whether the call has a step of its own. Those of text compare by code point.
+/// Returns the specialized step for a call, if there is one. The specialized text comparisons compare by code point.
 fn fast_form(builder: &crate::builder::Builder<'_>, call: &Call) -> Option<FastOp> {
     FastOp::of_function(call.proc_oid).filter(|op| match op {
         _ if call.args.len() != 2 => false,
@@ -225,7 +229,7 @@ fn fast_form(builder: &crate::builder::Builder<'_>, call: &Call) -> Option<FastO
     })
 }
 
-/// What the message about a function without implementation says.
+/// Returns the description of an unimplemented function for the error message.
 fn unsupported(call: &Call) -> Arc<str> {
     Arc::from(format!("function {}", call.name))
 }

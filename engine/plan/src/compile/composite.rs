@@ -1,4 +1,4 @@
-//! Rows and subscripts.
+//! Compiles row expressions and subscripts.
 
 use super::Compiler;
 use crate::program::{Container, MakeRow, Step, StoreOp, StoredPart, SubscriptOp};
@@ -9,7 +9,7 @@ use redoubt_functions::extension::TextSubscript;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
 
 impl crate::builder::Builder<'_> {
-    /// The columns of what a row constructor builds.
+    /// Returns the tuple descriptor of a row constructor's result.
     pub(crate) fn row_desc(
         &self,
         fields: &[Expr],
@@ -41,7 +41,8 @@ impl Compiler<'_, '_> {
         self.unary(target, |out| Step::MakeRow(Box::new(MakeRow { args, count, type_oid, desc, out })))
     }
 
-    /// The first pair that is not equal decides, and those behind it are not computed.
+    /// Compiles a row comparison. The first unequal pair of fields decides the result, and later pairs are not
+    /// evaluated.
     pub(super) fn row_compare(
         &mut self,
         calls: &[Call],
@@ -94,7 +95,7 @@ impl Compiler<'_, '_> {
         })
     }
 
-    /// How an extension's type, or a domain over it, is subscripted.
+    /// Returns the subscripting functions of an extension's type, or of a domain over such a type.
     fn text_subscript(&self, type_oid: Oid) -> PgResult<Option<TextSubscript>> {
         match self.builder.ctx.env.type_info(type_oid)? {
             Some(info) if info.basetype != 0 => self.text_subscript(info.basetype),
@@ -132,7 +133,7 @@ impl Compiler<'_, '_> {
         };
         let new = match changes_part(&store.new) {
             true => {
-                // The part as it was, which the inner store starts from.
+                // Fetch the old value of the field or element, which the nested assignment modifies.
                 let was = self.builder.new_slot();
                 self.steps.push(match &part {
                     StoredPart::Field { field, desc, .. } => {
@@ -168,7 +169,7 @@ impl Compiler<'_, '_> {
 /// Slots of lower and upper subscripts.
 type Indexes = Box<[(Option<Slot>, Option<Slot>)]>;
 
-/// Whether a part's new value is made of the part as it was.
+/// Whether the new value of a field or element is computed from its old value, as in a nested assignment.
 fn changes_part(new: &Expr) -> bool {
     match new {
         Expr::Store(store) => matches!(store.old, Expr::CaseTest(_)) || changes_part(&store.old),

@@ -1,11 +1,11 @@
-//! Nodes of a kind that a setting such as `enable_seqscan` has switched off.
+//! Marks the nodes whose kind is disabled by a setting such as `enable_seqscan`.
 
 use crate::aggregate::AggStrategy;
 use crate::node::{Estimate, NodeKind, Plan, PlanNode};
 use crate::planner::DISABLE_COST;
 use redoubt_version::Behavior;
 
-/// `None` where EXPLAIN tells it by the cost.
+/// Whether a node's kind is disabled. Returns `None` in versions where EXPLAIN shows that only by the cost penalty.
 pub(super) fn is_disabled(plan: &Plan, node: &PlanNode) -> Option<bool> {
     let settings = &plan.settings;
     let is_enabled = match &node.kind {
@@ -23,12 +23,12 @@ pub(super) fn is_disabled(plan: &Plan, node: &PlanNode) -> Option<bool> {
         NodeKind::HashJoin(_) => settings.enable_hashjoin,
         _ => true,
     };
-    // A hint switches its method on.
+    // A hint enables its method.
     let is_hinted = settings.hints.is_some() && node.estimate.startup < DISABLE_COST;
     Behavior::RevisedExplain.is_on().then_some(!is_enabled && !is_hinted)
 }
 
-/// Where such nodes are marked, their penalty is left out of the costs.
+/// Returns the estimate to print. If disabled nodes are marked as such, their cost penalty is removed.
 pub(super) fn shown_estimate(plan: &Plan, estimate: Estimate) -> Estimate {
     if estimate.total < DISABLE_COST || !plan.nodes.iter().any(|node| is_disabled(plan, node) == Some(true)) {
         return estimate;

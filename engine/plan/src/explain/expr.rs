@@ -1,8 +1,8 @@
-//! Expressions of a plan as SQL.
+//! Prints the expressions of a plan as SQL.
 //!
-//! The analyzer prints expressions over one table. Columns of a plan come from many, and some stand
-//! for what an inner node has computed or for a subquery; each is printed as a column of a made-up
-//! table with a name that is then replaced by its text.
+//! The analyzer can only print expressions over one table. A plan's columns come from many tables, and some represent a
+//! lower node's result or a subquery. Each is therefore printed as a column of a synthetic table, and its synthetic
+//! name is then replaced by the real text.
 
 use super::ExplainContext;
 use super::layout::{Layout, Source, is_column, row_of, subplan_of};
@@ -22,9 +22,9 @@ use std::rc::Rc;
 /// Whether columns are printed with their relation's name.
 #[derive(Clone, Copy)]
 pub(super) enum Prefix {
-    /// As the plan has one relation or several.
+    /// Only if the plan has more than one relation.
     ByPlan,
-    /// Not for this scan's own columns.
+    /// Always, except for the columns of this range-table entry, which the node scans.
     Except(usize),
     /// Always.
     Always,
@@ -37,17 +37,17 @@ pub(super) struct Printer<'a> {
     pub context: &'a ExplainContext<'a>,
     pub names: &'a Names,
     pub layout: &'a Layout<'a>,
-    /// The line.
+    /// The index of the line.
     pub at: usize,
     pub verbose: bool,
 }
 
-/// What a made-up column's name begins with. It is no text that users write.
+/// The prefix of synthetic column names, chosen so that it does not occur in users' queries.
 const MARK: &str = "zqxcolumn";
-/// The range of the subquery's column in a comparison with it.
+/// The pseudo range-table index of a subquery's output column, in a comparison with that column.
 const TESTED: usize = usize::MAX;
 
-/// The columns of the made-up table.
+/// The columns of the synthetic table.
 #[derive(Default)]
 struct MadeUpColumns {
     attributes: Vec<Attribute>,
@@ -57,7 +57,7 @@ struct MadeUpColumns {
 }
 
 impl MadeUpColumns {
-    /// A reference to the column that is printed as this text.
+    /// Returns a reference to the synthetic column that prints as `text`, adding the column if necessary.
     fn add(&mut self, text: String, ty: ColumnType) -> PgResult<Expr> {
         let text = Rc::new(text);
         let number = match self.numbers.entry((text.clone(), ty.type_oid, ty.typmod, ty.collation)) {
@@ -80,7 +80,7 @@ impl MadeUpColumns {
         Ok(crate::builder::column_var(0, number, ty))
     }
 
-    /// Replaces the columns' names by their texts.
+    /// Replaces the synthetic column names in `printed` by their texts.
     fn fill_in(&self, printed: &str) -> PgResult<String> {
         let mut pieces = printed.split(MARK);
         let mut filled = pieces.next().unwrap_or_default().to_owned();
@@ -100,10 +100,10 @@ impl MadeUpColumns {
 }
 
 impl Printer<'_> {
-    /// An entry of the line's row.
+    /// Prints one entry of the line's output row.
     pub(super) fn entry(&self, expr: &Expr) -> PgResult<String> {
         if let Expr::Var(row @ Var { attno: 0, .. }) = expr {
-            // Its conversion to a parent's type goes without saying here.
+            // The conversion of a whole row to its parent's type is not shown here.
             return self.column(&Var { type_oid: types::RECORD, ..*row }, Prefix::ByPlan);
         }
         if self.layout.computes(self.at) || matches!(expr, Expr::Const { .. }) {
@@ -112,12 +112,12 @@ impl Printer<'_> {
         Printer { at: self.layout.origin(self.at), ..*self }.reference(expr, Prefix::ByPlan)
     }
 
-    /// An entry of the line's row that is sorted or grouped by.
+    /// Prints an entry of the line's output row that is a sort or grouping key.
     pub(super) fn key(&self, expr: &Expr) -> PgResult<String> {
         if self.layout.computes(self.at) { self.labelled(expr, Prefix::ByPlan) } else { self.entry(expr) }
     }
 
-    /// A value of this line as another line shows it: in parentheses, unless it is a scanned column.
+    /// Prints a value of this line as another line refers to it: in parentheses, unless it is a scanned column.
     fn reference(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
         let (mut value, mut at) = (without_idle_collate(expr), self.at);
         while let Expr::Var(var) = value
@@ -133,7 +133,7 @@ impl Printer<'_> {
         Ok(if is_bare { text } else { format!("({text})") })
     }
 
-    /// An expression with the change of collation around it, which is shown as a cast.
+    /// Prints an expression, and shows a change of collation at its top as a cast.
     fn labelled(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
         let mut shown = expr.clone();
         self.simplify(&mut shown);
@@ -143,19 +143,19 @@ impl Printer<'_> {
         self.expr(&shown, prefix)
     }
 
-    /// Gives the top of an expression the form that it has in plans.
+    /// Rewrites the top node of an expression into the form that it has in PostgreSQL's plans.
     fn simplify(&self, node: &mut Expr) {
         while let Some(simpler) = self.simpler(node) {
             *node = simpler;
         }
         match node {
-            // A plan shows all arguments in their places, defaults included.
+            // A plan shows all arguments positionally, including defaults.
             Expr::Call(call) if matches!(call.form, CallForm::Named(_)) => call.form = CallForm::Function,
             // The value for a dropped column has no type.
             Expr::Const { ty, .. } if ty.type_oid == 0 => ty.type_oid = types::INT4,
-            // Nobody has written a cast of the row that stands for a view's.
+            // The row that replaces a view's whole-row reference had no cast in the query.
             Expr::Row { ty, names, .. } if !names.is_empty() => ty.type_oid = types::RECORD,
-            // A record from a subquery that does not run has no names for its fields.
+            // A record from a subquery that was removed from the plan has no field names.
             Expr::FieldSelect { name, arg, field, .. } if self.is_of_dropped_subquery(arg) => {
                 *name = format!("f{field}").into()
             }
@@ -189,7 +189,7 @@ impl Printer<'_> {
             && self.layout.source(var.rt, self.at).is_none()
     }
 
-    /// One of the values of `SET (a, b) = (SELECT ...)`.
+    /// Prints one of the values of `SET (a, b) = (SELECT ...)`.
     fn assigned_value(&self, row: &Expr, field: i16) -> Option<String> {
         let id =
             subplan_of(self.plan, row).filter(|id| self.plan.subplans[id.index()].assigned_columns > 0)?;
@@ -200,7 +200,7 @@ impl Printer<'_> {
         )
     }
 
-    /// `excluded.*`, which is planned as the row of its columns.
+    /// Prints `excluded.*`, which is planned as a row of its columns.
     fn whole_new_row(&self, fields: &[Expr]) -> Option<String> {
         let Expr::Var(Var { rt, .. }) = fields.first()? else { return None };
         let range = self.plan.ranges.get(*rt).filter(|range| matches!(range.kind, RangeKind::NewRow))?;
@@ -210,7 +210,7 @@ impl Printer<'_> {
         (in_order && fields.len() == range.columns.len())
             .then(|| format!("{}.*", quote_identifier(&range.alias)))
     }
-    /// The COLLATE of a sort key, unless it is its type's own.
+    /// Returns the COLLATE clause of a sort key, or an empty string if the key has its type's default collation.
     pub(super) fn collate_clause(&self, ty: redoubt_analyze::query::ColumnType) -> PgResult<String> {
         let catalog = self.context.catalog;
         if ty.collation == catalog.type_info_must(ty.type_oid)?.collation {
@@ -220,12 +220,12 @@ impl Printer<'_> {
         Ok(row.map_or_else(String::new, |row| format!(" COLLATE {}", quote_identifier(&row.collname))))
     }
 
-    /// An expression as SQL.
+    /// Prints an expression as SQL.
     pub(super) fn expr(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
         self.with_tested(expr, prefix, "")
     }
 
-    /// `tested` is the column of a subquery that the expression compares with.
+    /// Prints an expression that compares with a subquery's output column. `tested` is the text of that column.
     fn with_tested(&self, expr: &Expr, prefix: Prefix, tested: &str) -> PgResult<String> {
         let (mut expr, mut windows) = (expr.clone(), Vec::new());
         let mut columns = MadeUpColumns::default();
@@ -289,7 +289,7 @@ impl Printer<'_> {
         columns.fill_in(&text)
     }
 
-    /// A list of conjuncts as one condition.
+    /// Prints a list of conjuncts as one condition.
     pub(super) fn condition(&self, exprs: &[Expr], prefix: Prefix) -> PgResult<String> {
         match exprs {
             [single] => self.expr(single, prefix),
@@ -349,7 +349,7 @@ impl Printer<'_> {
         })
     }
 
-    /// Whether a scan delivers its whole row as one of another table.
+    /// Whether a scan converts its whole row to the row type of its inheritance parent.
     fn is_converted(&self, range: usize) -> bool {
         let table = |range: usize| match self.plan.ranges[range].kind {
             RangeKind::Relation { relid, .. } => Some(relid),
@@ -371,7 +371,7 @@ impl Printer<'_> {
         })
     }
 
-    /// ` (returns $0)`, behind the name of a subplan whose values are shown by their numbers.
+    /// Returns the suffix ` (returns $0)` for the name of a subplan whose results are shown as numbered parameters.
     pub(super) fn returned_params(&self, id: SubPlanId) -> String {
         let label = &self.layout.labels[id.index()];
         if Behavior::RevisedExplain.is_on()
@@ -393,7 +393,7 @@ impl Printer<'_> {
         format!("{kind} {}", label.number)
     }
 
-    /// A subquery by its number.
+    /// Prints a reference to a subplan.
     fn subplan(&self, id: SubPlanId, prefix: Prefix) -> PgResult<String> {
         let subplan = &self.plan.subplans[id.index()];
         let (name, label) = (self.name_of(id), &self.layout.labels[id.index()]);
@@ -438,7 +438,7 @@ fn without_idle_collate(expr: &Expr) -> &Expr {
     }
 }
 
-/// Joins the lines that CASE is laid out in.
+/// Joins the lines of a pretty-printed CASE into one line.
 fn on_one_line(text: &str) -> String {
     let (mut joined, mut is_in_literal) = (String::new(), false);
     for line in text.split('\n') {

@@ -1,7 +1,8 @@
-//! The lines of an explanation, and where each column comes from.
+//! The lines of EXPLAIN's output, and the origin of each column.
 //!
-//! A plan passes no rows: its nodes share a frame, and any node may compute values for several query levels. An explanation
-//! has a row for each line, as PostgreSQL's has. `build.rs` derives those from the top down.
+//! Plan nodes do not pass rows to each other: they share a frame, and any node may compute values for several query
+//! levels. EXPLAIN shows an output row for each line, as PostgreSQL does. `build.rs` derives those rows from the top
+//! down.
 
 mod build;
 mod columns;
@@ -21,35 +22,36 @@ use std::collections::{BTreeMap, HashMap};
 /// The lines of the statement, then those of each subplan and WITH query. A line comes before its inputs.
 pub(super) struct Layout<'a> {
     pub plan: &'a Plan,
-    /// As [`super::Report::removed`]. Those nodes get no line.
+    /// The same as [`super::Report::removed`]. Removed nodes get no line.
     removed: &'a [bool],
     pub lines: Vec<Line>,
-    /// What each subplan is called.
+    /// The label of each subplan.
     pub labels: Vec<Label>,
     /// The top lines of subplans and WITH queries, in the order of their numbers.
     numbered: Vec<usize>,
-    /// By range, and by the line at which its columns arise.
+    /// The source of each range-table entry's columns, keyed by the entry and then by the line that produces them.
     sources: HashMap<usize, BTreeMap<usize, Source>>,
-    /// The column of a computed range that a slot holds.
+    /// Maps a slot to the column of a computed range-table entry that it holds.
     computed: HashMap<crate::Slot, (usize, i16)>,
-    /// What `essence` has found for the columns of computed ranges, by range and place.
+    /// A cache of the results of `normalize` for the columns of computed range-table entries, keyed by entry and column
+    /// index.
     essences: RefCell<HashMap<(usize, usize), Option<Expr>>>,
 }
 
-/// A node, or a part of its projection.
+/// One line of the output: a node, or a part of its projection.
 pub(super) struct Line {
     pub node: NodeId,
     pub role: Role,
-    /// What it delivers.
+    /// The line's output row.
     pub row: Vec<Expr>,
-    /// Its input computes all of that.
+    /// Whether the line returns its input's row unchanged.
     pub passes_on: bool,
     pub inputs: Vec<usize>,
     /// The line that it is shown under.
     parent: Option<usize>,
-    /// The first line behind its inputs and theirs.
+    /// The index of the first line after this line's subtree.
     end: usize,
-    /// It is the top of a query level.
+    /// Whether this is the top line of a query level.
     starts_level: bool,
     /// The subplans and WITH queries that are shown under it, with their top lines.
     pub attached: Vec<(Attached, usize)>,
@@ -58,9 +60,9 @@ pub(super) struct Line {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Node,
-    /// The values that are computed on the rows of a sort or the like.
+    /// A Result line for the values that are computed above a node that cannot project, such as a sort.
     Result,
-    /// The values that are computed on the rows of this subquery.
+    /// A Subquery Scan line for the values that are computed from this subquery's rows.
     SubqueryScan(usize),
 }
 
@@ -73,17 +75,17 @@ pub(super) enum Attached {
 
 #[derive(Clone, Default)]
 pub(super) struct Label {
-    /// As in `SubPlan 1`.
+    /// The subplan's number, as in `SubPlan 1`.
     pub number: usize,
-    /// It runs once for its query level.
+    /// Whether it is an InitPlan, which runs once for its query level.
     pub is_init: bool,
-    /// The numbers that its values are shown by, as in `$0`.
+    /// The parameter numbers of its results, as in `$0`.
     pub params: std::ops::Range<usize>,
 }
 
-/// What the columns of a range are at some line.
+/// The source of a range-table entry's columns at some line.
 pub(super) enum Source {
-    /// Those of this range, by name: itself, or one table of its tree.
+    /// The named columns of this range-table entry, which is the entry itself or one of its inheritance children.
     Scan(usize),
     Values(Vec<Expr>),
 }
@@ -112,7 +114,8 @@ impl<'a> Layout<'a> {
         Ok(layout)
     }
 
-    /// Where the columns of a range arise for a line: among its inputs, or else among those of the lines around it.
+    /// Finds the line that produces a range-table entry's columns for line `at`. It searches that line's subtree first,
+    /// then those of its ancestors.
     pub(super) fn source(&self, range: usize, at: usize) -> Option<(usize, &Source)> {
         let sources = self.sources.get(&range)?;
         let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
@@ -120,7 +123,7 @@ impl<'a> Layout<'a> {
         nearest.or(sources.first_key_value()).map(|(line, source)| (*line, source))
     }
 
-    /// The expression that a column stands for, and the line that computes it.
+    /// Returns the expression that a column represents, and the line that computes it.
     pub(super) fn value(&self, var: &Var, at: usize) -> Option<(&Expr, usize)> {
         let (values, line) = match (self.source(var.rt, at), &self.plan.ranges.get(var.rt)?.kind) {
             (Some((line, Source::Values(values))), _) => (values, line),
@@ -130,7 +133,7 @@ impl<'a> Layout<'a> {
         Some((values.get(usize::try_from(var.attno).ok()?.checked_sub(1)?)?, line))
     }
 
-    /// The line that computes what this one delivers.
+    /// Returns the line that computes this line's output row, skipping pass-through lines.
     pub(super) fn origin(&self, mut at: usize) -> usize {
         while self.lines[at].passes_on {
             at = self.lines[at].inputs[0];
@@ -138,7 +141,7 @@ impl<'a> Layout<'a> {
         at
     }
 
-    /// The ranges that are shown by name, those of outer query levels first.
+    /// Returns the range-table entries that are shown by name, those of outer query levels first.
     pub(super) fn named_ranges(&self) -> Vec<usize> {
         let mut numbers = vec![0; self.lines.len()];
         for (number, &root) in (1_usize..).zip(&self.numbered) {
@@ -154,7 +157,7 @@ impl<'a> Layout<'a> {
         named.into_iter().map(|(.., range)| range).collect()
     }
 
-    /// The top of the innermost query level that has both lines.
+    /// Returns the top line of the innermost query level that contains both lines.
     fn common_level(&self, at: usize, other: usize) -> usize {
         let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
         around
@@ -162,20 +165,20 @@ impl<'a> Layout<'a> {
             .unwrap_or(0)
     }
 
-    /// Whether the expressions in a line's row are its own, and not its inputs'.
+    /// Whether a line computes the expressions of its output row itself, instead of receiving them from its inputs.
     pub(super) fn computes(&self, at: usize) -> bool {
         let line = &self.lines[at];
         line.role != Role::Node || !line.passes_on && !is_append(&self.plan.nodes[line.node.index()].kind)
     }
 }
 
-/// Whether a node delivers the rows of several inputs as they are.
+/// Whether a node returns the rows of several inputs unchanged.
 pub(super) fn is_append(kind: &crate::NodeKind) -> bool {
     use crate::NodeKind as K;
     matches!(kind, K::Append { .. } | K::MergeAppend(_) | K::RecursiveUnion(_))
 }
 
-/// The subplan that an expression is the value of.
+/// Returns the subplan whose result an expression represents.
 pub(super) fn subplan_of(plan: &Plan, expr: &Expr) -> Option<SubPlanId> {
     match expr {
         Expr::Var(var) => match plan.ranges.get(var.rt)?.kind {
@@ -187,7 +190,8 @@ pub(super) fn subplan_of(plan: &Plan, expr: &Expr) -> Option<SubPlanId> {
     }
 }
 
-/// A subquery that was not named when it was compiled. If its copies have different plans, it stays without a name.
+/// Finds the subplan of a subquery that was not linked to one when it was compiled. Returns `None` if its copies have
+/// different plans.
 fn only_plan(plan: &Plan, identity: Identity) -> Option<SubPlanId> {
     let mut plans = (0..).zip(&plan.subplans).filter(|(_, plan)| plan.identity == identity);
     plans.next().filter(|_| plans.next().is_none()).map(|(at, _)| SubPlanId(at))

@@ -1,4 +1,4 @@
-//! What FROM items are called in an explanation: their aliases, made different from each other.
+//! The names of FROM items in EXPLAIN's output: their aliases, made unique.
 
 use super::ExplainContext;
 use super::layout::Layout;
@@ -12,15 +12,15 @@ use std::sync::Arc;
 
 /// Names of the plan's range-table entries.
 pub(super) struct Names {
-    /// Per entry.
+    /// The unique alias of each range-table entry.
     pub aliases: Vec<String>,
-    /// Columns are shown with their relation's name, except in a scan's own conditions.
+    /// Whether columns are qualified with their relation's name, except in a scan's own conditions.
     pub prefix: bool,
-    /// The entries for OLD, NEW and EXCLUDED. Only their names tell their columns from the table's.
+    /// The entries for OLD, NEW and EXCLUDED. Only the qualifier distinguishes their columns from the table's.
     pub other_rows: Vec<usize>,
 }
 
-/// What a scan of a table is of.
+/// The schema-qualified name of a scanned table or function.
 pub(super) struct ObjectName {
     pub schema: Arc<str>,
     pub name: Arc<str>,
@@ -50,7 +50,8 @@ impl Names {
     }
 }
 
-/// Calls each row that is written as its table is called. Returns the rows that have names of their own.
+/// Gives the new row of each ModifyTable node the alias of its table. Returns the row entries that have their own
+/// names.
 fn name_written_rows(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
     let mut rows = Vec::from_iter(
         (0..plan.ranges.len()).filter(|at| matches!(plan.ranges[*at].kind, RangeKind::NewRow)),
@@ -71,7 +72,8 @@ fn name_written_rows(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
     rows
 }
 
-/// The one row of a query without FROM counts as an item. The Result in the place of items that have no rows does not.
+/// Whether a node is the single row of a query without FROM, which counts as a FROM item. A Result that replaces
+/// provably empty items does not count.
 fn stands_for_from(kind: &NodeKind) -> bool {
     let NodeKind::Result { child: None, once } = kind else { return false };
     !once.iter().flat_map(|once| &once.exprs).any(|condition| matches!(condition, Expr::Const { .. }))
@@ -87,7 +89,7 @@ pub(crate) fn range_of(kind: &NodeKind) -> Option<usize> {
     }
 }
 
-/// The table behind a range-table entry.
+/// Returns the name of the table that a range-table entry refers to.
 pub(super) fn table_name(
     plan: &Plan,
     range: usize,

@@ -23,15 +23,15 @@ use redoubt_version::Behavior;
 /// One node as it is shown.
 #[derive(Debug)]
 pub(super) struct View {
-    /// What its parent calls it: `Outer`, `Inner`, `Member`, `Subquery`, `InitPlan`, `SubPlan`.
+    /// Its relationship to its parent: `Outer`, `Inner`, `Member`, `Subquery`, `InitPlan` or `SubPlan`.
     pub relationship: Option<&'static str>,
     /// The heading of a subplan or WITH query.
     pub subplan: Option<String>,
-    /// The node's type without further words, for JSON.
+    /// The `Node Type` property of the structured formats.
     pub node_type: &'static str,
     /// The line's text before the numbers.
     pub title: String,
-    /// Words of the title as properties of their own, for JSON.
+    /// The parts of the title as separate properties, for the structured formats.
     pub words: Vec<(&'static str, Property)>,
     pub estimate: Option<Estimate>,
     pub stats: Option<NodeStats>,
@@ -46,25 +46,25 @@ pub(super) enum Property {
     Text(String),
     List(Vec<String>),
     Count(u64),
-    /// A whole line, of the text format only.
+    /// A whole line that appears only in the text format.
     Line(String),
-    /// A number that the text format has in a line with others.
+    /// A number for the structured formats. The text format includes it in a `Line`.
     Part(u64),
-    /// A word of that kind.
+    /// A word for the structured formats. The text format includes it in a `Line`.
     Word(&'static str),
-    /// A time of that kind.
+    /// A time for the structured formats. The text format includes it in a `Line`.
     Milliseconds(f64),
-    /// The text format has it only if it is true.
+    /// A boolean that the text format shows only if it is true.
     Flag(bool),
-    /// One that the text format lacks.
+    /// A boolean that only the structured formats show.
     Switch(bool),
-    /// Items, and what XML calls each. The text format has lines in their place.
+    /// A list of items, with the XML tag for each. The text format shows a `Line` for each instead.
     Items(&'static str, Vec<Property>),
-    /// Such an item with properties of its own.
+    /// An item of such a list that has its own properties.
     Object(Vec<(&'static str, Property)>),
 }
 
-/// What comes after the plan.
+/// The summary that is printed after the plan.
 pub(super) struct Summary<'a> {
     pub planning_ms: Option<f64>,
     pub execution_ms: Option<f64>,
@@ -76,7 +76,7 @@ pub(super) struct Summary<'a> {
     pub query_text: Option<&'a str>,
 }
 
-/// Makes the view of one line.
+/// Builds the `ExplainNode` of one line.
 #[derive(Clone, Copy)]
 pub(super) struct Explainer<'a> {
     pub plan: &'a Plan,
@@ -85,7 +85,7 @@ pub(super) struct Explainer<'a> {
     pub context: &'a ExplainContext<'a>,
     pub layout: &'a Layout<'a>,
     pub names: &'a Names,
-    /// The line.
+    /// The index of the line.
     pub at: usize,
 }
 
@@ -158,7 +158,7 @@ impl Explainer<'_> {
         Ok(list)
     }
 
-    /// WITH queries and init plans, inputs, and subplans.
+    /// Returns the children of a line: its WITH queries and init plans, then its inputs, then its subplans.
     fn children(&self, kind: &NodeKind) -> PgResult<Vec<View>> {
         use NodeKind as K;
         let line = &self.layout.lines[self.at];
@@ -205,7 +205,7 @@ impl Explainer<'_> {
         ))
     }
 
-    /// A node's type, its line, and the line's words as properties.
+    /// Returns a node's type, its title, and the parts of the title as properties.
     #[allow(clippy::type_complexity)]
     fn title(&self, node: &PlanNode) -> PgResult<(&'static str, String, Vec<(&'static str, Property)>)> {
         let plain = |name: &'static str| (name, name.to_owned(), Vec::new());
@@ -278,7 +278,7 @@ impl Explainer<'_> {
         })
     }
 
-    /// `Update`, ` on t alias`.
+    /// Returns the title of a ModifyTable node in parts, such as `Update` and ` on t alias`.
     #[allow(clippy::type_complexity)]
     pub(super) fn target_title(
         &self,
@@ -294,7 +294,7 @@ impl Explainer<'_> {
         Ok((operation, on, words))
     }
 
-    /// `Seq Scan on t alias`.
+    /// Returns the title of a scan, such as `Seq Scan on t alias`.
     #[allow(clippy::type_complexity)]
     fn scan_title(
         &self,
@@ -351,14 +351,14 @@ impl Explainer<'_> {
         })
     }
 
-    /// The function of a FROM item that is one plain call.
+    /// Returns the name of the function, if a FROM item consists of one plain call.
     fn function_name(&self, range: usize) -> PgResult<Option<ObjectName>> {
         let Some(Expr::Call(call)) = self.only_function(range) else { return Ok(None) };
         let found = self.context.catalog.proc_by_oid(call.proc_oid)?;
         found.map(|row| ObjectName::new(row.pronamespace, &row.proname, self.context)).transpose()
     }
 
-    /// A name as it is shown, and bare.
+    /// Returns an object's name as it is shown (quoted, and qualified with VERBOSE), and its plain name.
     fn qualified(&self, object: ObjectName, words: &mut Vec<(&'static str, Property)>) -> (String, String) {
         let mut shown = quote_identifier(&object.name).to_string();
         if self.options.verbose {

@@ -1,4 +1,4 @@
-//! The formats for programs: one tree, written as JSON, XML or YAML.
+//! The structured EXPLAIN formats. One tree of values is written as JSON, XML or YAML.
 
 use super::properties::{Property, Summary, View};
 use std::fmt::Write;
@@ -7,11 +7,11 @@ type Fields<'a> = Vec<(&'a str, Value<'a>)>;
 
 enum Value<'a> {
     Text(&'a str),
-    /// A number or a truth value.
+    /// A number or boolean, written without quotes.
     Bare(String),
     Texts(&'a [String]),
     Object(Fields<'a>),
-    /// Objects, and what XML calls each.
+    /// A list of objects, with the XML tag for each.
     Objects(&'static str, Vec<Value<'a>>),
 }
 
@@ -90,7 +90,7 @@ fn value_of(property: &Property) -> Value<'_> {
     }
 }
 
-/// The beginning of a new line.
+/// Returns a line break followed by the indentation for `depth`.
 fn line(depth: usize) -> String {
     format!("\n{}", "  ".repeat(depth))
 }
@@ -119,7 +119,7 @@ pub(super) fn yaml(root: &View, summary: &Summary<'_>) -> String {
     format!("- {}", query(root, summary).yaml(1).trim_start())
 }
 
-/// What `write` makes of each item, with `between` between them.
+/// Formats each item with `write`, and joins the results with `between`.
 fn joined<T>(items: &[T], between: &str, write: impl Fn(&T) -> String) -> String {
     items.iter().map(write).collect::<Vec<_>>().join(between)
 }
@@ -174,7 +174,7 @@ impl Value<'_> {
     }
 }
 
-/// A JSON string.
+/// Quotes and escapes a text as a JSON string.
 fn quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');

@@ -33,7 +33,7 @@ fn whole_lines<'a>(properties: &'a [(&'static str, Property)]) -> impl Iterator<
     })
 }
 
-/// `indent` counts in twos.
+/// Writes a node and its children. `indent` is in units of two spaces.
 fn node(view: &View, mut indent: usize, lines: &mut Vec<String>) {
     if let Some(name) = &view.subplan {
         lines.push(format!("{}{name}", spaces(indent)));

@@ -2,25 +2,26 @@
 
 use super::properties::Property;
 
-/// Blocks and redo of a node with all below it, or of planning.
+/// The buffer and WAL usage of a node and its descendants, or of planning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeUsage {
-    /// Blocks found in the pool.
+    /// Blocks found in the buffer pool.
     pub hit: u64,
-    /// Blocks fetched.
+    /// Blocks read from storage.
     pub read: u64,
     /// Blocks read from temporary files.
     pub temp_read: u64,
-    /// Blocks written to them.
+    /// Blocks written to temporary files.
     pub temp_written: u64,
-    /// Redo records.
+    /// The number of WAL records.
     pub wal_records: u64,
-    /// Their bytes.
+    /// The total size of the WAL records.
     pub wal_bytes: u64,
 }
 
 impl NodeUsage {
-    /// The pool never writes a page, and temporary tables are in it too: nothing is dirtied, written or local.
+    /// Returns the BUFFERS properties. The dirtied, written and local counts are always 0, because the buffer pool
+    /// never writes a page and also holds temporary tables.
     pub(super) fn buffers(&self) -> Vec<(&'static str, Property)> {
         let shared = phrase("shared", [("hit", self.hit), ("read", self.read)]);
         let temp = phrase("temp", [("read", self.temp_read), ("written", self.temp_written)]);
@@ -40,14 +41,14 @@ impl NodeUsage {
         properties(line.map(|line| format!("Buffers: {line}")), &parts)
     }
 
-    /// The log needs no full page images.
+    /// Returns the WAL properties. The FPI count is always 0, because the log needs no full page images.
     pub(super) fn wal(&self) -> Vec<(&'static str, Property)> {
         let line = phrase("WAL:", [("records", self.wal_records), ("bytes", self.wal_bytes)]);
         properties(line, &[("WAL Records", self.wal_records), ("WAL FPI", 0), ("WAL Bytes", self.wal_bytes)])
     }
 }
 
-/// The memory of a plan's arrays. The allocator's own counts cannot be read without `unsafe`.
+/// The memory used by a plan's arrays. The allocator's own counters cannot be read without `unsafe`.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanningMemory {
     used_bytes: u64,
@@ -55,7 +56,7 @@ pub struct PlanningMemory {
 }
 
 impl PlanningMemory {
-    /// Adds up the nodes, slots, call sites, subqueries and ranges.
+    /// Adds up the sizes of the nodes, slots, call sites, subplans and range-table entries.
     pub fn of(plan: &crate::node::Plan) -> Self {
         fn bytes<T>(items: &Vec<T>) -> [usize; 2] {
             [items.len() * size_of::<T>(), items.capacity() * size_of::<T>()]
@@ -78,16 +79,16 @@ impl PlanningMemory {
     }
 }
 
-/// What making the client's messages of the rows has taken.
+/// The cost of serializing the result rows into protocol messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Serialization {
-    /// Else it is text.
+    /// Whether the rows were serialized in binary format instead of text.
     pub is_binary: bool,
-    /// The messages, without their headers.
+    /// The total size of the messages, without their headers.
     pub bytes: u64,
-    /// Time.
+    /// The time spent on serialization.
     pub spent_ms: f64,
-    /// Blocks.
+    /// The buffer usage of serialization.
     pub usage: NodeUsage,
 }
 
@@ -106,7 +107,7 @@ impl Serialization {
     }
 }
 
-/// The text format leaves out what is zero.
+/// Formats a group of counters for the text format, which omits those that are zero.
 fn phrase(head: &str, counts: [(&str, u64); 2]) -> Option<String> {
     let words: String = counts
         .iter()

@@ -9,16 +9,16 @@ pub struct ColumnStats {
     pub null_fraction: f64,
     /// Average width in bytes.
     pub width: i32,
-    /// Distinct values: positive a count, negative a fraction of the rows, 0 unknown.
+    /// The number of distinct values if positive, their fraction of the rows if negative, or 0 if unknown.
     pub distinct: f64,
     /// Most common values and their frequencies.
     pub common: Vec<(Datum, f64)>,
-    /// The same of the elements of arrays or `tsvector`s, among the rows that are not NULL.
+    /// The most common elements of arrays or `tsvector`s, and their frequencies among the non-NULL rows.
     pub elements: Vec<(Datum, f64)>,
     /// Histogram bounds of the values that are not most common.
     pub histogram: Vec<Datum>,
     /// Correlation of physical and logical order, if computed.
     pub correlation: Option<f64>,
-    /// What the type's own function for ANALYZE has returned.
+    /// Type-specific statistics, as returned by the type's own ANALYZE function.
     pub summary: Vec<f32>,
 }

@@ -1,4 +1,4 @@
-//! Parts of expressions, made from facts.
+//! Helpers that build expressions from catalog information.
 
 use super::PlanCatalog;
 use redoubt_analyze::query::{BOOL_TYPE, Call, CallForm, ColumnType, Expr};
@@ -12,10 +12,11 @@ pub fn column_type(desc: &TupleDesc, attno: i16) -> ColumnType {
     ColumnType { type_oid: attr.type_oid, typmod: attr.typmod, collation: attr.collation }
 }
 
-/// An operator call between two expressions of the operator's types; `None` where it is not built in.
+/// Builds a call of an operator on two expressions of its operand types. Returns `None` if the operator or its
+/// implementation is not found.
 ///
 /// # Errors
-/// Those of reading the catalog.
+/// Fails if the catalog cannot be read.
 pub fn operator_call(
     catalog: &dyn PlanCatalog,
     operator: Oid,

@@ -1,4 +1,4 @@
-//! Settings of a session that the planner heeds.
+//! The session settings that affect the planner.
 
 /// The settings that steer planning, with PostgreSQL's names and defaults.
 #[derive(Clone, Debug)]
@@ -9,15 +9,15 @@ pub struct PlannerSettings {
     pub cpu_tuple_cost: f64,
     pub cpu_index_tuple_cost: f64,
     pub cpu_operator_cost: f64,
-    /// In pages.
+    /// `effective_cache_size`, in pages.
     pub effective_cache_size_pages: f64,
-    /// In kilobytes.
+    /// `work_mem`, in kilobytes.
     pub work_mem_kb: i64,
     pub hash_mem_multiplier: f64,
     pub cursor_tuple_fraction: f64,
     pub from_collapse_limit: usize,
     pub join_collapse_limit: usize,
-    /// Not a setting: planning fails beyond this [`crate::Plan::prunable_partitions`].
+    /// Planning fails if [`crate::Plan::prunable_partitions`] exceeds this limit. This is not a user setting.
     pub max_prunable_partitions: usize,
     pub enable_seqscan: bool,
     pub enable_indexscan: bool,
@@ -34,19 +34,20 @@ pub struct PlannerSettings {
     pub enable_incremental_sort: bool,
     pub enable_mergejoin: bool,
     pub enable_hashjoin: bool,
-    /// Partitions without wanted rows are left out.
+    /// Whether partitions that cannot contain matching rows are skipped.
     pub enable_partition_pruning: bool,
     pub enable_partitionwise_join: bool,
     pub enable_partitionwise_aggregate: bool,
     pub constraint_exclusion: ConstraintExclusion,
-    /// Correlated aggregates become joins with their groups, where they can.
+    /// Whether correlated aggregate subqueries are converted to joins with a grouped subquery where possible.
     pub groups_subqueries: bool,
-    /// Scans drop the rows that a hash table lacks, so that a probe costs the same with any number of keys.
+    /// Whether scans discard the rows that have no match in a join's hash table, so that the cost of a probe does not
+    /// depend on the number of keys.
     pub filters_probes: bool,
-    /// Semi and anti joins make their table of the smaller side.
+    /// Whether semi and anti joins build their hash table from the smaller side.
     pub hashes_smaller_side: bool,
     pub rewrites: Rewrites,
-    /// A WITH query over tables is computed again for each reference, unless it says MATERIALIZED.
+    /// Whether a WITH query over tables is inlined at each of several references, unless it is declared MATERIALIZED.
     pub inlines_shared_ctes: bool,
     /// `redoubt.verify_plans`.
     pub verifies_plans: bool,
@@ -56,11 +57,12 @@ pub struct PlannerSettings {
     pub always_looks_ahead: bool,
     /// `redoubt.batch_rows`.
     pub batch_rows: usize,
-    /// Not a setting: the statement's hints.
+    /// The statement's hints. This is not a user setting.
     pub hints: Option<std::sync::Arc<crate::hints::Hints>>,
 }
 
-/// What the planner may do to a query that changes no answer. Each has a setting `redoubt.enable_*`, which describes it.
+/// An optional transformation that does not change a query's result. Each has a setting `redoubt.enable_*`, whose
+/// description explains it.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs)]
 pub enum Rewrite {
@@ -87,34 +89,35 @@ pub enum Rewrite {
     ValuesPullup,
 }
 
-/// The rewrites that are switched on.
+/// The set of enabled rewrites.
 #[derive(Clone, Copy, Debug)]
 pub struct Rewrites(u32);
 
 impl Rewrites {
-    /// The default.
+    /// All rewrites, which is the default.
     pub const ALL: Rewrites = Rewrites(u32::MAX);
 
-    /// These but one.
+    /// Returns this set without one rewrite.
     #[must_use]
     pub fn without(self, rewrite: Rewrite) -> Rewrites {
         Rewrites(self.0 & !(1 << rewrite as u32))
     }
 
-    /// Whether it is on.
+    /// Whether a rewrite is enabled.
     pub fn contains(self, rewrite: Rewrite) -> bool {
         self.0 & (1 << rewrite as u32) != 0
     }
 }
 
-/// Whose constraints are compared with a query's conditions, to spare reading the table.
+/// The setting `constraint_exclusion`: which tables' constraints are compared with a query's conditions in order to
+/// skip their scans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConstraintExclusion {
-    /// No table's.
+    /// No tables.
     Off,
-    /// Those of tables in inheritance trees and in branches of UNION ALL.
+    /// Tables in inheritance trees and in branches of UNION ALL.
     Partition,
-    /// Every table's.
+    /// All tables.
     On,
 }
 

@@ -1,6 +1,7 @@
-//! The text of hints: `Keyword(argument ...)`, any number of times.
+//! Parses hint text, which is a sequence of `Keyword(argument ...)`.
 //!
-//! A syntax error ends the reading, and the hints before it count. A hint with wrong arguments spoils only itself.
+//! A syntax error stops the parsing, and the hints before it still apply. Invalid arguments invalidate only their own
+//! hint.
 
 use super::{Correction, Hint, HintKind, Hints, IndexNames, LeadingJoin, Methods, Parallelism};
 use std::collections::HashSet;
@@ -8,10 +9,10 @@ use std::sync::Arc;
 
 /// How deeply the pairs of `Leading` may nest.
 const MAX_NESTING: usize = 200;
-/// As `max_parallel_workers_per_gather`.
+/// The maximum number of workers, the same as for `max_parallel_workers_per_gather`.
 const MAX_WORKERS: usize = 1024;
 
-/// Why a hint is wrong.
+/// The reason why a hint is invalid.
 type Detail = String;
 
 enum Argument {
@@ -20,7 +21,7 @@ enum Argument {
 }
 
 impl Hints {
-    /// Reads hints. What is wrong with them is noted in each.
+    /// Parses hints. Errors are recorded in the individual hints.
     pub fn parse(text: &str) -> Hints {
         let (mut list, mut rest) = (Vec::new(), text.trim());
         if text.contains("/*") {
@@ -54,7 +55,7 @@ fn new_hint(text: String, kind: Result<HintKind, Detail>) -> Hint {
     Hint { text, kind, is_duplicate: false, is_used: false.into(), error }
 }
 
-/// Of hints with the same subject, the last one counts.
+/// Returns the kind and the target of a hint. If several hints have the same ones, the last hint wins.
 fn subject(kind: &HintKind) -> Option<(std::mem::Discriminant<HintKind>, Vec<String>)> {
     let mut names = match kind {
         HintKind::Scan { table, .. }
@@ -141,7 +142,7 @@ fn read_bare_word<'t>(rest: &mut &'t str) -> &'t str {
     word
 }
 
-/// Reads from behind an opening parenthesis to behind its closing one.
+/// Parses the arguments after an opening parenthesis, and consumes the closing one.
 fn read_arguments(rest: &mut &str, depth: usize) -> Result<Vec<Argument>, Detail> {
     let mut arguments = Vec::new();
     loop {
@@ -160,7 +161,7 @@ fn read_arguments(rest: &mut &str, depth: usize) -> Result<Vec<Argument>, Detail
     }
 }
 
-/// Reads from behind an opening quote to behind its closing one.
+/// Parses the text after an opening quote, and consumes the closing one.
 fn read_quoted(rest: &mut &str) -> Result<String, Detail> {
     let mut word = String::new();
     loop {
@@ -250,7 +251,7 @@ fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<Hin
     })
 }
 
-/// Adds a table, or a pair of `Leading` after the pairs in it.
+/// Adds a table or a pair of a `Leading` hint. A pair is added after the pairs nested in it.
 fn add_pair(
     argument: &Argument,
     tables: &mut Vec<String>,

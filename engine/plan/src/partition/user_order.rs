@@ -1,5 +1,7 @@
-//! Keys that a user's function orders. That function may fail, and needs a session. So the values of all bounds are sorted
-//! once, and a [`PartitionTable`] holds their ranks. A row's key is ranked before it is looked up.
+//! Partition keys that are ordered by a user-defined function.
+//!
+//! Such a function may fail and needs a session. The values of all bounds are therefore sorted once, and the
+//! [`PartitionLookup`] holds their ranks. A row's key is converted to a rank before it is looked up.
 
 use super::{PartitionBound, PartitionColumn, PartitionKey, PartitionTable, RangeEnd};
 use crate::facts::SupportFunction;
@@ -29,7 +31,7 @@ impl UserOrder {
     }
 }
 
-/// The different values that bounds have in one column, in order.
+/// The sorted distinct values that the bounds have in one column.
 #[derive(Clone, Debug)]
 pub(super) struct Ranks {
     column: usize,
@@ -38,7 +40,7 @@ pub(super) struct Ranks {
 }
 
 impl Ranks {
-    /// 2n + 1 for the value in place n, and 2n for what lies just before it.
+    /// Returns the rank of a value: 2n + 1 if it equals the value at index n, and 2n if it sorts just before that.
     fn rank_of(&self, env: &dyn Env, value: &Datum) -> PgResult<usize> {
         let (mut low, mut high) = (0, self.values.len());
         while low < high {
@@ -61,10 +63,11 @@ impl Ranks {
 }
 
 impl PartitionTable {
-    /// The table of the first `count` bounds. All the bounds are changed into what it can be compared with.
+    /// Builds the lookup for the first `count` bounds. In all of `bounds`, values with a user-defined order are
+    /// replaced by ranks, so that they can be compared with the lookup.
     ///
     /// # Errors
-    /// Those of users' comparison functions.
+    /// Fails if a user-defined comparison function fails.
     pub fn for_key(
         env: &dyn Env,
         key: &PartitionKey,
@@ -92,15 +95,15 @@ impl PartitionTable {
         Ok(Self { user_ranks, ..Self::new(key.strategy, orders, &bounds[..count]) })
     }
 
-    /// How the values that it holds compare.
+    /// Returns the comparison for the stored values of each key column.
     pub fn orders(&self) -> &[ValueOrder] {
         &self.types
     }
 
-    /// As [`PartitionTable::find`], for a key as a row has it.
+    /// Like [`PartitionLookup::find`], but first converts values with a user-defined order to ranks.
     ///
     /// # Errors
-    /// Those of users' comparison functions.
+    /// Fails if a user-defined comparison function fails.
     #[inline]
     pub fn route(&self, env: &dyn Env, key: &[Datum], hash: u64) -> PgResult<Option<usize>> {
         if self.user_ranks.is_empty() {

@@ -1,4 +1,4 @@
-//! What collations decide in a plan: how keys compare, and which indexes answer a comparison.
+//! The effects of collations on a plan: how keys are compared, and which indexes can evaluate a comparison.
 
 use crate::builder::Builder;
 use crate::facts::IndexColumn;
@@ -10,7 +10,7 @@ use redoubt_functions::collation::{self, Collator, INDETERMINATE};
 use redoubt_functions::{Oid, ScalarFn, types};
 
 impl Builder<'_> {
-    /// The collator of a sort by this operator, 0 for the type's own.
+    /// Returns the collator for a sort by `operator`, where 0 means the type's default order.
     pub(crate) fn sort_collator(&self, expr: &Expr, operator: Oid) -> PgResult<Option<&'static Collator>> {
         let collator = collation::for_values(self.ctx.env, expr.ty().type_oid, expr.ty().collation)?;
         if collator.is_none() || operator == 0 {
@@ -24,7 +24,7 @@ impl Builder<'_> {
         Ok(collator)
     }
 
-    /// The type below a domain, by which its values compare; any other type itself.
+    /// Returns the base type of a domain, which defines how its values compare. Any other type is returned unchanged.
     pub(crate) fn base_type(&self, type_oid: Oid) -> PgResult<Oid> {
         match self.ctx.env.type_info(type_oid)? {
             Some(info) if info.basetype != 0 => self.base_type(info.basetype),
@@ -32,7 +32,7 @@ impl Builder<'_> {
         }
     }
 
-    /// How the values of an expression are told apart.
+    /// Returns the equality comparison for an expression's values.
     pub(crate) fn equality_for(&self, expr: &Expr) -> PgResult<KeyEquality> {
         let ColumnType { type_oid, collation, .. } = expr.ty();
         Ok(KeyEquality {
@@ -42,7 +42,7 @@ impl Builder<'_> {
         })
     }
 
-    /// Whether strings are equal under a collation only if they are the same.
+    /// Whether a collation is deterministic, so that only identical strings are equal.
     pub(crate) fn is_deterministic(&self, collation: Oid) -> bool {
         matches!(collation::for_equality(self.ctx.env, collation), Ok(None))
     }
@@ -52,13 +52,13 @@ impl Builder<'_> {
         matches!(collation::for_order(self.ctx.env, collation), Ok(None))
     }
 
-    /// Whether two collations take the same strings for equal.
+    /// Whether two collations consider the same strings equal.
     pub(crate) fn same_equality(&self, a: Oid, b: Oid) -> bool {
         a == b || self.is_deterministic(a) && self.is_deterministic(b)
     }
 
-    /// Whether an index column answers an operator that is called under a collation. `is_sorted` says that the index
-    /// keeps sort keys; others compare by code point.
+    /// Whether an index column can evaluate an operator under a collation. `is_sorted` says that the index stores
+    /// collation sort keys. Other indexes compare by code point.
     pub(crate) fn index_serves(
         &self,
         column: &IndexColumn,
@@ -81,7 +81,8 @@ impl Builder<'_> {
         })
     }
 
-    /// Whether values of this type may need a collator, their own or one of a field, or the catalog to be compared.
+    /// Whether comparing values of this type may need a collator, for the value or one of its fields, or a catalog
+    /// lookup.
     pub(crate) fn may_be_collated(&self, ty: ColumnType) -> PgResult<bool> {
         if collation::nests_loose_domain(self.ctx.env, ty.type_oid)? {
             return Ok(true);
@@ -104,7 +105,8 @@ impl Builder<'_> {
         Ok(false)
     }
 
-    /// What a merge join compares by code point in the place of a key.
+    /// Returns the expression that a merge join compares instead of `key`. For a collated key this is its sort key,
+    /// which compares by code point.
     pub(crate) fn merge_value(&self, key: &Expr) -> PgResult<Expr> {
         let ty = ColumnType { type_oid: self.base_type(key.ty().type_oid)?, ..key.ty() };
         Ok(match self.may_be_collated(ty)? {
@@ -114,7 +116,7 @@ impl Builder<'_> {
     }
 }
 
-/// A call of a function that is in no catalog, under the collation of its result.
+/// Builds a call of an internal function that has no catalog entry. The call uses the collation of its result type.
 pub(crate) fn collated_call(function: ScalarFn, name: &str, args: Vec<Expr>, ty: ColumnType) -> Expr {
     Expr::Call(Box::new(Call {
         proc_oid: 0,

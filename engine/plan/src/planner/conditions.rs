@@ -1,4 +1,4 @@
-//! Where each condition is tested, and what follows from it.
+//! Decides where each condition is tested, and derives the conditions that it implies.
 
 pub(crate) mod clause;
 pub(crate) mod constraint_proof;

@@ -1,4 +1,4 @@
-//! Row counts and costs.
+//! Estimates of row counts and costs.
 
 pub(crate) mod cost;
 pub(crate) mod element_selectivity;

@@ -1,4 +1,4 @@
-//! For the tests of rewrites: a statement's tree, over the catalogs of a new database.
+//! A fixture for the tests of rewrites. It analyzes a statement against the catalogs of a new database.
 
 use crate::builder::Builder;
 use crate::{CatalogFacts, FactsCache, FactsHost, PlannerContext, PlannerSettings, SampledTable};
@@ -10,7 +10,7 @@ use redoubt_functions::{Oid, PlainEnv, ScalarFn, Settings};
 use std::cell::{Ref, RefCell};
 use std::sync::Arc;
 
-/// Calls `rewrite` with the statement analyzed and numbered.
+/// Analyzes and renumbers the statement, and calls `rewrite` with the result.
 pub(super) fn with_query<T>(sql: &str, rewrite: impl FnOnce(&Builder<'_>, Query) -> PgResult<T>) -> T {
     thread_local! {
         static CATALOG: MemoryCatalog = MemoryCatalog::new();

@@ -1,4 +1,4 @@
-//! Questions about expressions.
+//! Predicates and traversal helpers for expressions.
 
 use crate::flatten::{any_level, reads_ctes};
 use redoubt_analyze::properties;
@@ -6,7 +6,8 @@ use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_functions::{Datum, Oid};
 
-/// Whether it may have another value for each row. A volatile call in a subquery that runs once does not count.
+/// Whether an expression contains a volatile call, and so may have a different value for each row. A call in a subquery
+/// that runs only once is ignored.
 pub(crate) fn varies_by_row(expr: &Expr) -> bool {
     let mut varies = false;
     visit::visit(expr, 0, &mut |node, _| {
@@ -16,30 +17,32 @@ pub(crate) fn varies_by_row(expr: &Expr) -> bool {
     varies
 }
 
-/// All copies of such a subquery share one plan and one value.
+/// Whether a subquery is an uncorrelated scalar or ARRAY subquery. All copies of such a subquery share one plan and one
+/// value.
 pub(super) fn runs_once(link: &SubLink) -> bool {
     matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
         && crate::planner::plan::sublink::outer_ranges(&link.query).is_empty()
 }
 
-/// Whether it matters how often or how far a query runs. What a stored WITH query calls is out of sight here.
+/// Whether it matters how often or how far a query runs. Reading a materialized WITH query counts, because its calls
+/// are not visible here.
 pub(crate) fn may_have_effects(query: &mut Query) -> bool {
     properties::is_volatile_query(query)
         || reads_ctes(query)
         || any_level(query, |level| !level.row_marks.is_empty())
 }
 
-/// Whether a set-returning call stands in it (not inside a subquery).
+/// Whether an expression contains a set-returning call outside of subqueries.
 pub(crate) fn returns_set(expr: &Expr) -> bool {
     visit::any(expr, &mut |node, depth| depth == 0 && matches!(node, Expr::Call(call) if call.returns_set))
 }
 
-/// Whether it holds an aggregate of this level.
+/// Whether an expression contains an aggregate of this query level.
 pub(crate) fn has_aggregate(expr: &Expr) -> bool {
     visit::any(expr, &mut |node, depth| matches!(node, Expr::Aggregate(agg) if agg.levels_up == depth))
 }
 
-/// Whether it holds a window function of this level.
+/// Whether an expression contains a window function of this query level.
 pub(crate) fn has_window(expr: &Expr) -> bool {
     visit::any(expr, &mut |node, depth| depth == 0 && matches!(node, Expr::WindowFunc(_)))
 }
@@ -54,12 +57,12 @@ pub(crate) fn each_var(expr: &Expr, f: &mut dyn FnMut(&Var)) {
     });
 }
 
-/// Whether it reads a column of one of these relations.
+/// Whether an expression reads a column of one of these relations.
 pub(crate) fn mentions(expr: &Expr, ranges: &super::relset::RelSet) -> bool {
     visit::any(expr, &mut |node, _| matches!(node, Expr::Var(var) if ranges.contains(var.rt)))
 }
 
-/// Replaces column references by what `f` makes of them, in subqueries too.
+/// Replaces each column reference by the result of `f`, including those in subqueries.
 pub(crate) fn replace_vars(expr: &mut Expr, f: &mut dyn FnMut(&Var) -> Option<Expr>) {
     visit::rewrite(expr, 0, &mut |node, _| {
         let Expr::Var(var) = node else { return true };
@@ -73,12 +76,12 @@ pub(crate) fn replace_vars(expr: &mut Expr, f: &mut dyn FnMut(&Var) -> Option<Ex
     });
 }
 
-/// `anyelement` and its kin.
+/// Whether a type is `anyelement` or a similar pseudo-type.
 pub(crate) fn is_polymorphic(type_oid: Oid) -> bool {
     matches!(type_oid, 2276 | 2277 | 2283 | 2776 | 3500 | 3831 | 4537 | 5077..=5080 | 2249)
 }
 
-/// A boolean constant.
+/// Returns the value of a boolean constant (`Some(None)` for NULL), or `None` for any other expression.
 pub(crate) fn constant_bool(expr: &Expr) -> Option<Option<bool>> {
     match expr {
         Expr::Const { value: Datum::Bool(value), .. } => Some(Some(*value)),
@@ -92,8 +95,9 @@ pub(crate) fn never_holds(condition: &Expr) -> bool {
     matches!(constant_bool(condition), Some(None | Some(false)))
 }
 
-/// Whether the expression is certain to be NULL if the columns and parameters that `is_null` names are. False is not
-/// enough: NOT and other functions make true of it. For conditions there is the weaker `rejects_nulls`.
+/// Whether the expression is certain to be NULL when the columns and parameters selected by `is_null` are NULL. False
+/// is not enough, because NOT and other functions can turn it into true. For conditions, the weaker `rejects_nulls`
+/// suffices.
 pub fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
     let null = |arg: &Expr| yields_null(arg, is_null);
     match expr {
@@ -137,7 +141,7 @@ pub(crate) fn rejects_nulls(expr: &Expr, of_interest: &dyn Fn(&Var) -> bool) -> 
     }
 }
 
-/// The comparisons that `value op ANY|ALL (array)` stands for, if the array is a constant.
+/// Expands `value op ANY|ALL (array)` into one comparison per element, if the array is a constant.
 pub(crate) fn element_calls(call: &Call) -> Option<impl ExactSizeIterator<Item = Call>> {
     let Expr::Const { value: Datum::Array(array), ty } = &call.args[1] else { return None };
     let ty = ColumnType { type_oid: array.elem_type, ..*ty };
@@ -149,8 +153,8 @@ pub(crate) fn element_calls(call: &Call) -> Option<impl ExactSizeIterator<Item =
     }))
 }
 
-/// Replaces the value under test in a WHEN of a simple CASE, a cast of an array's element, or a comparison with a
-/// subquery's column. Such expressions inside it have test values of their own.
+/// Replaces the `CaseTest` in a WHEN of a simple CASE, in an array element cast, or in a comparison with a subquery's
+/// column. Nested expressions of these kinds keep their own test values.
 pub(crate) fn replace_case_test(expr: &mut Expr, value: &mut dyn FnMut(ColumnType) -> Expr) {
     visit::rewrite(expr, 0, &mut |node, _| {
         match node {

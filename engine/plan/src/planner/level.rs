@@ -1,4 +1,4 @@
-//! One query level while it is planned, and what is left of it for making the plan.
+//! The state of one query level during planning, and the part of it that is kept for creating the plan.
 
 use super::path::Path;
 use super::relset::RelSet;
@@ -12,24 +12,24 @@ use rustc_hash::FxHashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A planned query level: its candidate paths and what making any of them a plan needs.
+/// A planned query level: its candidate paths, and the data needed to turn any of them into a plan.
 #[derive(Debug)]
 pub(crate) struct PlannedLevel {
     pub level: Rc<Level>,
-    /// Ways to compute it, none of them worse than another in every respect.
+    /// The candidate paths. None of them is worse than another in every respect.
     pub paths: Vec<Rc<Path>>,
 }
 
-/// What is left of a query level once its paths are made.
+/// The data of a query level that is kept after its paths are built.
 #[derive(Debug)]
 pub(crate) struct Level {
     /// The range table (FROM functions, VALUES lists), for making scans.
     pub rtable: Vec<RangeTblEntry>,
-    /// Output columns in terms of what the paths deliver.
+    /// The output columns, in terms of the values that the paths produce.
     pub targets: Vec<TargetEntry>,
-    /// RETURNING's columns, in the same terms.
+    /// The RETURNING columns, in terms of the values that the paths produce.
     pub returning: Vec<TargetEntry>,
-    /// MERGE's clauses, too.
+    /// The WHEN clauses of MERGE, in terms of the values that the paths produce.
     pub merge: Vec<redoubt_analyze::query::MergeStep>,
     /// Equivalence classes, for finding a sort key's expression.
     pub classes: Vec<EquivalenceClass>,
@@ -37,27 +37,27 @@ pub(crate) struct Level {
     pub row_marks: Vec<RowMark>,
     /// All base relations in FROM, for rechecking rows.
     pub from: RelSet,
-    /// Ranges of this level.
+    /// The range-table entries of this level.
     pub locals: RelSet,
-    /// The relations whose presence a placeholder reads.
+    /// The relations whose presence column a placeholder reads.
     pub witnesses: RelSet,
-    /// The conditions on each item whose rows are in several tables.
+    /// The restrictions of each FROM item that is an inheritance tree or a partitioned table.
     pub tree_restrictions: Vec<(usize, Vec<Rc<Clause>>)>,
 }
 
-/// The joins as FROM and WHERE spell them, after pull-ups.
+/// The join tree as written in FROM and WHERE, after subqueries are pulled up.
 #[derive(Clone, Debug)]
 pub(crate) enum JoinTree {
     /// One range-table entry.
     Rel(usize),
     /// An inner join of all items under these conditions.
     From { items: Vec<JoinTree>, quals: Vec<Expr> },
-    /// A join of two.
+    /// A join of two subtrees.
     Join { join: JoinType, left: Box<JoinTree>, right: Box<JoinTree>, quals: Vec<Expr> },
 }
 
 impl JoinTree {
-    /// All range-table entries below.
+    /// Returns all range-table entries of the tree.
     pub(crate) fn relids(&self) -> RelSet {
         match self {
             JoinTree::Rel(range) => RelSet::single(*range),
@@ -81,9 +81,11 @@ pub(crate) struct SpecialJoin {
     pub join: JoinType,
     /// The join's condition rejects rows whose left side is all NULL.
     pub left_strict: bool,
-    /// Joins above it whose conditions use the nullable side in a non-strict way hold it back.
+    /// Whether a pushed-down condition above this join reads its nullable side, which prevents it from commuting with
+    /// upper joins (PostgreSQL's `delay_upper_joins`).
     pub delay_upper: bool,
-    /// Semi join by equalities: (operator, right-side expressions), if it can be made unique.
+    /// For a semi join on equalities whose right side can be deduplicated, the operator and right-side expression of
+    /// each key.
     pub semi_keys: Option<Vec<(redoubt_functions::Oid, Expr)>>,
 }
 
@@ -92,11 +94,11 @@ pub(crate) struct SpecialJoin {
 pub(crate) struct BaseRel {
     pub range: usize,
     pub kind: BaseKind,
-    /// Conditions on it alone.
+    /// The conditions that refer only to this relation.
     pub restrictions: Vec<Rc<Clause>>,
     /// Conditions that join it with others, except those in equivalence classes.
     pub join_clauses: Vec<Rc<Clause>>,
-    /// Rows without conditions.
+    /// The estimated number of rows before any conditions are applied.
     pub tuples: f64,
     pub pages: f64,
     pub all_visible_fraction: f64,
@@ -104,17 +106,17 @@ pub(crate) struct BaseRel {
     pub rows: f64,
     pub width: i32,
     pub indexes: Vec<Arc<IndexFacts>>,
-    /// What a hint says of its scans.
+    /// The scan methods and indexes that a hint allows.
     pub scan_rule: Option<Box<crate::planner::path::hinted::scans::ScanRule>>,
     /// The indexes that `DisableIndex` names.
     pub disabled_indexes: Vec<redoubt_functions::Oid>,
-    /// Of a subquery: the column that it alone is grouped by.
+    /// For a subquery, the output column that is its only grouping key.
     pub unique_column: Option<i16>,
-    /// Of a LATERAL subquery whose rows may be cached: the columns that they depend on.
+    /// For a LATERAL subquery whose result may be cached, the outer columns that the result depends on.
     pub cache_keys: Vec<Expr>,
-    /// Of a subquery that may be planned again, for a join or an extreme: what it was before it was planned.
+    /// For a subquery that may be planned again for a join or for `min` and `max`, its state before planning.
     pub unplanned: Option<Box<crate::planner::path::driven_subquery::Unplanned>>,
-    /// Of a subquery: the serial numbers of the ORs of which it tests its own part.
+    /// For a subquery, the serial numbers of the OR clauses whose implied restrictions were pushed into it.
     pub pushed_ors: Vec<usize>,
     /// Relations of this level that it refers to laterally.
     pub lateral: RelSet,
@@ -147,16 +149,16 @@ impl BaseRel {
     }
 }
 
-/// What a base relation is.
+/// The kind of a base relation.
 #[derive(Debug)]
 pub(crate) enum BaseKind {
-    /// Not looked at before its conditions are known.
+    /// Not yet examined, because its conditions are not known yet.
     Unopened,
     Table {
         relid: redoubt_functions::Oid,
         size: RelationSize,
     },
-    /// A table that others have rows of: the base relations of all of them.
+    /// An inheritance parent or partitioned table, with the base relations of all its member tables.
     Tree {
         members: Vec<usize>,
     },
@@ -183,46 +185,47 @@ pub(crate) struct JoinRel {
 pub(crate) struct LevelPlanner<'p, 'a> {
     pub builder: &'p mut Builder<'a>,
     pub query: Query,
-    /// Expected fraction of rows fetched: 0 all, below 1 a share, from 1 on a count.
+    /// The rows that are expected to be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
     pub fraction: f64,
-    /// Base relations by range number.
+    /// The base relations, by range-table index.
     pub bases: FxHashMap<usize, BaseRel>,
-    /// Ranges of this level, pulled-up ones included.
+    /// The range-table entries of this level, including those of pulled-up subqueries.
     pub locals: RelSet,
-    /// Ranges in the join tree.
+    /// The range-table entries in the join tree.
     pub from: RelSet,
-    /// Ranges that some outer join may null-extend.
+    /// The range-table entries that some outer join may null-extend.
     pub nullable: RelSet,
-    /// Columns, by range and number, that are read in too many places to become placeholders.
+    /// The columns, as (range-table index, attribute number), that are referenced too often to become placeholders.
     pub much_copied: Vec<(usize, i16)>,
     /// Subqueries that are not pulled up, because the copies of their columns would be too large.
     pub too_large_to_copy: RelSet,
-    /// As [`Level::witnesses`].
+    /// See [`Level::presence_rels`].
     pub witnesses: RelSet,
     pub special: Vec<SpecialJoin>,
     pub classes: Vec<EquivalenceClass>,
-    /// Conditions that mention no relation: tested once.
+    /// The conditions that refer to no relation, and so are tested only once.
     pub constants: Vec<Expr>,
-    /// What conditions mention that speak of more than the part of FROM that they stand in (LATERAL).
+    /// For each condition that refers to relations outside its own part of FROM (through LATERAL), the relations that
+    /// it mentions.
     pub lateral: Vec<RelSet>,
-    /// The order that the steps above the joins would like best.
+    /// The sort order that would benefit the steps above the joins most.
     pub wanted_order: Vec<super::path::PathKey>,
-    /// Clauses made so far, for numbering them.
+    /// The number of clauses created so far, which is used to number them.
     pub clause_count: usize,
     /// The relations whose join order is being searched.
     pub searched: RelSet,
-    /// Nothing in a statement without hints.
+    /// The join hints of this level, or `None` if the statement has no hints.
     pub join_hints: Option<Box<crate::planner::path::hinted::joins::JoinHints>>,
     /// The level's aggregates, if all are `min` or `max`.
     pub extremes: Vec<crate::planner::path::extremes::Extreme>,
-    /// For each of them, a scan whose first row has its result.
+    /// For each of `min_max_aggs`, a scan whose first row holds its result.
     pub extreme_scans: Vec<Rc<Path>>,
-    /// What the query around would like.
+    /// The row count and order that the enclosing query requests from this level.
     pub demand: crate::planner::path::demand::Demand,
-    /// Range-table entries of pulled-up subqueries, behind the query's own.
+    /// The relations built by the join search, keyed by the set of base relations that they cover.
     pub join_rels: FxHashMap<RelSet, JoinRel>,
     /// The relations that a remote server can compute, each with its unsorted path.
     pub remote_rels: FxHashMap<RelSet, Rc<Path>>,
-    /// The relations that can be computed in parts, if a setting asks for that.
+    /// The relations that can be computed partitionwise, if a setting enables that.
     pub partitioned: FxHashMap<RelSet, Rc<crate::planner::path::partitionwise::Partitioned>>,
 }

@@ -1,7 +1,7 @@
-//! Paths: ways to compute a relation, with their costs, before one is chosen and made a plan.
+//! Paths: the alternative ways to compute a relation, with their costs. One of them is chosen and turned into a plan.
 //!
-//! As PostgreSQL's `Path` (src/include/nodes/pathnodes.h): cheap to make in numbers, shared
-//! between the larger paths built on them, and compared by cost, order and parameters.
+//! Like PostgreSQL's `Path` (src/include/nodes/pathnodes.h), they are cheap to create, are shared by the larger paths
+//! built on them, and are compared by cost, order and parameterization.
 
 pub(crate) mod base;
 pub(crate) mod bitmap;
@@ -50,13 +50,14 @@ pub(crate) struct Path {
     pub kind: PathKind,
     /// The base relations it covers.
     pub relids: RelSet,
-    /// The relations whose current row it needs: it can only be the inner side under them.
+    /// The relations whose current row the path needs as parameters. It can only be the inner side of a nested loop
+    /// over them.
     pub outer: RelSet,
     pub rows: f64,
     pub startup: f64,
     pub total: f64,
     pub width: i32,
-    /// The order it delivers.
+    /// The sort order of the path's output.
     pub order: Vec<PathKey>,
 }
 
@@ -80,26 +81,26 @@ pub(crate) struct SortItem {
     pub operator: Oid,
 }
 
-/// The order of a scan that returns the nearest rows first.
+/// The order of an index scan that returns the nearest rows first.
 #[derive(Clone, Debug)]
 pub(crate) struct ByDistance {
     pub distance: Expr,
     /// The operand that is not the index's column.
     pub from: Expr,
     pub column: usize,
-    /// Which of the distances of the column's operator class it is.
+    /// The strategy number of the distance operator in the column's operator class.
     pub strategy: i16,
 }
 
-/// One index condition: the clause it stands for and what the index is asked.
+/// One index condition: the clause that it comes from, and the test that the index performs.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexClause {
     pub column: usize,
     pub clause: Rc<Clause>,
     pub test: IndexClauseTest,
-    /// Of a row comparison: the bound's values for the columns that follow.
+    /// For a row comparison, the bound's values for the following index columns.
     pub further: Vec<Expr>,
-    /// It only follows from a condition, which stays a filter.
+    /// Whether the clause is only implied by a query condition, which must still be tested as a filter.
     pub derived: bool,
 }
 
@@ -109,7 +110,7 @@ impl IndexClause {
     }
 }
 
-/// What an index condition asks, with the value still an expression.
+/// The test of an index condition, with its value not yet compiled.
 #[derive(Clone, Debug)]
 pub(crate) enum IndexClauseTest {
     Compare { strategy: u8, value: Expr },
@@ -120,11 +121,11 @@ pub(crate) enum IndexClauseTest {
 
 #[derive(Debug)]
 pub(crate) enum PathKind {
-    /// Nothing: one row without columns, if the conditions hold.
+    /// No scan: one row without columns, if the conditions are true.
     Result {
         conditions: Vec<Expr>,
     },
-    /// A condition without variables over a path: tested once.
+    /// A path under conditions without variables, which are tested only once.
     Gate {
         sub: Rc<Path>,
         conditions: Vec<Expr>,
@@ -157,7 +158,7 @@ pub(crate) enum PathKind {
         conditions: Vec<Rc<Clause>>,
         filter: Vec<Rc<Clause>>,
     },
-    /// A query that `postgres_fdw` sends.
+    /// A query that `postgres_fdw` sends to the remote server.
     Remote(Box<remote::RemotePath>),
     Subquery {
         range: usize,
@@ -181,7 +182,7 @@ pub(crate) enum PathKind {
     Merge {
         join: JoinPath,
         keys: Vec<Rc<Clause>>,
-        /// Per key: whether the left side of the clause is the outer one.
+        /// The sort order of the merge keys.
         order: Vec<PathKey>,
         sort_outer: bool,
         sort_inner: bool,
@@ -197,7 +198,7 @@ pub(crate) enum PathKind {
         keys: Vec<Expr>,
         first_row_only: bool,
     },
-    /// One row of each set of equal keys.
+    /// Removes duplicates: returns one row for each distinct key.
     Distinct {
         sub: Rc<Path>,
         keys: Vec<SortItem>,
@@ -207,12 +208,12 @@ pub(crate) enum PathKind {
         keys: Vec<SortItem>,
         presorted: usize,
     },
-    /// Values computed over a path's rows, which `Var`s of the computed range stand for.
+    /// Computes values from a path's rows. `Var`s of the computed range-table entry refer to them.
     Compute {
         sub: Rc<Path>,
         range: usize,
     },
-    /// As `Compute` for calls of set-returning functions.
+    /// Like `Compute`, for calls of set-returning functions.
     ProjectSet {
         sub: Rc<Path>,
         range: usize,
@@ -222,7 +223,7 @@ pub(crate) enum PathKind {
         spec: Rc<AggregateSpec>,
         strategy: crate::aggregate::AggStrategy,
     },
-    /// An aggregation by `min` and `max` alone: for each call, the one row that has its result.
+    /// An aggregation with only `min` and `max` calls. Each call has a path that returns the one row with its result.
     Extremes {
         firsts: Vec<Rc<Path>>,
         spec: Rc<AggregateSpec>,
@@ -248,12 +249,12 @@ pub(crate) enum PathKind {
     },
     Append {
         children: Vec<Rc<Path>>,
-        /// The item of FROM whose tables these are; none for a set operation.
+        /// The FROM item whose member tables are appended, or `None` for a set operation.
         item: Option<usize>,
         /// Join clauses that every child tests itself.
         tested: Vec<Rc<Clause>>,
     },
-    /// Sorted paths over the tables of an item of FROM.
+    /// Merges sorted paths over the member tables of a FROM item.
     MergeAppend {
         children: Vec<Rc<Path>>,
         item: usize,
@@ -268,15 +269,15 @@ pub(crate) enum PathKind {
         keys: Vec<SortItem>,
         flag: usize,
     },
-    /// A leaf of a set operation: its columns are copied to those of `result`, the range-table
-    /// entry whose columns the operation's results are.
+    /// A leaf of a set operation. Its columns are copied to those of `result`, the range-table entry that holds the
+    /// operation's output.
     SetLeaf {
         level: Rc<Level>,
         sub: Rc<Path>,
         range: usize,
         result: usize,
     },
-    /// Rows marked with a number in the computed range, to tell a set operation's inputs apart.
+    /// Adds a constant flag column, in a computed range-table entry, that distinguishes the inputs of a set operation.
     Flag {
         sub: Rc<Path>,
         range: usize,
@@ -295,13 +296,13 @@ pub(crate) enum PathKind {
     },
 }
 
-/// What all joins have.
+/// The fields that all join paths have.
 #[derive(Debug)]
 pub(crate) struct JoinPath {
     pub outer: Rc<Path>,
     pub inner: Rc<Path>,
     pub join: JoinType,
-    /// Conditions of the join, keys of a hash or merge join not included.
+    /// The join conditions, excluding the keys of a hash or merge join.
     pub clauses: Vec<Rc<Clause>>,
     /// Conditions tested after null extension.
     pub filter: Vec<Rc<Clause>>,
@@ -315,7 +316,7 @@ pub(crate) struct BitmapPath {
     pub total: f64,
     pub selectivity: f64,
     pub rows: f64,
-    /// The conditions it guarantees (as far as it is exact).
+    /// The conditions that the bitmap's rows satisfy, except on lossy pages.
     pub exprs: Vec<Expr>,
 }
 
@@ -326,13 +327,13 @@ pub(crate) enum BitmapKind {
     Or(Vec<Rc<BitmapPath>>),
 }
 
-/// What an aggregation computes. Its outputs are a computed range: keys, then carried columns,
-/// then calls, then GROUPING() masks.
+/// Describes an aggregation. Its outputs form a computed range-table entry: the keys, the carried columns, the
+/// aggregate calls and the GROUPING() masks, in that order.
 #[derive(Clone, Debug)]
 pub(crate) struct AggregateSpec {
     pub range: usize,
     pub keys: Vec<SortItem>,
-    /// Columns that depend on the keys: any row's value does.
+    /// Columns that are functionally dependent on the keys, so that any row of the group can supply them.
     pub carried: Vec<Expr>,
     pub calls: Vec<redoubt_analyze::query::Aggregate>,
     pub sets: Option<Vec<Vec<usize>>>,
@@ -343,11 +344,11 @@ pub(crate) struct AggregateSpec {
     pub groups: f64,
 }
 
-/// What a window node computes; its outputs are a computed range.
+/// Describes a window node. Its outputs form a computed range-table entry.
 #[derive(Debug)]
 pub(crate) struct WindowSpec {
     pub name: std::sync::Arc<str>,
-    /// No other window needs its rows.
+    /// Whether this is the topmost window, so that no other window needs its rows.
     pub is_top: bool,
     pub run_conditions: Vec<Expr>,
     /// The run conditions of the windows below the top one.
@@ -361,7 +362,7 @@ pub(crate) struct WindowSpec {
 }
 
 impl BitmapPath {
-    /// Whether one of `exprs` only follows from a condition.
+    /// Whether `expr`, one of `exprs`, is only implied by a query condition.
     pub(crate) fn derives(&self, expr: &Expr) -> bool {
         match &self.kind {
             BitmapKind::Index { conditions, .. } => {
@@ -372,14 +373,14 @@ impl BitmapPath {
         }
     }
 
-    /// Adds the clauses that the bitmap stands for.
+    /// Appends the clauses that the bitmap evaluates.
     pub(crate) fn clauses(&self, into: &mut Vec<Rc<Clause>>) {
         match &self.kind {
             BitmapKind::Index { conditions, .. } => {
                 into.extend(conditions.iter().map(|condition| condition.clause.clone()));
             }
             BitmapKind::And(parts) => parts.iter().for_each(|part| part.clauses(into)),
-            // An OR of scans stands for one clause, which is tested again as a filter.
+            // An OR of scans corresponds to one clause, which is tested again as a filter.
             BitmapKind::Or(_) => {}
         }
     }
@@ -422,7 +423,7 @@ pub(crate) fn order_satisfies(have: &[PathKey], want: &[PathKey]) -> bool {
     matches!(compare_orders(want, have), KeyOrder::Equal | KeyOrder::SecondContains)
 }
 
-/// All that paths are compared by. It is known before a path is built.
+/// The properties by which paths are compared. They are known before a path is built.
 #[derive(Clone, Copy)]
 pub(crate) struct PathSummary<'p> {
     pub startup: f64,
@@ -455,9 +456,9 @@ fn compare_costs(a: &PathSummary<'_>, b: &PathSummary<'_>, fuzz: f64, startup_co
     }
 }
 
-/// Adds a path to a list in which no path is worse than another in every respect, as
-/// PostgreSQL's `add_path` (src/backend/optimizer/util/pathnode.c).
-/// `startup_counts` says whether a low startup cost is worth anything: not all rows will be fetched.
+/// Adds a path to a list, keeping only paths that are not worse than another in every respect, like PostgreSQL's
+/// `add_path` (src/backend/optimizer/util/pathnode.c). `startup_counts` says whether startup cost matters, which it
+/// does if not all rows will be fetched.
 pub(crate) fn add_path(paths: &mut Vec<Rc<Path>>, new: Rc<Path>, startup_counts: bool) {
     let mut accept = true;
     let mut insert_at = 0;
@@ -483,7 +484,7 @@ pub(crate) fn add_path(paths: &mut Vec<Rc<Path>>, new: Rc<Path>, startup_counts:
     }
 }
 
-/// Decides between a new path and an old one: (keep the old one, keep the new one).
+/// Compares a new path with an old one. Returns (keep the old one, keep the new one).
 fn match_paths(new: &PathSummary<'_>, old: &PathSummary<'_>, startup_counts: bool) -> (bool, bool) {
     let costs = compare_costs(new, old, FUZZ, startup_counts);
     if costs == CostOrder::Different {
@@ -522,7 +523,7 @@ fn match_equal_costs(
         _ => match (new_needs_less, old_needs_less) {
             (true, true) if new.rows < old.rows => (false, true),
             (true, true) if new.rows > old.rows => (true, false),
-            // Equal in every respect: keep the old one unless the new one is better by a hair.
+            // The paths are equal within the fuzz factor. Keep the old one unless the new one is slightly cheaper.
             (true, true) => match compare_costs(new, old, 1.000_000_000_1, true) {
                 CostOrder::Better => (false, true),
                 _ => (true, false),
@@ -534,24 +535,25 @@ fn match_equal_costs(
     }
 }
 
-/// The cheapest path by total cost among those that need no outer row (or, failing that, all).
+/// Returns the unparameterized path with the lowest total cost.
 pub(crate) fn cheapest_total(paths: &[Rc<Path>]) -> Option<&Rc<Path>> {
     cheapest_under(paths, &RelSet::new())
 }
 
-/// The same among those that need no other rows than these relations'.
+/// Returns the path with the lowest total cost among those that are parameterized by at most these relations.
 pub(crate) fn cheapest_under<'p>(paths: &'p [Rc<Path>], outer: &RelSet) -> Option<&'p Rc<Path>> {
     let free = paths.iter().filter(|path| path.outer.is_subset_of(outer));
     free.min_by(|a, b| a.total.total_cmp(&b.total).then(a.startup.total_cmp(&b.startup)))
 }
 
-/// The cheapest path by startup cost among those that need no outer row.
+/// Returns the unparameterized path with the lowest startup cost.
 pub(crate) fn cheapest_startup(paths: &[Rc<Path>]) -> Option<&Rc<Path>> {
     let free = paths.iter().filter(|path| path.outer.is_empty());
     free.min_by(|a, b| a.startup.total_cmp(&b.startup).then(a.total.total_cmp(&b.total)))
 }
 
-/// The cheapest way to get `fraction` of the rows: below 1 a share, from 1 on a count, 0 all.
+/// Returns the cheapest path for fetching `fraction` of the rows: 0 for all, a fraction if below 1, or a count if 1 or
+/// more.
 pub(crate) fn cheapest_fractional(paths: &[Rc<Path>], fraction: f64) -> Option<&Rc<Path>> {
     let best = cheapest_total(paths)?;
     if fraction <= 0.0 {

@@ -1,4 +1,4 @@
-//! The cheapest path as nodes over slots.
+//! Converts the cheapest path into plan nodes over slots.
 
 pub(crate) mod create;
 mod direct_modify;

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-/// Numbers below this need no allocation.
+/// Members below this number are stored inline, without an allocation.
 const INLINE: usize = u128::BITS as usize;
 
-/// A set of statement-wide range-table numbers. Equal sets are equal values.
+/// A set of statement-wide range-table numbers. The representation is canonical, so equal sets compare equal.
 #[derive(Clone, PartialEq, Eq, Hash, Default, PartialOrd, Ord)]
 pub(crate) struct RelSet {
     low: u128,
@@ -117,7 +117,7 @@ impl RelSet {
         self.words().get(at).copied().unwrap_or(0)
     }
 
-    /// The high words, at least `count` of them. The caller sets a bit in the last of those.
+    /// Grows the high words to at least `count` and returns them. The caller must set a bit in the last one.
     fn grow(&mut self, count: usize) -> &mut [u64] {
         if self.words().len() < count {
             self.high = Some((0..count).map(|at| self.word(at)).collect());

@@ -1,21 +1,21 @@
-//! The slots that a program's steps name.
+//! Visits the slots that a program's steps refer to.
 
 use super::{Program, Step, StoredPart};
 use crate::slot::Slot;
 
-/// What a step does with a slot.
+/// How a step uses a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlotUse {
-    /// It reads it, and for a list of arguments those behind it.
+    /// The step reads the slot and, for an argument list, the slots that follow it.
     Read,
-    /// It writes a boolean, an integer or NULL.
+    /// The step writes a boolean, an integer or NULL.
     WritePlain,
-    /// It writes a value that may own memory.
+    /// The step writes a value that may own memory.
     Write,
 }
 
 impl Program {
-    /// Visits every mention of a slot. Those within subqueries are not the program's.
+    /// Visits every slot reference of the program, excluding those inside subqueries.
     pub fn visit_slots(&mut self, visit: &mut dyn FnMut(&mut Slot, SlotUse)) {
         self.steps.iter_mut().for_each(|step| step.visit_slots(visit));
     }

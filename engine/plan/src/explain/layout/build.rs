@@ -1,7 +1,8 @@
-//! Makes the lines. Each is asked for a row, and asks its inputs for what that takes.
+//! Builds the lines from the top down. Each line gets a request for an output row, and requests the columns that it
+//! needs from its inputs.
 //!
-//! A node's projections are taken off one by one, the last first. Most only put their expressions in the places of their
-//! columns. That of a subquery gets a line of its own unless the subquery's row is just what is asked for.
+//! A node's projections are processed in reverse order. Most only substitute their expressions for their columns. A
+//! subquery's projection gets its own line, unless the subquery's row is exactly the requested one.
 
 use super::columns::{all_columns, column, is_column, substitute};
 use super::inputs::keys_of;
@@ -15,24 +16,25 @@ use redoubt_analyze::query::Expr;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
-/// What is asked of a line.
+/// The output that a parent requests from a line.
 #[derive(Clone)]
 pub(super) struct Request {
     pub row: Vec<Expr>,
     pub fit: Fit,
-    /// Below a join: the columns that the query level delivers. They come first, in this order.
+    /// Below a join, the columns that the query level returns. They come first, in this order.
     pub leading: Option<Vec<Expr>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fit {
-    /// The row is kept or sent, so it has nothing else.
+    /// The row is stored or sent, so it must have no extra columns.
     Exact,
-    /// The same for one table of several, which is shown as computing its values before any sort.
+    /// Like `Exact`, but for one member table of a Merge Append, which is shown as computing its values before any
+    /// sort.
     Member,
-    /// The reader picks its columns, so a scan may offer all of its own.
+    /// The parent selects the columns that it needs, so a scan may return all of its columns.
     Loose,
-    /// The reader is the scan node of this subquery.
+    /// The parent is the scan node of this subquery.
     Scanned(usize),
 }
 
@@ -42,7 +44,7 @@ impl Request {
     }
 }
 
-/// A node with the first of its projections.
+/// A node together with a prefix of its projections.
 #[derive(Clone, Copy)]
 struct Stage<'a> {
     node: NodeId,
@@ -59,7 +61,8 @@ impl<'a> Layout<'a> {
         self.add_level(self.whole(node), row)
     }
 
-    /// The row that the planner has asked of a node, or of the one that it was put above later.
+    /// Returns the node's last projection. For a Material or Offload node that was added after planning, returns that
+    /// of its child.
     pub(super) fn last_projection(&self, node: NodeId) -> Option<&'a Projection> {
         let node = &self.plan.nodes[node.index()];
         match node.kind {
@@ -81,7 +84,7 @@ impl<'a> Layout<'a> {
         Ok(top)
     }
 
-    /// The node's bookkeeping, unless that stays within a subquery.
+    /// Returns the node's junk columns, unless they stay within a subquery.
     fn kept_by(&self, stage: Stage<'a>) -> Vec<Expr> {
         if stage.projections.iter().any(Projection::ends_subquery) {
             Vec::new()
@@ -127,7 +130,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Whether a subquery's row serves a request without a projection.
+    /// Whether a subquery's row satisfies a request without a projection.
     fn takes_as_is(&self, request: &Request, range: usize, targets: &[Expr], stage: Stage<'a>) -> bool {
         let is_in_place = |(at, expr): (usize, &Expr)| match expr {
             Expr::Var(var) => var.rt == range && usize::try_from(var.attno) == Ok(at + 1),
@@ -164,7 +167,8 @@ impl<'a> Layout<'a> {
         Ok(self.close_line(at, vec![input]))
     }
 
-    /// Adds a node, below a Result if it computes values that PostgreSQL's node of its kind could not.
+    /// Adds a node's line, below a Result line if it computes values that the corresponding PostgreSQL node cannot
+    /// compute.
     fn add_projecting(&mut self, node: NodeId, request: Request) -> PgResult<usize> {
         let plan = self.plan;
         let (kind, own) = (&plan.nodes[node.index()].kind, self.computed_range(node));
@@ -192,7 +196,8 @@ impl<'a> Layout<'a> {
         Ok(self.close_line(at, vec![input]))
     }
 
-    /// What is computed on the rows of partitions is shown with each.
+    /// Whether an Append node reads partitions. Values that are computed from their rows are shown on each partition's
+    /// line.
     fn appends_partitions(&self, node: NodeId) -> bool {
         let kind = &self.plan.nodes[node.index()].kind;
         match range_of(kind) {
@@ -201,7 +206,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// The FROM items of which a subtree scans single tables, within one query level.
+    /// Returns the inheritance parents whose member tables a subtree scans, within one query level.
     fn items_below(&self, node: NodeId, enters_groups: bool) -> Vec<usize> {
         let mut items = Vec::new();
         for child in children(&self.plan.nodes[node.index()].kind) {
@@ -238,7 +243,7 @@ impl<'a> Layout<'a> {
         Ok(self.close_line(at, inputs))
     }
 
-    /// Notes the columns that arise at a node.
+    /// Records the columns that a node produces.
     fn define_own(&mut self, node: NodeId, at: usize) {
         let plan = self.plan;
         let kind = &plan.nodes[node.index()].kind;
@@ -267,7 +272,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// All columns of a scan whose reader picks among them.
+    /// Returns all columns of a scan, if its parent selects the ones that it needs.
     fn scanned_row(&self, kind: &NodeKind, request: &Request) -> Option<Vec<Expr>> {
         let range = kind.scanned_range().filter(|range| takes_any_row(request, *range))?;
         let entry = &self.plan.ranges[range];
@@ -321,7 +326,7 @@ fn would_grow_too_large(row: &[Expr], range: usize, values: &[Expr]) -> bool {
     uses.exceed(values, copies::MAX_ADDED_NODES)
 }
 
-/// Whether any row will do that has the ordinary columns of a range.
+/// Whether the request is satisfied by any row that contains the ordinary columns of a range-table entry.
 fn takes_any_row(request: &Request, range: usize) -> bool {
     matches!(request.fit, Fit::Loose | Fit::Scanned(_))
         && request.row.iter().all(|expr| matches!(expr, Expr::Var(var) if var.rt == range && var.attno > 0))

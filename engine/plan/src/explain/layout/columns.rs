@@ -13,7 +13,8 @@ use redoubt_analyze::visit;
 use redoubt_functions::types;
 use std::collections::HashSet;
 
-/// The nodes that the levels below may add to a computed column before it is compared as a column, and not by its expression.
+/// The maximum number of expression nodes by which expanding a computed column may grow it. A larger one is compared as
+/// a column, not by its expression.
 const MAX_COLUMN_GROWTH_NODES: usize = 1000;
 
 impl Layout<'_> {
@@ -44,7 +45,7 @@ impl Layout<'_> {
         });
     }
 
-    /// A column of one table of a tree as the FROM item's.
+    /// Translates a column of an inheritance child to the corresponding column of the parent named in FROM.
     fn of_item(&self, var: &Var) -> Var {
         let ranges = &self.plan.ranges;
         let Some(item) = ranges.get(var.rt).and_then(|range| range.parent) else { return *var };
@@ -54,12 +55,12 @@ impl Layout<'_> {
         place.map_or(*var, |place| Var { rt: item, attno: place as i16 + 1, ..*var })
     }
 
-    /// Those of some columns that the reader of a node can get from it.
+    /// Returns the subset of `columns` that a node can supply to its parent.
     pub(super) fn supplied_by(&self, node: NodeId, columns: Vec<Expr>) -> Vec<Expr> {
         self.supplied_with(node, &self.plan.nodes[node.index()].output, columns)
     }
 
-    /// The same when the node has only these projections. What is inside a subquery is out of reach.
+    /// Like `supplied_by`, but considers only these projections of the node. Columns inside a subquery are not visible.
     pub(super) fn supplied_with(
         &self,
         node: NodeId,
@@ -88,7 +89,7 @@ impl Layout<'_> {
         columns
     }
 
-    /// The range of the aggregates, window functions or sets that a node computes.
+    /// Returns the range-table entry for the aggregates, window functions or set-returning calls that a node computes.
     pub(super) fn computed_range(&self, node: NodeId) -> Option<usize> {
         let slot = match &self.plan.nodes[node.index()].kind {
             NodeKind::Aggregate(node) => {
@@ -103,7 +104,7 @@ impl Layout<'_> {
         self.computed.get(&slot).map(|(range, _)| *range)
     }
 
-    /// That range, and its columns over the node's input.
+    /// Returns a node's computed range-table entry, and its columns as expressions over the node's input.
     pub(super) fn computed_values(&self, node: NodeId) -> Option<(usize, Vec<Expr>)> {
         let range = self.computed_range(node)?;
         let RangeKind::Computed(mut values) = self.plan.ranges[range].kind.clone() else { return None };
@@ -126,7 +127,7 @@ impl Layout<'_> {
         }
     }
 
-    /// The first entry of a row that has this value.
+    /// Returns the first entry of a row that is equivalent to `value`.
     pub(in crate::explain) fn find<'r>(&self, row: &'r [Expr], value: &Expr) -> Option<&'r Expr> {
         let wanted = self.essence(value);
         row.iter().find(|entry| match (&self.essence(entry), &wanted) {
@@ -135,7 +136,8 @@ impl Layout<'_> {
         })
     }
 
-    /// An expression over FROM items, without the labels around it that leave its value as it is.
+    /// Normalizes an expression for comparison: expresses it in terms of FROM items, and strips relabelings and COLLATE
+    /// from its top.
     fn essence(&self, expr: &Expr) -> Expr {
         let mut expr = expr.clone();
         replace_vars(&mut expr, &mut |var| match (&self.plan.ranges.get(var.rt)?.kind, var.kind()) {
@@ -150,7 +152,8 @@ impl Layout<'_> {
         expr
     }
 
-    /// The same for a computed column. It stays a column if it is a constant, or if the levels below have multiplied its size.
+    /// Normalizes a computed column. Returns `None`, so that it stays a column, if it is a constant or its expansion is
+    /// too large.
     fn essence_of_column(&self, column: (usize, usize), value: &Expr) -> Option<Expr> {
         if let Some(known) = self.essences.borrow().get(&column) {
             return known.clone();
@@ -167,7 +170,7 @@ pub(in crate::explain) fn is_column(plan: &Plan, expr: &Expr) -> bool {
     matches!(expr, Expr::Var(_)) && subplan_of(plan, expr).is_none()
 }
 
-/// A column that is only shown. The types of system columns and whole rows do not matter then.
+/// Builds a column reference for display only, where the types of system columns and whole rows do not matter.
 pub(super) fn column(plan: &Plan, range: usize, attno: i16) -> Expr {
     let ty = usize::try_from(attno - 1).ok().and_then(|at| plan.ranges[range].columns.get(at).copied());
     column_var(range, attno, ty.unwrap_or(ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 }))
@@ -177,7 +180,7 @@ pub(super) fn all_columns(plan: &Plan, range: usize) -> Vec<Expr> {
     (1..).zip(&plan.ranges[range].columns).map(|(attno, ty)| column_var(range, attno, *ty)).collect()
 }
 
-/// Puts the values of a range in the places of its columns.
+/// Replaces the columns of a range-table entry by their values.
 pub(super) fn substitute(expr: &mut Expr, range: usize, values: &[Expr]) {
     replace_vars(expr, &mut |var| match var.kind() {
         AttributeKind::Column(at) if var.rt == range => values.get(at).cloned(),
@@ -191,7 +194,7 @@ pub(in crate::explain) fn row_of(values: &[Expr]) -> Expr {
     Expr::Row { fields: values.to_vec(), ty, names: Vec::new() }
 }
 
-/// A node and all below it.
+/// Iterates over a node and all its descendants.
 pub(super) fn subtree(plan: &Plan, node: NodeId) -> impl Iterator<Item = NodeId> {
     let mut open = vec![node];
     std::iter::from_fn(move || {

@@ -1,4 +1,4 @@
-//! What each kind of node asks of its inputs.
+//! The columns that each kind of node requests from its inputs.
 
 use super::build::{Fit, Request};
 use super::columns::{all_columns, column, is_column, substitute, subtree};
@@ -13,8 +13,8 @@ const CTID: i16 = -1;
 const TABLEOID: i16 = -6;
 
 impl Layout<'_> {
-    /// Whether a node is shown as delivering its input's row. One that skips rows computes nothing for them, and so
-    /// keeps its expressions.
+    /// Whether a node is shown as returning its input's row unchanged. A node that skips rows does not evaluate
+    /// expressions for them, so it shows those expressions itself.
     pub(super) fn passes_on(&self, kind: &NodeKind, row: &[Expr]) -> bool {
         use NodeKind as K;
         match kind {
@@ -27,7 +27,7 @@ impl Layout<'_> {
         }
     }
 
-    /// One request for each input.
+    /// Returns one request for each input of a node.
     pub(super) fn requests(&self, id: NodeId, mut request: Request, passes_on: bool) -> Vec<Request> {
         let kind = &self.plan.nodes[id.index()].kind;
         let inputs = children(kind);
@@ -46,7 +46,8 @@ impl Layout<'_> {
             }
             NodeKind::ModifyTable(modify) => {
                 let mut row = self.modified_row(modify, &request.row);
-                // What identifies a row of a tree comes last, even behind the columns of join conditions.
+                // The columns that identify a row of an inheritance tree come last, even after the columns of join
+                // conditions.
                 let leading = Some(self.columns_of(&row));
                 let identity = [TABLEOID, CTID].map(|attno| column(self.plan, modify.range, attno));
                 row.extend(identity.into_iter().filter(|_| modify.tree.is_some()));
@@ -67,7 +68,7 @@ impl Layout<'_> {
         }
     }
 
-    /// A node's keys, and then the other columns that it reads.
+    /// Returns the row that a node needs from an input: its keys, then the other columns that it reads.
     fn input_row(&self, id: NodeId, input: NodeId, row: &[Expr]) -> Vec<Expr> {
         let node = &self.plan.nodes[id.index()];
         let mut read = Vec::from_iter(row.iter().chain(conditions_of(node)).cloned());
@@ -82,7 +83,8 @@ impl Layout<'_> {
         row
     }
 
-    /// The columns of each FROM item stand together: those that the query level delivers, then those of conditions.
+    /// Returns the requests for a join's inputs. Columns are grouped by FROM item: first those that the query level
+    /// returns, then those used in conditions.
     fn join_requests(&self, id: NodeId, inputs: &[NodeId], request: Request) -> Vec<Request> {
         let node = &self.plan.nodes[id.index()];
         let leading = request.leading.unwrap_or_else(|| self.columns_of(&request.row));
@@ -117,7 +119,8 @@ impl Layout<'_> {
         exprs
     }
 
-    /// What the top of a query level has in its row for its own use: row marks, or the side of a set operation.
+    /// Returns the junk columns in the output row of a query level's top node: row marks, or the flag of a set
+    /// operation.
     pub(super) fn bookkeeping(&self, node: NodeId) -> Vec<Expr> {
         match &self.plan.nodes[node.index()].kind {
             NodeKind::Limit(limit) if self.plan.nodes[limit.child.index()].output.is_empty() => {
@@ -148,7 +151,8 @@ impl Layout<'_> {
             .collect()
     }
 
-    /// The new values, what identifies the rows, and what MERGE and RETURNING read of other tables.
+    /// Returns the input row of a ModifyTable node: the new values, the row identity, and the columns of other tables
+    /// that MERGE and RETURNING read.
     fn modified_row(&self, modify: &ModifyTable, returning: &[Expr]) -> Vec<Expr> {
         let Some(projection) = self.last_projection(modify.child) else { return Vec::new() };
         let mut values = projection.values.clone();
@@ -188,7 +192,7 @@ impl Layout<'_> {
     }
 }
 
-/// What a node sorts or groups by.
+/// Returns the expressions that a node sorts or groups by.
 pub(super) fn keys_of(kind: &NodeKind) -> Vec<Expr> {
     let exprs = |keys: &[GroupKey]| Vec::from_iter(keys.iter().map(|key| key.expr.clone()));
     match kind {
@@ -203,7 +207,7 @@ pub(super) fn keys_of(kind: &NodeKind) -> Vec<Expr> {
     }
 }
 
-/// What a node tests its rows by.
+/// Returns the conditions and key expressions that a node evaluates for its rows.
 fn conditions_of(node: &PlanNode) -> impl Iterator<Item = &Expr> {
     let (keys, condition): (&[Expr], _) = match &node.kind {
         NodeKind::NestedLoop(join) => (&[], join.condition.as_ref()),

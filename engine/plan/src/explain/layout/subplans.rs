@@ -1,7 +1,8 @@
-//! Where subplans and WITH queries are shown, and their numbers.
+//! Positions and numbers subplans and WITH queries.
 //!
-//! They are numbered as PostgreSQL plans them: WITH queries first, then each query level's as they are written, and an inner one
-//! before the one around it. A value that passes between two of them has a number too, even if it is shown by its name.
+//! They are numbered in the order in which PostgreSQL plans them: WITH queries first, then the subplans of each query
+//! level in the order written, an inner one before the one that contains it. A value passed between two of them takes a
+//! parameter number too, even if it is shown by name.
 
 use super::{Attached, Label, Layout, Role, subplan_of};
 use crate::node::NodeKind;
@@ -13,7 +14,7 @@ use std::collections::{HashMap, HashSet};
 
 #[derive(Default)]
 struct Progress {
-    /// A subplan that several lines call is shown at the first.
+    /// The subplans shown so far. A subplan that several lines call is shown at the first.
     shown: HashSet<SubPlanId>,
     params: usize,
 }
@@ -27,7 +28,7 @@ impl Layout<'_> {
             let kind = &plan.nodes[cte.root.index()].kind;
             let top = self.add_root(cte.root, false)?;
             self.attach(0, Attached::Cte(at), top);
-            // Its working table, its recheck of rows and its store count as values.
+            // The working table, the row recheck and the stored result each take a parameter number.
             progress.params += usize::from(matches!(kind, NodeKind::RecursiveUnion(_)));
             self.add_subplans(top, &[], &mut progress)?;
             progress.params += 1 + usize::from(matches!(kind, NodeKind::ModifyTable(_)));
@@ -36,7 +37,7 @@ impl Layout<'_> {
         self.add_subplans(0, &[], &mut progress)
     }
 
-    /// Adds the subplans of a tree of lines, which is itself given the columns that are `passed`.
+    /// Adds the subplans of a tree of lines. `passed` lists the outer columns that this tree itself receives.
     fn add_subplans(&mut self, root: usize, passed: &[Expr], progress: &mut Progress) -> PgResult<()> {
         let (plan, mut calls) = (self.plan, self.calls(root));
         let mut levels: HashMap<SubPlanId, usize> = HashMap::new();
@@ -66,8 +67,8 @@ impl Layout<'_> {
         Ok(())
     }
 
-    /// The subplans of a tree of lines with their callers. Those in rows come first: a row may show a value at another
-    /// line than its node's.
+    /// Returns the subplans of a tree of lines, each with the line that calls it. Calls in output rows come first,
+    /// because a row may show a value at a different line than its node's.
     fn calls(&self, root: usize) -> Vec<(SubPlanId, usize)> {
         let (lines, mut calls) = (root..self.lines[root].end, Vec::new());
         for at in lines.clone().filter(|at| self.computes(*at)) {

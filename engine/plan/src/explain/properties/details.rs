@@ -1,4 +1,4 @@
-//! What is shown below a node's line: conditions, keys, measurements.
+//! The details that are shown below a node's title: conditions, keys and measurements.
 
 use super::{Explainer, Property};
 use crate::aggregate::Aggregation;
@@ -126,7 +126,7 @@ impl Explainer<'_> {
         Ok(Some((name, Property::Text(calls.collect::<PgResult<Vec<_>>>()?.join(", ")))))
     }
 
-    /// As the index takes it: with its column on the left.
+    /// Adds an index condition, commuted if necessary so that the indexed column is on the left.
     fn index_condition(
         &self,
         list: &mut Properties,
@@ -206,13 +206,13 @@ impl Explainer<'_> {
         Ok(())
     }
 
-    /// Grouping keys as the input has them in its row.
+    /// Prints grouping keys as they appear in the input's output row.
     pub(super) fn group_key_list(&self, keys: &[GroupKey]) -> PgResult<Property> {
         let printer = Printer { at: self.layout.lines[self.at].inputs[0], ..self.printer() };
         Ok(Property::List(keys.iter().map(|key| printer.key(&key.expr)).collect::<PgResult<_>>()?))
     }
 
-    /// A sort key is the first entry of the row that has its value, under whichever collation.
+    /// Prints a sort key as the first entry of the output row that has its value, ignoring collations.
     fn sort_key(&self, key: &SortKey) -> PgResult<String> {
         self.printer().key(self.layout.find(&self.layout.lines[self.at].row, &key.expr).unwrap_or(&key.expr))
     }
@@ -225,7 +225,7 @@ impl Explainer<'_> {
             if key.descending {
                 text.push_str(" DESC");
             }
-            // Said where it is not what the direction implies.
+            // The NULLS order is shown only if it differs from the default for the direction.
             match (key.nulls_first, key.descending) {
                 (true, false) => text.push_str(" NULLS FIRST"),
                 (false, true) => text.push_str(" NULLS LAST"),
@@ -255,7 +255,7 @@ impl Explainer<'_> {
     }
 }
 
-/// An index is searched for `flag = true` where the query says `flag`.
+/// Rewrites the condition `flag` as `flag = true`, which is how an index searches for it.
 fn with_truth_value(condition: &Expr) -> Expr {
     let table = TruthTable::of(condition);
     let column = table.operand;
@@ -270,7 +270,7 @@ fn with_truth_value(condition: &Expr) -> Expr {
     shown
 }
 
-/// What was measured of this kind of node alone.
+/// Adds the measurements that are specific to one kind of node.
 fn measured(list: &mut Properties, detail: NodeDetail) {
     match detail {
         NodeDetail::Sort { method, kib, disk } => {
@@ -347,7 +347,7 @@ fn merged_rows(list: &mut Properties, counts: [u64; 4]) {
     list.extend(names.into_iter().zip(counts.map(Property::Part)));
 }
 
-/// Rows that a condition dropped, per loop, if any.
+/// Adds the number of rows per loop that a condition removed, unless it is zero.
 fn removed(
     list: &mut Properties,
     name: &'static str,

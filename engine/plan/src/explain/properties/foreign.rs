@@ -1,4 +1,4 @@
-//! What EXPLAIN shows of a foreign scan.
+//! The EXPLAIN properties of a foreign scan.
 
 use super::{Explainer, Property};
 use crate::foreign::{ForeignScan, ForeignSource, RemoteQuery};
@@ -40,7 +40,7 @@ impl Explainer<'_> {
         Ok(list.into_iter().map(|(name, text)| (name, Property::Text(text))).collect())
     }
 
-    /// The file of a table of `file_fdw`.
+    /// Returns the file name of a `file_fdw` table.
     fn foreign_file(&self, range: usize) -> PgResult<Option<String>> {
         let RangeKind::Relation { relid, .. } = self.plan.ranges[range].kind else { return Ok(None) };
         let options = self.context.catalog.foreign_table(relid)?.ftoptions;
@@ -62,7 +62,7 @@ impl Explainer<'_> {
         })
     }
 
-    /// Values that are not known before the scan starts are shown as `$1`, `$2` and so on.
+    /// Returns the remote SQL. Values that are not known before the scan starts are shown as `$1`, `$2` and so on.
     fn remote_sql(&self, query: &RemoteQuery) -> PgResult<String> {
         let (mut sql, mut parameters) = (query.texts[0].clone(), 0);
         for (expr, following) in query.value_exprs.iter().zip(&query.texts[1..]) {

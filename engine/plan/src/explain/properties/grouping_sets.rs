@@ -1,9 +1,9 @@
-//! The keys of grouping sets: those of the hash tables, then those of each sorted round.
+//! The EXPLAIN properties of grouping sets: the keys of the hash tables, then those of each sorted pass.
 
 use super::Property;
 use crate::aggregate::GroupingSets;
 
-/// `keys` are the texts of all keys of the node.
+/// Returns the properties of the grouping sets. `keys` holds the printed text of each of the node's keys.
 pub(super) fn properties(sets: &GroupingSets, keys: &[String]) -> Vec<(&'static str, Property)> {
     let texts = |numbers: &[usize]| Vec::from_iter(numbers.iter().map(|key| keys[*key].clone()));
     let (mut lines, mut passes) = (Vec::new(), Vec::new());

@@ -1,4 +1,4 @@
-//! The definition of a window.
+//! Prints the definition of a window for EXPLAIN.
 
 use super::{Explainer, Prefix, Property};
 use crate::window::{BuiltinWindow as B, WindowFunction, Windowing};

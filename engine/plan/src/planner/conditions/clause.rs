@@ -1,6 +1,6 @@
-//! Conditions of WHERE and ON, one conjunct each, with what the join search needs to know of them.
+//! The conjuncts of WHERE and ON conditions, with the information that the join search needs about each.
 //!
-//! PostgreSQL's `RestrictInfo` (src/include/nodes/pathnodes.h).
+//! This corresponds to PostgreSQL's `RestrictInfo` (src/include/nodes/pathnodes.h).
 
 use crate::planner::estimate::cost::Cost;
 use crate::planner::relset::RelSet;
@@ -19,25 +19,26 @@ pub(crate) struct Clause {
     /// Relations on each side of a binary operator; empty for other shapes.
     pub left: RelSet,
     pub right: RelSet,
-    /// Came from WHERE or an inner join, or sank below an outer join: not an outer join's own.
+    /// Whether the clause is not an outer join's own condition: it came from WHERE or an inner join, or was pushed
+    /// below an outer join.
     pub pushed_down: bool,
-    /// Outer joins must be done before it is tested.
+    /// Whether the clause must wait for a lower outer join before it is tested.
     pub delayed: bool,
     /// For an outer join's own condition: the relations of its preserved side.
     pub outer_relids: RelSet,
-    /// Mentions no relation of this level and nothing volatile.
+    /// Whether the clause refers to no relation of this level and contains nothing volatile.
     pub constant: bool,
-    /// Which of its table's security conditions it is a part of.
+    /// For a part of a row security condition, the index of that condition among its table's.
     pub security_level: Option<usize>,
-    /// An equality that joins the two sides.
+    /// Set if the clause is an equality that can join its two sides.
     pub equality: Option<Equality>,
-    /// The equivalence class it was made from, and the constant-free rest.
+    /// The equivalence class that the clause was derived from, if any.
     pub class: Option<usize>,
     /// Selectivity as an inner join's or a restriction's condition, once estimated.
     pub selectivity: Cell<f64>,
-    /// What testing it costs, once estimated.
+    /// The cost of evaluating the clause, once estimated.
     pub cost: Cell<Option<Cost>>,
-    /// A number that tells it from all others of the level.
+    /// A number that is unique among the clauses of the query level.
     pub serial: usize,
 }
 
@@ -48,9 +49,9 @@ pub(crate) struct Equality {
     /// The types that the operator is declared for.
     pub left_type: Oid,
     pub right_type: Oid,
-    /// B-tree families in which the operator is equality: it can be merged by.
+    /// The B-tree families in which the operator is equality. A merge join needs at least one.
     pub families: Vec<Oid>,
-    /// It can be hashed by.
+    /// Whether a hash join can use the operator.
     pub hashable: bool,
 }
 
@@ -62,7 +63,7 @@ impl Equality {
 }
 
 impl Clause {
-    /// A clause that tests another expression in this one's place.
+    /// Returns a copy of this clause with a different expression.
     pub(crate) fn with_expr(&self, expr: Expr) -> Clause {
         Clause { expr, cost: Cell::new(None), ..self.clone() }
     }
@@ -81,8 +82,8 @@ impl Clause {
         self.operator().map(|(call, _)| (&call.args[0], &call.args[1]))
     }
 
-    /// Whether it may be used as a join key between these two sides, and if so whether its left
-    /// operand is computed from the outer one.
+    /// If the clause can be a join key between these two sides, returns whether its left operand belongs to the outer
+    /// side. Otherwise returns `None`.
     pub(crate) fn joins(&self, outer: &RelSet, inner: &RelSet) -> Option<bool> {
         if self.left.is_empty() || self.right.is_empty() {
             return None;

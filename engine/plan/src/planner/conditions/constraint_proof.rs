@@ -1,4 +1,4 @@
-//! Whether a table's constraints make another one needless.
+//! Proves that a table's existing constraints imply another constraint.
 
 use crate::builder::Builder;
 use crate::facts::PlannerContext;
@@ -6,11 +6,11 @@ use crate::planner::LevelPlanner;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_error::PgResult;
 
-/// Whether the predicate is true wherever all the conditions are. The proof reads nothing of `query`, in whose planner
-/// it is made.
+/// Whether `predicate` is true whenever all `conditions` are. `query` is only used to create a planner, and does not
+/// affect the proof.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if the catalogs cannot be read.
 pub fn is_implied(
     query: Query,
     conditions: &[&Expr],

@@ -1,9 +1,9 @@
-//! The join tree taken apart: every condition is put at the lowest place where it may be tested,
-//! and outer joins are noted with the freedom they leave.
+//! Deconstructs the join tree. Each condition is attached at the lowest point where it may be tested, and outer joins
+//! are recorded with their ordering constraints.
 //!
-//! After `deconstruct_jointree`, `distribute_qual_to_rels` and `make_outerjoininfo` in PostgreSQL's
-//! src/backend/optimizer/plan/initsplan.c; the identities behind `min_left` and `min_right` are
-//! explained in src/backend/optimizer/README, "Valid OUTER JOIN Optimizations".
+//! This follows `deconstruct_jointree`, `distribute_qual_to_rels` and `make_outerjoininfo` in PostgreSQL's
+//! src/backend/optimizer/plan/initsplan.c. The identities behind `min_left` and `min_right` are explained in
+//! src/backend/optimizer/README, "Valid OUTER JOIN Optimizations".
 
 use super::clause::{Clause, operator_of};
 use crate::join::JoinType;
@@ -16,26 +16,26 @@ use redoubt_error::{PgError, PgResult, code};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// What is joined in any order that the special joins allow.
+/// An item of a join list. The items of a list may be joined in any order that the special joins allow.
 #[derive(Debug)]
 pub(crate) enum JoinItem {
     Rel(usize),
-    /// Joined on its own first.
+    /// A sublist that is joined separately first.
     List(Vec<JoinItem>),
 }
 
-/// What recursion over the join tree brings up.
+/// The result of deconstructing one subtree of the join tree.
 struct Scope {
     rels: RelSet,
-    /// Relations below that are only inner joined.
+    /// The relations of the subtree that take part in inner joins.
     inner_joined: RelSet,
     items: Vec<JoinItem>,
 }
 
-/// Where a condition stands.
+/// The position of a condition in the join tree.
 struct Place<'s> {
     scope: &'s RelSet,
-    /// For an outer join's own condition: the relations it needs before it can be done.
+    /// For an outer join's own condition, the relations that are needed to perform that join.
     outer_scope: Option<&'s RelSet>,
     /// The side of the outer join that is preserved.
     preserved: Option<&'s RelSet>,
@@ -43,7 +43,7 @@ struct Place<'s> {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Distributes all conditions and returns what is to be joined.
+    /// Distributes all conditions and returns the join list.
     pub(crate) fn deconstruct(&mut self, tree: JoinTree) -> PgResult<Vec<JoinItem>> {
         let scope = self.deconstruct_node(tree, false)?;
         for clause in self.implied_restrictions()? {
@@ -137,7 +137,7 @@ impl LevelPlanner<'_, '_> {
         }
         let mut items = Vec::new();
         if join == JoinType::Full {
-            // Neither side mixes with anything outside.
+            // Neither side of a full join can be reordered with outside relations.
             let (left, right) = (as_item(left.items), as_item(right.items));
             items.push(JoinItem::List(vec![left, right]));
         } else {
@@ -220,8 +220,8 @@ impl LevelPlanner<'_, '_> {
         Ok(info)
     }
 
-    /// A semi join whose conditions speak of relations outside of it can be made only when these have been joined. Where
-    /// its right side speaks of them by itself, rows that are equal in the keys are not the same.
+    /// Adds the outside relations that a semi join's conditions refer to, which must be joined first. If its right side
+    /// alone refers to them, the right side cannot be deduplicated by its keys.
     fn add_lateral(&self, info: &mut SpecialJoin, mentioned: &RelSet) {
         let scope = info.left.union(&info.right);
         let within = |set: &&RelSet| set.overlaps(&info.right);
@@ -235,7 +235,7 @@ impl LevelPlanner<'_, '_> {
         info.min_left.add(&outside(mentioned));
     }
 
-    /// What an outer join makes up of NULLs cannot be locked.
+    /// Rejects row locks on the nullable side of an outer join.
     fn check_row_marks(&self, join: JoinType, left: &RelSet, right: &RelSet) -> PgResult<()> {
         let outer = matches!(join, JoinType::Left | JoinType::Full);
         for mark in &self.query.row_marks {
@@ -287,8 +287,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// The right-side expressions of a semi join whose conditions are all equalities: made unique
-    /// over them, the right side can be inner joined.
+    /// Returns the right-side expressions of a semi join whose conditions are all equalities. After deduplication on
+    /// these expressions, the right side can be inner joined.
     fn semi_keys(
         &self,
         quals: &[Expr],
@@ -321,7 +321,7 @@ impl LevelPlanner<'_, '_> {
         Ok((!keys.is_empty()).then_some(keys))
     }
 
-    /// Puts one condition where it belongs.
+    /// Attaches one condition at the lowest point where it may be tested.
     fn distribute(&mut self, qual: Expr, place: &Place<'_>) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
         let mentioned = self.local_relids(&qual);
@@ -350,8 +350,8 @@ impl LevelPlanner<'_, '_> {
         };
         let (delayed, maybe_equivalence) = match own {
             Some(scope) => {
-                // It is tested at its own join, also where that is done before a lower one. Only outer joins
-                // within the nullable side keep it out of that side's scans.
+                // An outer join's own condition is tested at that join, even if the join is performed before a lower
+                // one. Only outer joins within the nullable side keep the condition out of that side's scans.
                 required = scope.clone();
                 let mut nullable =
                     place.preserved.map(|preserved| mentioned.difference(preserved)).unwrap_or_default();
@@ -375,8 +375,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Adds the outer joins below that must be done before a condition over `required` is tested;
-    /// says whether there are any.
+    /// Adds to `required` the lower outer joins that must be performed before a condition over it is tested. Returns
+    /// whether there are any.
     fn outer_join_delay(&mut self, required: &mut RelSet, pushed_down: bool) -> bool {
         let mut delayed = false;
         loop {
@@ -424,7 +424,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Makes a clause with all that the join search asks of it.
+    /// Builds a clause with all the information that the join search needs.
     pub(crate) fn make_clause(
         &mut self,
         expr: Expr,

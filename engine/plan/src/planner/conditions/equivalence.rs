@@ -1,9 +1,9 @@
-//! Equivalence classes: expressions that are known to be equal.
+//! Equivalence classes: sets of expressions that are known to be equal.
 //!
-//! `a = b` and `b = 5` put a, b and 5 into one class; from it come `a = 5` for the scan of a, one
-//! join clause per join however many there were, and the knowledge that an order by a is an order by
-//! b. After PostgreSQL's src/backend/optimizer/path/equivclass.c and the section on it in
-//! src/backend/optimizer/README. Sort keys are members too, each at least in a class of its own.
+//! `a = b` and `b = 5` put a, b and 5 into one class. From it the planner derives `a = 5` for the scan of a, and a
+//! single join clause per join however many were written. It also concludes that rows sorted by a are sorted by b.
+//! Every sort key is a member of a class too, if necessary of its own. This follows PostgreSQL's
+//! src/backend/optimizer/path/equivclass.c and the section on it in src/backend/optimizer/README.
 
 pub(crate) mod key;
 
@@ -26,25 +26,26 @@ pub(crate) struct EquivalenceClass {
     pub families: Vec<Oid>,
     pub collation: Oid,
     pub members: Vec<Member>,
-    /// The clauses it was made from.
+    /// The clauses that the class was built from.
     pub sources: Vec<Rc<Clause>>,
-    /// Join clauses made from it: members by index, and the clause.
+    /// The join clauses derived from the class, each with the indexes of its two members.
     pub derived: RefCell<Vec<(usize, usize, Rc<Clause>)>>,
     pub relids: RelSet,
     pub has_constant: bool,
-    /// Holds on the nullable side of an outer join only: above it, members may be NULL instead.
+    /// Whether the equality holds only on the nullable side of an outer join. Above that join, members may be NULL
+    /// instead.
     pub below_outer: bool,
-    /// An outer join could merge by it.
+    /// Whether an outer join could use the class as a merge key.
     pub is_outer_join_key: bool,
-    /// Holds one volatile sort expression.
+    /// Whether the class consists of a single volatile sort expression.
     pub volatile: bool,
-    /// Some pair of members has no equality operator: the source clauses are used instead.
+    /// Whether some pair of members has no equality operator. The source clauses are then used instead of derived ones.
     pub broken: Cell<bool>,
-    /// Joined into another class.
+    /// The class that this one was merged into, if any.
     pub merged_into: Option<usize>,
 }
 
-/// One member.
+/// A member of an equivalence class.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub expr: Expr,
@@ -78,8 +79,8 @@ impl EquivalenceClass {
         self.members.push(member);
     }
 
-    /// The member that is this expression. A constant below an outer join does not count: above the join it keeps its
-    /// value where the other members are NULL.
+    /// Returns the member that equals this expression. A constant below an outer join is ignored, because above the
+    /// join it keeps its value where the other members are NULL.
     pub(crate) fn member_for(&self, expr: &Expr) -> Option<&Member> {
         self.members.iter().find(|member| !(member.constant && self.below_outer) && same(&member.expr, expr))
     }
@@ -91,7 +92,7 @@ impl EquivalenceClass {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Follows merges to the class that stands for this one now.
+    /// Follows the chain of merges to the class that now represents this one.
     pub(crate) fn canonical_class(&self, mut class: usize) -> usize {
         while let Some(into) = self.classes[class].merged_into {
             class = into;
@@ -99,7 +100,7 @@ impl LevelPlanner<'_, '_> {
         class
     }
 
-    /// The class of an expression that is sorted by a family's operators for a type, made if need be.
+    /// Returns the class of a sort expression under an operator family and type, creating it if necessary.
     pub(crate) fn class_for_sort(
         &mut self,
         expr: &Expr,
@@ -114,7 +115,7 @@ impl LevelPlanner<'_, '_> {
         let mut class = EquivalenceClass::new(vec![family], collation);
         class.volatile = volatile;
         let relids = self.local_relids(expr);
-        // Outer levels' columns count as constants here: they do not change while this level runs.
+        // Columns of outer query levels count as constants here, because they do not change while this level runs.
         let constant = relids.is_empty() && !volatile;
         class.add_member(Member { expr: expr.clone(), relids, constant, type_oid });
         self.classes.push(class);
@@ -133,13 +134,13 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Whether a sort key of this class adds nothing: all rows have the same value.
+    /// Whether all rows have the same value for this class, which makes it redundant as a sort key.
     pub(crate) fn class_is_constant(&self, class: usize) -> bool {
         self.classes[class].has_constant && !self.classes[class].below_outer
     }
 
-    /// Takes an equality from WHERE or an inner join into the classes. Returns false if the clause
-    /// must be treated like any other.
+    /// Adds an equality from WHERE or an inner join to the equivalence classes. Returns false if it must be treated as
+    /// an ordinary clause instead.
     pub(crate) fn absorb_equality(&mut self, clause: &Rc<Clause>, below_outer: bool) -> PgResult<bool> {
         let Some(equality) = &clause.equality else { return Ok(false) };
         if equality.families.is_empty() || properties::is_volatile(&clause.expr) {
@@ -151,7 +152,8 @@ impl LevelPlanner<'_, '_> {
         if same(left, right) {
             return Ok(false);
         }
-        // A class would compare a side that can fail with the driving row, in a scan and before the conditions that guard it.
+        // In a class, an operand that can fail would be compared with the outer row in a scan, before the conditions
+        // that guard it.
         if !self.builder.replanning.is_empty() && self.builder.can_fail_on(&clause.expr, &clause.relids)? {
             return Ok(false);
         }
@@ -194,8 +196,8 @@ impl LevelPlanner<'_, '_> {
         Ok(true)
     }
 
-    /// Whether a member may have a value where an outer join has made its columns NULL, as `coalesce(x, 0)` does. An
-    /// order by it is then no order by the other members.
+    /// Whether a member can be non-NULL after an outer join has set its columns to NULL, as `coalesce(x, 0)` can.
+    /// Sorting by it then does not sort by the other members.
     fn may_stay_non_null(&self, member: &Member) -> bool {
         let is_local = |leaf: &Expr| matches!(leaf, Expr::Var(var) if self.locals.contains(var.rt));
         !member.constant && !crate::planner::inspect::yields_null(&member.expr, &is_local)
@@ -235,7 +237,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn constant_restrictions(&mut self, class: usize, implied: &mut Vec<Rc<Clause>>) -> PgResult<()> {
-        // A class of one equality with a constant is just that clause.
+        // If the class came from a single equality with a constant, reuse that clause.
         if self.classes[class].members.len() == 2 && self.classes[class].sources.len() == 1 {
             implied.push(self.classes[class].sources[0].clone());
             return Ok(());
@@ -251,8 +253,8 @@ impl LevelPlanner<'_, '_> {
             if index == constant {
                 continue;
             }
-            // That two constants are equal is a condition too. Below outer joins it must not empty more than its own
-            // rows, so that a column is compared with both.
+            // An equality between two constants is also a condition. Below outer joins it must remove only that side's
+            // rows, so a column is compared with both constants instead.
             let are_constants = self.classes[class].members[index].constant;
             let is_gate = are_constants && self.special.is_empty();
             let other = variable.filter(|_| are_constants && !is_gate).unwrap_or(constant);
@@ -324,7 +326,7 @@ impl LevelPlanner<'_, '_> {
         Ok(clauses)
     }
 
-    /// Adds those of one class. False if two members have no operator.
+    /// Adds the join clauses of one class. Returns false if two members have no equality operator.
     fn class_join_clauses(
         &mut self,
         class: usize,
@@ -346,7 +348,7 @@ impl LevelPlanner<'_, '_> {
                 new.push(index);
             }
         }
-        // Members that need both sides must equal something too.
+        // Members that refer to both sides must also be equated with another member.
         let chain = outers.first().or(inners.first()).into_iter().chain(&new).copied();
         let links = chain.clone().zip(chain.skip(1));
         for (left, right) in self.best_pair(class, &outers, &inners)?.into_iter().chain(links) {
@@ -356,7 +358,7 @@ impl LevelPlanner<'_, '_> {
         Ok(true)
     }
 
-    /// The pair to join by: plain columns and hashable operators are best.
+    /// Chooses the pair of members to join by, preferring plain columns and hashable operators.
     fn best_pair(
         &self,
         class: usize,
@@ -380,7 +382,7 @@ impl LevelPlanner<'_, '_> {
                 }
             }
         }
-        // No operator for any pair: let the caller find that out for the first pair.
+        // No pair has an operator. Return the first pair, for which the caller will detect that.
         Ok(best.map(|(_, pair)| pair).or_else(|| Some((*outers.first()?, *inners.first()?))))
     }
 
@@ -397,7 +399,7 @@ impl LevelPlanner<'_, '_> {
         Ok(None)
     }
 
-    /// The clause `left = right`: a source clause if there is one, else a new one, made once.
+    /// Returns the clause `left = right`: a source clause if there is one, or else a derived clause, which is cached.
     pub(crate) fn equality_clause(
         &mut self,
         class: usize,
@@ -453,13 +455,13 @@ impl LevelPlanner<'_, '_> {
         Ok(Rc::new(clause))
     }
 
-    /// What makes an operator clause an equality to join by.
+    /// Returns the equality information of an operator call, if it can be used as a join key.
     pub(crate) fn equality_of(&self, call: &Call, operator: Oid) -> PgResult<Option<Equality>> {
         self.builder.resolve_equality(call, operator)
     }
 }
 
-/// The expression below COLLATE and casts that leave its datum as it is. One from an integer to an `oid` does not.
+/// Strips COLLATE and the casts that do not change the datum. A cast from an integer to `oid` does change it.
 pub(crate) fn strip_relabel(mut expr: &Expr) -> &Expr {
     loop {
         expr = match expr {

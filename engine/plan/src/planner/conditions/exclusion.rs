@@ -1,4 +1,4 @@
-//! Tables that need not be read: what their rows satisfy contradicts what the query asks for
+//! Constraint exclusion: skips tables whose constraints contradict the query's conditions
 //! (`relation_excluded_by_constraints` in PostgreSQL's plancat.c, `predicate_refuted_by` in predtest.c).
 
 use super::clause::{Clause, conjuncts, operator_of};
@@ -25,24 +25,25 @@ use std::rc::Rc;
 /// Strategy number of `=` in B-tree operator families.
 const EQUAL: u8 = 3;
 
-/// Longest array whose elements are looked at one by one.
+/// The maximum length of an array whose elements are examined individually.
 const MAX_ELEMENTS: usize = 100;
-/// ORs that are taken apart at once.
+/// The maximum number of ORs that are expanded in combination.
 const MAX_DEPTH: usize = 3;
-/// Of more ORs than this, each is taken apart alone: the combinations grow with the cube of their number.
+/// With more ORs than this, each is expanded separately, because the combinations grow with the cube of their number.
 const MAX_COMBINED: usize = 4;
-/// Conditions that are compared with all others.
+/// The maximum number of conditions that are checked for contradictions with all others.
 const MAX_COMPARED: usize = 16;
 
-/// Something that is known of every row.
+/// A condition that is known to hold for every row.
 struct Known {
     expr: Expr,
-    /// True, as opposed to true or NULL.
+    /// Whether the condition is always true. Otherwise it may also be NULL.
     never_null: bool,
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Whether the constraints of a table outside any inheritance tree are looked at. A branch of UNION ALL counts as a partition.
+    /// Whether constraint exclusion applies to a table outside any inheritance tree. A branch of UNION ALL counts as a
+    /// partition.
     pub(crate) fn excludes_lone_tables(&self) -> bool {
         match self.builder.ctx.settings.constraint_exclusion {
             ConstraintExclusion::On => true,
@@ -59,7 +60,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Whether no row of a table can satisfy these conditions, as far as the setting wants that looked at.
+    /// Whether no row of a table can satisfy these conditions. Constraints are examined only if `constraint_exclusion`
+    /// allows it.
     pub(crate) fn is_excluded(&mut self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<bool> {
         let setting = self.builder.ctx.settings.constraint_exclusion;
         let parent = self.builder.ranges[range].parent;
@@ -78,7 +80,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(false);
         }
         let constraints = self.builder.ctx.catalog.table_constraints(relid)?;
-        // Most unions do not divide their rows by constraints, and should not pay for long lists.
+        // Most unions do not split their rows by constraints, so they skip the expensive analysis of long lists.
         let is_thorough = parent.is_some() || setting == ConstraintExclusion::On;
         let is_cheap = |expr: &Expr| is_thorough || !matches!(expr, Expr::Or(_) | Expr::ScalarArrayOp { .. });
         let mut wanted = Vec::with_capacity(clauses.len());
@@ -107,7 +109,8 @@ impl LevelPlanner<'_, '_> {
         self.contradict(&known, &wanted, 0, MAX_DEPTH)
     }
 
-    /// Whether a constraint is true of the rows that once passed it. `expires > now()` need not be.
+    /// Whether a constraint that rows once passed must still be true for them. `expires > now()`, for example, need not
+    /// be.
     fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
         let is_exact =
             |var: &Var| matches!(nests_loose_domain(self.builder.ctx.env, var.type_oid), Ok(false));
@@ -115,7 +118,7 @@ impl LevelPlanner<'_, '_> {
             && !visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
     }
 
-    /// Whether a partition by hash codes cannot have rows with the values that conditions ask for.
+    /// Whether a hash partition cannot contain the key values that the conditions require.
     fn has_other_hash(&mut self, known: &Expr, wanted: &[Expr]) -> PgResult<bool> {
         let Expr::Call(call) = known else { return Ok(false) };
         if call.proc_oid != SATISFIES_HASH {
@@ -125,10 +128,10 @@ impl LevelPlanner<'_, '_> {
         let Some(&Expr::Const { value: Datum::Oid(parent), .. }) = call.args.first() else {
             return Ok(false);
         };
-        // A CHECK may name any table.
+        // A user's CHECK constraint may call this function with any table's OID.
         let Ok(facts) = unless_transient(catalog.partition_facts(parent))? else { return Ok(false) };
         let mut call = call.clone();
-        // The key follows the table, the modulus and the remainder.
+        // The key arguments come after the table, the modulus and the remainder.
         for (arg, column) in call.args.iter_mut().skip(3).zip(&facts.key.columns) {
             let ty = arg.ty();
             if let Some(value) =
@@ -143,7 +146,7 @@ impl LevelPlanner<'_, '_> {
             }
             let mut given = None;
             for condition in wanted {
-                // Values of one type have the same hash code if the key's own operator takes them for equal.
+                // Values of one type have the same hash code if the key's own operator considers them equal.
                 let Some((_, operator)) = operator_of(condition) else { continue };
                 if catalog.strategy(operator, column.family)?.is_none() {
                     continue;
@@ -166,7 +169,7 @@ impl LevelPlanner<'_, '_> {
         Ok(inspect::constant_bool(&expr) == Some(Some(false)))
     }
 
-    /// Takes apart the ORs from place `first` on.
+    /// Whether the known conditions contradict the query's conditions. Expands the ORs from index `first` on.
     fn contradict(&self, known: &[Known], wanted: &[Expr], first: usize, depth: usize) -> PgResult<bool> {
         for fact in known {
             interrupts::check()?;
@@ -201,7 +204,7 @@ impl LevelPlanner<'_, '_> {
         Ok(false)
     }
 
-    /// Whether something that is known cannot be together with all these conditions.
+    /// Whether a known condition cannot hold together with all these conditions.
     fn refutes(&self, known: &Expr, never_null: bool, wanted: &[Expr]) -> PgResult<bool> {
         match known {
             Expr::And(parts) => {
@@ -266,7 +269,7 @@ impl LevelPlanner<'_, '_> {
         Ok(order.is_some_and(|order| strategies_exclude(a.strategy, b.strategy, order)))
     }
 
-    /// `x <> 1` and `x = 1`.
+    /// Whether two comparisons negate each other, like `x <> 1` and `x = 1`.
     fn are_negations(&self, a: &Expr, b: &Expr) -> PgResult<bool> {
         let (Some((one, first)), Some((other, second))) = (operator_of(a), operator_of(b)) else {
             return Ok(false);
@@ -280,7 +283,7 @@ impl LevelPlanner<'_, '_> {
         Ok(facts.is_some_and(|facts| facts.negator == second && second != 0))
     }
 
-    /// The condition with `x = ANY ('{...}')` written as an OR.
+    /// Returns the condition with `x = ANY ('{...}')` expanded to an OR.
     fn spelled_out(&self, expr: &Expr) -> PgResult<Expr> {
         Ok(match expr {
             Expr::And(parts) => {
@@ -333,7 +336,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Whether a constraint says more than NOT NULL of a column that the condition reads.
+/// Whether a constraint other than NOT NULL restricts a column that the condition reads.
 fn limits_values(constraint: &Expr, condition: &Expr) -> bool {
     let is_read = |attno: i16| {
         visit::any(condition, &mut |node, _| matches!(node, Expr::Var(var) if var.attno == attno))
@@ -372,7 +375,7 @@ mod tests {
             for other in 1..=5 {
                 for a in -2..=2 {
                     for b in -2..=2 {
-                        // Between two bounds there is always another value: twice as fine a scale.
+                        // Scale the bounds, so that there is always another value between two of them.
                         let possible = (-20..=20).any(|x| holds(one, x, 4 * a) && holds(other, x, 4 * b));
                         let excluded = strategies_exclude(one, other, a.cmp(&b));
                         assert_eq!(excluded, !possible, "{one} {a} and {other} {b}");

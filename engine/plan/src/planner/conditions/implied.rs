@@ -1,8 +1,8 @@
-//! Whether conditions imply others: for partial indexes.
+//! Proves that conditions imply a predicate, mainly for partial indexes.
 //!
-//! A small part of PostgreSQL's predtest.c: a predicate is implied if each of its conjuncts is one
-//! of the conditions, or says NOT NULL of something that a strict condition mentions, or is an
-//! inequality with a constant that a tighter one with a constant implies.
+//! This is a small part of PostgreSQL's predtest.c. A predicate is implied if each of its conjuncts is one of the
+//! conditions, is an IS NOT NULL test of a column that a strict condition mentions, or is a comparison with a constant
+//! that follows from a tighter one.
 
 use super::clause::operator_of;
 use super::equivalence::strip_relabel;
@@ -17,7 +17,7 @@ use redoubt_functions::Datum;
 use redoubt_functions::collation::{self, ValueOrder};
 use std::cmp::Ordering;
 
-/// A longer OR proves nothing: the effort grows with its square.
+/// A longer OR is not used in proofs, because the effort grows quadratically.
 const MAX_ARMS: usize = 16;
 
 impl LevelPlanner<'_, '_> {
@@ -84,7 +84,7 @@ impl LevelPlanner<'_, '_> {
         Ok(order.is_some_and(|order| strategy_implies(known.strategy, wanted.strategy, order)))
     }
 
-    /// The parts of `column op constant`.
+    /// Decomposes an expression of the form `column op constant`.
     pub(crate) fn comparison(&self, expr: &Expr) -> PgResult<Option<Comparison>> {
         let Some((call, operator)) = operator_of(expr) else { return Ok(None) };
         let catalog = self.builder.ctx.catalog;
@@ -96,7 +96,7 @@ impl LevelPlanner<'_, '_> {
             }
             _ => return Ok(None),
         };
-        // A time zone does not keep the order of local times.
+        // Only immutable operators qualify, because a time zone conversion does not preserve the order of local times.
         if value.is_null() || !call.properties.is_immutable() {
             return Ok(None);
         }
@@ -104,7 +104,8 @@ impl LevelPlanner<'_, '_> {
         let user_order = catalog.user_comparison(member.family, member.right_type)?.map(|function| {
             UserOrder { function, type_oid: member.right_type, collation: call.input_collation }
         });
-        // A user's operator may order values in any way. Only its family's function knows how, and only for one plain type.
+        // A user-defined operator may order values in any way. Only its family's comparison function defines that
+        // order, and only for a single non-polymorphic type.
         let is_known = match user_order {
             Some(_) => {
                 member.left_type == member.right_type && !redoubt_analyze::is_polymorphic(member.right_type)
@@ -130,18 +131,18 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// `column op constant`.
+/// A condition of the form `column op constant`.
 pub(crate) struct Comparison {
     pub family: redoubt_functions::Oid,
     pub strategy: u8,
     pub order: ValueOrder,
-    /// What orders the constants in the place of `order`.
+    /// A user-defined comparison of the constants that replaces `order`.
     pub user_order: Option<UserOrder>,
     pub column: Expr,
     pub value: Datum,
 }
 
-/// How the constants of two comparisons within one operator family compare, if they are of one kind.
+/// Compares the constants of two comparisons in the same operator family. Returns `None` if they are not comparable.
 pub(crate) fn order_of_values(
     env: &dyn redoubt_functions::Env,
     a: &Comparison,
@@ -162,7 +163,7 @@ pub(crate) fn order_of_values(
     })
 }
 
-/// How two values of one operator family compare, if they are of one kind.
+/// Compares two values of the same operator family. Returns `None` if their representations differ.
 pub(crate) fn order_of_datums(order: ValueOrder, a: &Datum, b: &Datum) -> Option<Ordering> {
     let integer = |value: &Datum| match value {
         Datum::Int2(value) => Some(i64::from(*value)),

@@ -1,6 +1,7 @@
-//! `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` implies `a.x = 1 OR a.x = 3`, which a scan of `a` can test.
+//! Extracts single-relation restrictions from OR join conditions.
 //!
-//! Its parts must be leakproof and not volatile.
+//! `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` implies `a.x = 1 OR a.x = 3`, which a scan of `a` can test. The
+//! extracted parts must be leakproof and not volatile.
 
 use super::clause::Clause;
 use crate::facts::Rewrite;
@@ -12,7 +13,7 @@ use redoubt_analyze::query::{Expr, Query};
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// A condition that passes more than this is not worth testing twice.
+/// A condition with a higher selectivity removes too few rows to be worth testing twice.
 const MAX_SELECTIVITY: f64 = 0.9;
 
 impl LevelPlanner<'_, '_> {
@@ -25,7 +26,7 @@ impl LevelPlanner<'_, '_> {
         ors.filter_map(|or| Some((or.clone(), self.implied_for(base.range, &or.expr)?))).collect()
     }
 
-    /// Gives them to the branches of a UNION ALL, before it is planned.
+    /// Pushes the restrictions that ORs imply into the branches of a UNION ALL, before it is planned.
     pub(crate) fn push_down_ors(&self, base: &mut BaseRel, query: &mut Query) -> PgResult<()> {
         for (or, implied) in self.implied_by_ors(base) {
             if is_plain_union_all(query)
@@ -37,7 +38,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Adds them to a table's conditions.
+    /// Adds the restrictions that ORs imply to a table's conditions.
     pub(crate) fn restrict_by_ors(&mut self, range: usize) -> PgResult<()> {
         let is_table = matches!(self.bases[&range].kind, BaseKind::Table { .. } | BaseKind::Tree { .. });
         for (or, implied) in self.implied_by_ors(&self.bases[&range]) {
@@ -47,7 +48,7 @@ impl LevelPlanner<'_, '_> {
             let clause = self.make_clause(implied, true, false, None, RelSet::new())?;
             let selectivity = self.clause_selectivity(&clause)?;
             if selectivity > 0.0 && selectivity <= MAX_SELECTIVITY {
-                // The join yields as many rows as before.
+                // Adjust the OR's selectivity, so that the join's row estimate does not change.
                 or.selectivity.set((self.clause_selectivity(&or)? / selectivity).min(1.0));
                 if is_table {
                     self.place_clause(Rc::new(clause));
@@ -57,7 +58,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Only of parts that cannot fail: they meet rows that the whole condition would not.
+    /// Returns the restriction that a condition implies for one relation. It uses only parts that cannot fail, because
+    /// they are evaluated for rows that the whole condition would not see.
     fn implied_for(&self, range: usize, expr: &Expr) -> Option<Expr> {
         match expr {
             Expr::Or(arms) => {

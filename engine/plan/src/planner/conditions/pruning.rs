@@ -1,7 +1,7 @@
-//! The conditions on a partitioned table's keys, as `crate::prune` wants them.
+//! Converts the conditions on a table's partition key into the tests that `crate::prune` uses.
 //!
-//! Those with constants choose partitions before any is opened; `exclusion` then tests each against all conditions. If
-//! others remain, the plan chooses again when it runs.
+//! Conditions with constants select partitions before any is opened, and `exclusion` then checks each selected
+//! partition against all conditions. If other conditions remain, the plan prunes again at run time.
 
 use super::clause::Clause;
 use super::equivalence::strip_relabel;
@@ -28,7 +28,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 impl Builder<'_> {
-    /// The leaves below a partitioned table that may have rows which satisfy the conditions on `range`.
+    /// Returns the leaf partitions that may contain rows satisfying the conditions on `range`.
     pub(crate) fn partitions_for(
         &self,
         range: usize,
@@ -66,7 +66,8 @@ impl Builder<'_> {
         Ok(leaves)
     }
 
-    /// How many of an item's `scans` run for one outer row: those of one partition, if a join gives the key.
+    /// Returns how many of a partitioned table's `scans` run for one outer row. If the join conditions fix the key,
+    /// only those of one partition do.
     pub(crate) fn scans_under(&self, item: usize, joins: &[Rc<Clause>], scans: usize) -> PgResult<usize> {
         let RangeKind::Relation { relid, relkind: 'p', .. } = self.ranges[item].kind else {
             return Ok(scans);
@@ -89,8 +90,8 @@ impl Builder<'_> {
         })
     }
 
-    /// How to choose among the scans of an item's partitions when they start, if more is known then. `joins` are the
-    /// conditions with other relations that all of them test.
+    /// Builds the run-time pruning for the scans of a table's partitions, if more values are known when they start.
+    /// `joins` are the join conditions that all the scans test.
     pub(crate) fn pruning(
         &mut self,
         level: &Level,
@@ -131,15 +132,15 @@ impl Builder<'_> {
     }
 }
 
-/// Finds the tests of keys among the conditions on one item of FROM.
+/// Finds the partition key tests among the conditions on one FROM item.
 struct Finder<'f, 'c> {
     builder: &'f Builder<'f>,
     range: usize,
     clauses: &'c [Rc<Clause>],
-    /// Whether an operator with this operand can be used.
+    /// Decides whether an operator call with this operand can be used for pruning.
     is_known: &'f dyn Fn(&Call, &Expr) -> bool,
     operands: Vec<&'c Expr>,
-    /// Some test cannot be made while planning.
+    /// Whether some test cannot be evaluated at planning time.
     has_unknown: bool,
 }
 
@@ -153,7 +154,7 @@ impl<'f, 'c> Finder<'f, 'c> {
         Finder { builder, range, clauses, is_known, operands: Vec::new(), has_unknown: false }
     }
 
-    /// The tree below a partitioned table. `children` has the places of the leaves' scans.
+    /// Builds the pruning tree of a partitioned table. `children` maps each leaf partition to the index of its scan.
     fn choice(&mut self, relid: Oid, children: &HashMap<Oid, usize>) -> PgResult<Choice> {
         let facts = self.builder.ctx.catalog.partition_facts(relid)?;
         let mut partitions = Vec::with_capacity(facts.partitions.len());
@@ -166,7 +167,7 @@ impl<'f, 'c> Finder<'f, 'c> {
         Ok(Choice::Among { tests: self.tests(&facts)?, facts, partitions })
     }
 
-    /// A column of the key over the item; nothing if pruning is off.
+    /// Returns one key column as an expression over the FROM item, or `None` if pruning is disabled.
     fn key(&self, facts: &PartitionFacts, column: usize) -> PgResult<Option<Expr>> {
         let RangeKind::Relation { desc, .. } = &self.builder.ranges[self.range].kind else { return Ok(None) };
         let mut key = facts.key.columns[column].expr.clone();
@@ -189,7 +190,7 @@ impl<'f, 'c> Finder<'f, 'c> {
         }
         let (operands, had_unknown) = (self.operands.len(), self.has_unknown);
         self.clauses.iter().try_for_each(|clause| self.add(facts, &keys, &clause.expr, &mut tests))?;
-        // No operand is computed for a search that cannot leave anything out.
+        // Drop the operands of a search that cannot exclude any partition, so that they are not computed.
         let needed = if facts.key.strategy == PartitionStrategy::Hash { facts.key.columns.len() } else { 1 };
         if !(0..needed).all(|column| tests.iter().any(|test| test.restricts(column))) {
             tests.retain(|test| matches!(test, KeyTest::Is { .. }));
@@ -214,7 +215,7 @@ impl<'f, 'c> Finder<'f, 'c> {
                     let mut arm = Vec::new();
                     self.add(facts, keys, part, &mut arm)?;
                     if arm.is_empty() {
-                        // It may guard the other arms' operands, so that those must not be computed.
+                        // This arm may guard the operands of the other arms, so those must not be computed.
                         self.operands.truncate(before);
                         return Ok(());
                     }
@@ -267,7 +268,7 @@ impl<'f, 'c> Finder<'f, 'c> {
         key: &Expr,
         call: &'c Call,
     ) -> PgResult<Option<Comparison>> {
-        // A user's function may order values in any way.
+        // A user-defined function may order values in any way.
         let (&CallForm::Operator { oid, .. }, [_, _], Some(function)) =
             (&call.form, &call.args[..], call.function)
         else {
@@ -278,7 +279,7 @@ impl<'f, 'c> Finder<'f, 'c> {
             return Ok(None);
         };
         let (ctx, column) = (self.builder.ctx, &facts.key.columns[at]);
-        // The test of another column may keep all rows from an operand that fails.
+        // The condition on another column may prevent all rows from reaching an operand that fails.
         let is_hashed_with_others =
             facts.key.strategy == PartitionStrategy::Hash && facts.key.columns.len() > 1;
         if (at > 0 || is_hashed_with_others) && !may_be_tried(&call.args[1 - side]) {
@@ -317,7 +318,7 @@ impl<'f, 'c> Finder<'f, 'c> {
         };
         let value = &call.args[1 - side];
         self.has_unknown |= !is_constant(call, value);
-        // The tables of one level ask for the same operands in turn.
+        // The tables of one partitioning level request the same operands in turn, so share them.
         let shared = self.operands.iter().take(SHARED_OPERANDS).position(|known| std::ptr::eq(*known, value));
         let operand = shared.unwrap_or(self.operands.len());
         self.operands.extend(shared.is_none().then_some(value));
@@ -325,7 +326,7 @@ impl<'f, 'c> Finder<'f, 'c> {
     }
 }
 
-/// Operands that are searched for one to share: a long OR must not cost its square.
+/// The maximum number of operands searched for one to share, so that a long OR does not take quadratic time.
 const SHARED_OPERANDS: usize = 32;
 /// `pg_opfamily.oid` of `bool_ops`.
 const BOOL_BTREE_FAMILY: Oid = 424;
@@ -334,7 +335,8 @@ fn needs_rows(operand: &Expr) -> bool {
     visit::any(operand, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_)))
 }
 
-/// Whether an operand fails only in built-in code that leaves nothing to roll back.
+/// Whether an operand can be evaluated speculatively: it can fail only in built-in code that leaves nothing to roll
+/// back.
 fn may_be_tried(operand: &Expr) -> bool {
     let is_harmless = |call: &Call| {
         let is_pure = call.properties.is_immutable() && call.function.is_some();

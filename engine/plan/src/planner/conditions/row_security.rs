@@ -1,5 +1,5 @@
-//! Row security in plans. A table's security conditions stay with its scan. No other condition sees a row before they
-//! have passed it, as a filter or in an index, unless it is leakproof.
+//! Row security in plans. A table's security conditions stay with its scan. Any other condition, whether a filter or an
+//! index condition, sees a row before them only if it is leakproof.
 
 use super::clause::Clause;
 use crate::builder::Builder;
@@ -17,7 +17,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use std::rc::Rc;
 
-/// A leakproof condition goes before the security conditions if it costs fewer operators than this.
+/// A leakproof condition is tested before the security conditions if it costs less than this many operator calls.
 const CHEAP_OPERATORS: f64 = 10.0;
 
 impl LevelPlanner<'_, '_> {
@@ -37,7 +37,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether a clause may be tested on rows of a table that its security conditions have not passed yet.
+    /// Returns a test of whether a clause may be evaluated on a table's rows before they have passed its security
+    /// conditions.
     pub(crate) fn may_go_first(&self, range: usize) -> impl Fn(&Clause) -> bool {
         let table = self.builder.ranges[range].parent.unwrap_or(range);
         let first = self.bases[&table].restrictions.iter().filter_map(|known| known.security_level).min();
@@ -48,7 +49,7 @@ impl LevelPlanner<'_, '_> {
 }
 
 impl Builder<'_> {
-    /// A clause's turn in a filter that has security conditions; cost decides within a turn.
+    /// Returns a clause's rank in a filter that has security conditions. Clauses of equal rank are ordered by cost.
     pub(crate) fn security_turn(&self, clause: &Clause, cost: f64) -> usize {
         let is_cheap = cost < CHEAP_OPERATORS * self.ctx.settings.cpu_operator_cost;
         if is_cheap && self.is_leakproof(&clause.expr) {
@@ -58,14 +59,14 @@ impl Builder<'_> {
         }
     }
 
-    /// [`properties::is_leakproof`] by this catalog's domains.
+    /// Calls [`properties::is_leakproof`], using this catalog to find out which domains have constraints.
     pub(crate) fn is_leakproof(&self, expr: &Expr) -> bool {
         properties::is_leakproof(expr, &|type_oid| {
             matches!(self.ctx.catalog.has_constraints(type_oid), Ok(false))
         })
     }
 
-    /// Gives the checks to each table that the statement writes to.
+    /// Adds the policy checks to each table that the statement writes to.
     pub(crate) fn add_policy_checks(
         &mut self,
         root: &mut ModifyTable,
@@ -101,7 +102,7 @@ impl Builder<'_> {
             (CheckedRow::Conflicting, None) => {
                 return Err(PgError::internal("ON CONFLICT DO UPDATE keeps the old row"));
             }
-            // The join delivers these.
+            // MERGE's join supplies these rows, so the condition needs no rewriting.
             (CheckedRow::MatchedForUpdate | CheckedRow::MatchedForDelete, _) => {}
         }
         self.fold(&mut condition)?;
@@ -113,7 +114,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Makes a condition over the statement's target one over a row of the node's table, which begins at `first`.
+    /// Rewrites a condition on the statement's target to read a row of the node's table from the slots `first`.
     fn over_slots(
         &mut self,
         condition: &mut Expr,

@@ -1,5 +1,5 @@
-//! Costs, after PostgreSQL's src/backend/optimizer/path/costsize.c: the same formulas over the
-//! same settings, so that plans come out alike.
+//! Cost formulas. They use the same formulas and settings as PostgreSQL's src/backend/optimizer/path/costsize.c, so
+//! that the plans are alike.
 
 use crate::builder::Builder;
 use crate::facts::{PlannerSettings, RelationSize};
@@ -24,7 +24,7 @@ pub(crate) struct Cost {
     pub total: f64,
 }
 
-/// A row count that is at least one and whole, as `clamp_row_est`.
+/// Rounds a row estimate to a whole number of at least one, like `clamp_row_est`.
 pub(crate) fn clamp_rows(rows: f64) -> f64 {
     if rows.is_nan() || rows <= 1.0 { 1.0 } else { rows.min(1e100).round_ties_even() }
 }
@@ -55,7 +55,7 @@ fn numeric_width(typmod: i32) -> i32 {
     if max <= 32 { max } else { 32 + (max - 32) / 2 }
 }
 
-/// Pages and rows of a table as `estimate_rel_size` has them.
+/// Estimates the pages and rows of a table, like `estimate_rel_size`.
 pub(crate) fn table_size(size: &RelationSize, width: i32) -> (f64, f64) {
     let mut pages = f64::from(size.pages);
     if size.pages < 10 && size.known_tuples < 0.0 {
@@ -84,7 +84,8 @@ pub(crate) fn spill_pages(rows: f64, width: i32) -> f64 {
     (rows_bytes(rows, width) / PAGE_BYTES).ceil()
 }
 
-/// Sorting `rows` rows, on top of their own cost (`cost_tuplesort`). `limit` rows are wanted, 0 for all.
+/// The cost of sorting `rows` rows, excluding the cost of producing them (`cost_tuplesort`). `limit` is the number of
+/// rows needed, or 0 for all.
 pub(crate) fn sort_cost(settings: &PlannerSettings, rows: f64, width: i32, limit: f64) -> Cost {
     let comparison = 2.0 * settings.cpu_operator_cost;
     let rows = rows.max(2.0);
@@ -108,7 +109,7 @@ pub(crate) fn sort_cost(settings: &PlannerSettings, rows: f64, width: i32, limit
     Cost { startup, total: startup + settings.cpu_operator_cost * rows }
 }
 
-/// Materialising a path (`cost_material`).
+/// The cost of materializing a path (`cost_material`).
 pub(crate) fn material_cost(settings: &PlannerSettings, sub: &Path) -> Cost {
     let mut run = sub.total - sub.startup + 2.0 * settings.cpu_operator_cost * sub.rows;
     if rows_bytes(sub.rows, sub.width) > settings.work_mem_kb as f64 * 1024.0 {
@@ -117,7 +118,7 @@ pub(crate) fn material_cost(settings: &PlannerSettings, sub: &Path) -> Cost {
     Cost { startup: sub.startup, total: sub.startup + run }
 }
 
-/// Reading a materialised path again (`cost_rescan`): startup and total.
+/// The cost of rescanning a path (`cost_rescan`).
 pub(crate) fn rescan_cost(settings: &PlannerSettings, path: &Path) -> Cost {
     use crate::planner::path::PathKind;
     match &path.kind {
@@ -141,13 +142,13 @@ pub(crate) fn rescan_cost(settings: &PlannerSettings, path: &Path) -> Cost {
 
 /// Grouping costs (`cost_agg`).
 pub(crate) struct AggregateCosts {
-    /// Per input row: transitions, startup and per row.
+    /// The cost of the transition functions: at startup, and per input row.
     pub transition: Cost,
-    /// Per group: final functions.
+    /// The cost of the final functions, per group.
     pub finals: Cost,
 }
 
-/// Number of keys, groups and whether hashed: the cost of an aggregation over a path.
+/// The cost of an aggregation over a path, given its strategy and its numbers of keys and groups.
 pub(crate) fn aggregate_cost(
     settings: &PlannerSettings,
     strategy: crate::aggregate::AggStrategy,
@@ -187,7 +188,7 @@ pub(crate) fn aggregate_cost(
                 + operator * keys as f64 * rows
                 + costs.finals.startup;
             let mut total = startup + costs.finals.total * groups + settings.cpu_tuple_cost * groups;
-            // Spilling, when the table outgrows its memory.
+            // Add the cost of spilling if the hash table exceeds its memory limit.
             let entry = (width + 56.0).max(64.0);
             let memory = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
             if groups * entry > memory {
@@ -206,7 +207,7 @@ pub(crate) fn aggregate_cost(
 }
 
 impl Builder<'_> {
-    /// What evaluating an expression costs: once, and per row (`cost_qual_eval`).
+    /// The cost of evaluating an expression: at startup, and per row (`cost_qual_eval`).
     pub(crate) fn expr_cost(&self, expr: &Expr) -> PgResult<Cost> {
         let settings = self.ctx.settings;
         let mut cost = Cost::default();
@@ -229,9 +230,9 @@ impl Builder<'_> {
         failure.map_or(Ok(cost), Err)
     }
 
-    /// The average bytes of a value: of a table's column as ANALYZE has found them, else by its type.
+    /// The average width of a value in bytes. It comes from ANALYZE for a table column, and otherwise from the type.
     pub(crate) fn value_width(&self, value: &Expr) -> PgResult<i32> {
-        /// Imported statistics may say anything, and widths are added up.
+        /// The limit on a width. Imported statistics may contain any number, and widths are added up.
         const MAX_BYTES: i32 = 1 << 16;
         if let Expr::Var(var) = crate::planner::conditions::equivalence::strip_relabel(value)
             && var.attno > 0
@@ -277,7 +278,7 @@ impl Builder<'_> {
                 }
                 per_row(total)
             }
-            // A guess: the subquery is planned when the expression is compiled.
+            // This is only a guess, because the subquery is not planned until the expression is compiled.
             Expr::SubLink(_) => per_row(100.0),
             _ => Cost::default(),
         })
@@ -294,12 +295,12 @@ impl Builder<'_> {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// As [`Builder::expr_cost`].
+    /// The cost of evaluating an expression. See [`Builder::expr_cost`].
     pub(crate) fn expr_cost(&self, expr: &Expr) -> PgResult<Cost> {
         self.builder.expr_cost(expr)
     }
 
-    /// The cost of a list of clauses. Each one's is remembered.
+    /// The cost of a list of clauses. Each clause caches its own cost.
     pub(crate) fn clauses_cost<'c>(
         &self,
         clauses: impl IntoIterator<Item = &'c Rc<Clause>>,

@@ -6,11 +6,12 @@ use redoubt_analyze::query::Call;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, compare};
 
-/// The greatest share of rows that an element is taken to have which is not among the most common.
+/// The maximum frequency that is assumed for an element that is not among the most common ones.
 const MAX_UNLISTED: f64 = 0.005;
 
 impl LevelPlanner<'_, '_> {
-    /// Nothing unless the operator compares a constant with a column that has such statistics.
+    /// Estimates an operator's selectivity from the most common elements. Returns `None` unless it compares a constant
+    /// with a column that has such statistics.
     pub(crate) fn element_selectivity(&self, call: &Call) -> PgResult<Option<f64>> {
         let (side, Some(ref value)) = self.compared_value(call)? else { return Ok(None) };
         let (column, contains) = (strip_relabel(&call.args[side]), ["arraycontains", "arraycontained"][side]);
@@ -40,7 +41,8 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(share * (1.0 - stats.null_fraction)))
     }
 
-    /// The same for `constant = ANY (column)`, or else `constant <> ALL (column)`.
+    /// Estimates `constant = ANY (column)` or, without `any`, `constant <> ALL (column)`, from the most common
+    /// elements.
     pub(crate) fn membership_selectivity(&self, call: &Call, any: bool) -> PgResult<Option<f64>> {
         let column = strip_relabel(&call.args[1]);
         if self.local_relids(column).is_empty() {

@@ -1,4 +1,4 @@
-//! The values that estimates compare statistics with.
+//! Evaluates the values that selectivity estimators compare with statistics.
 
 use crate::builder::Builder;
 use crate::planner::conditions::equivalence::strip_relabel;
@@ -9,7 +9,8 @@ use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::{CallContext, Datum, ScalarFn};
 
 impl Builder<'_> {
-    /// The value that an expression of constants and built-in stable functions has now. It is good for estimates only.
+    /// Returns the current value of an expression of constants and built-in stable functions. It may be used only for
+    /// estimates.
     pub(crate) fn estimated(&self, expr: &Expr) -> PgResult<Option<Datum>> {
         if let Expr::Const { value, .. } = strip_relabel(expr) {
             return Ok(Some(value.clone()));
@@ -29,7 +30,8 @@ impl Builder<'_> {
         })
     }
 
-    /// The code of a call that may be made now: an immutable one, or for an estimate a harmless stable one.
+    /// Returns the implementation of a call that may be evaluated at planning time: an immutable one or, for an
+    /// estimate, a stable one that is safe to try.
     pub(crate) fn function_to_fold(&self, call: &Call) -> PgResult<Option<ScalarFn>> {
         if call.properties.is_immutable() || !call.is_safe_to_try() {
             return Ok(call.function.filter(|_| call.properties.is_immutable()));
@@ -38,7 +40,7 @@ impl Builder<'_> {
         Ok(facts.and_then(|facts| self.ctx.catalog.function(facts.symbol())))
     }
 
-    /// `CURRENT_DATE` and its kin, at full precision.
+    /// Evaluates `CURRENT_DATE` and similar SQL value functions, at full precision.
     pub(crate) fn current_value(&self, function: SqlValueFunction) -> PgResult<Option<Datum>> {
         let now = Datum::TimestampTz(self.ctx.env.transaction_timestamp_us());
         let (source, args) = match function {
@@ -53,8 +55,8 @@ impl Builder<'_> {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// The side of an operator's column, and the value on the other if it is known. Where a policy hides rows, only a
-    /// leakproof operator gets the value: the estimate would tell of those rows.
+    /// Returns the index of an operator's column operand, and the value of the other operand if it is known. If a
+    /// policy hides rows, only a leakproof operator gets the value, because the estimate could reveal those rows.
     pub(crate) fn compared_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
         let side = usize::from(self.local_relids(&call.args[0]).is_empty());
         let is_hidden = visit::any(

@@ -1,4 +1,4 @@
-//! What index scans cost (`cost_index`, `genericcostestimate` and `btcostestimate`).
+//! The costs of index scans (`cost_index`, `genericcostestimate` and `btcostestimate`).
 
 use super::cost::{Cost, clamp_rows};
 use crate::facts::{IndexFacts, IndexForm, PlannerSettings};
@@ -17,7 +17,7 @@ const PAGE_OPERATORS: f64 = 50.0;
 pub(crate) struct IndexCost {
     pub startup: f64,
     pub total: f64,
-    /// The share of the table's rows that the index conditions let through.
+    /// The fraction of the table's rows that satisfy the index conditions.
     pub selectivity: f64,
     pub correlation: f64,
 }
@@ -47,7 +47,7 @@ pub(crate) fn pages_fetched(
 }
 
 impl LevelPlanner<'_, '_> {
-    /// The cost of finding the index entries, `loops` times over.
+    /// The cost of finding the index entries, for a scan that is repeated `loops` times.
     pub(crate) fn index_cost(
         &self,
         base: &BaseRel,
@@ -100,7 +100,7 @@ impl LevelPlanner<'_, '_> {
         let operators = settings.cpu_operator_cost * conditions.len() as f64;
         total += startup + tuples * scans * (settings.cpu_index_tuple_cost + operators);
         let correlation = match index.form {
-            // Hash codes lead to their page at once, as PostgreSQL reckons.
+            // As in PostgreSQL, a hash code leads directly to its page, without a descent cost.
             IndexForm::Hashed(_) => return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 }),
             IndexForm::Ordered => self.index_correlation(base, index)?,
             IndexForm::Searched(_)
@@ -108,7 +108,7 @@ impl LevelPlanner<'_, '_> {
             | IndexForm::Nearest { .. }
             | IndexForm::Bloom(_) => 0.0,
             IndexForm::Inverted(ref classes) => {
-                // Each key costs what one scan does; without any, the whole table is read.
+                // Each key costs as much as one scan. Without any key, the whole table is read.
                 let lookups = self.gin_lookups(classes, conditions)?;
                 let total = startup + (total - startup) * lookups.unwrap_or(0).max(1) as f64;
                 let selectivity = if lookups.is_some() { selectivity } else { 1.0 };
@@ -141,7 +141,8 @@ impl LevelPlanner<'_, '_> {
         Ok(arguments.startup + arguments.total)
     }
 
-    /// A block range index is read whole. The less a column follows the table's order, the more ranges match.
+    /// The cost of a BRIN index, which is read in full. The lower a column's correlation with the table's order, the
+    /// more block ranges match.
     fn brin_cost(
         &self,
         base: &BaseRel,
@@ -166,7 +167,7 @@ impl LevelPlanner<'_, '_> {
         Ok(IndexCost { startup: total, total, selectivity: matching / ranges, correlation })
     }
 
-    /// How many keys of an inverted index are looked up; nothing if the conditions rule out no row by its keys.
+    /// Returns the number of keys looked up in a GIN index, or `None` if the conditions exclude no rows by their keys.
     fn gin_lookups(&self, classes: &[&dyn GinClass], conditions: &[IndexClause]) -> PgResult<Option<usize>> {
         let mut lookups = None;
         for condition in conditions {
@@ -190,7 +191,7 @@ impl LevelPlanner<'_, '_> {
         Ok(lookups)
     }
 
-    /// How well the index's order follows the table's, from the first column's statistics.
+    /// The correlation between the index's order and the table's, from the first column's statistics.
     fn index_correlation(&self, base: &BaseRel, index: &IndexFacts) -> PgResult<f64> {
         let Some(first) = index.columns.first().filter(|column| column.attno > 0) else { return Ok(0.0) };
         let stats = self.statistics(base.range, first.attno, false)?;
@@ -201,7 +202,7 @@ impl LevelPlanner<'_, '_> {
         Ok(if index.key_columns > 1 { correlation * 0.75 } else { correlation })
     }
 
-    /// Pages of all tables of the level.
+    /// The total number of pages of all tables of the query level.
     pub(crate) fn all_pages(&self) -> f64 {
         self.bases.values().map(|base| base.pages).sum()
     }
@@ -245,7 +246,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// As [`LevelPlanner::bounding`], of an index that is searched by all its conditions at once.
+/// Like [`LevelPlanner::boundary_conditions`], for an index that searches by all its conditions at once.
 fn searching(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64) {
     let lists = conditions.iter().filter_map(|condition| match &condition.test {
         IndexClauseTest::AnyOf { array, .. } => Some(elements(array).max(1.0)),

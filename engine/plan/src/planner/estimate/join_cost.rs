@@ -1,25 +1,25 @@
-//! What joins cost (`cost_nestloop`, `cost_hashjoin`, `cost_mergejoin` in PostgreSQL's costsize.c).
+//! The costs of joins (`cost_nestloop`, `cost_hashjoin` and `cost_mergejoin` in PostgreSQL's costsize.c).
 
 use super::cost::{Cost, clamp_rows, rescan_cost, sort_cost, spill_pages};
 use super::join_size::MatchFactors;
 use crate::facts::PlannerSettings;
 use crate::planner::path::Path;
 
-/// Bytes of a hash table's entry beside its row, as PostgreSQL counts.
+/// The overhead of a hash table entry in addition to its row, as PostgreSQL counts it.
 const HASH_OVERHEAD_BYTES: f64 = 16.0 + 16.0;
 
-/// What the joins' formulas need besides the two paths.
+/// The inputs of the join cost formulas, other than the two paths.
 pub(crate) struct JoinCosting<'c> {
     pub settings: &'c PlannerSettings,
-    /// The conditions that are not keys.
+    /// The cost of the conditions that are not join keys.
     pub quals: Cost,
-    /// The search stops at the first match.
+    /// The match estimates, if the inner scan stops at the first match.
     pub single: Option<MatchFactors>,
-    /// The inner path finds its rows by an index over the join's columns.
+    /// Whether the inner path finds its rows through an index on the join's columns.
     pub indexed: bool,
 }
 
-/// A nested loop.
+/// The cost of a nested loop.
 pub(crate) fn nested_loop(costing: &JoinCosting<'_>, outer: &Path, inner: &Path) -> Cost {
     let settings = costing.settings;
     let rescan = rescan_cost(settings, inner);
@@ -73,7 +73,7 @@ pub(crate) fn nested_loop(costing: &JoinCosting<'_>, outer: &Path, inner: &Path)
     Cost { startup, total: startup + run }
 }
 
-/// The hash table's shape: buckets and batches (`ExecChooseHashTableSize`).
+/// The numbers of buckets and batches of a hash table (`ExecChooseHashTableSize`).
 fn hash_table_size(settings: &PlannerSettings, rows: f64, width: i32) -> (f64, f64) {
     let row_bytes = HASH_OVERHEAD_BYTES + f64::from((width + 7) & !7);
     let memory = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
@@ -89,19 +89,19 @@ fn hash_table_size(settings: &PlannerSettings, rows: f64, width: i32) -> (f64, f
     }
 }
 
-/// What a hash join's formula needs besides [`JoinCosting`].
+/// The inputs of the hash join cost formula, in addition to [`JoinCosting`].
 pub(crate) struct HashCosting {
     pub keys: f64,
     /// Cost of comparing the keys of one candidate pair.
     pub key_cost: f64,
     /// Distinct key values of the inner side; `None` if unknown.
     pub inner_distinct: Option<f64>,
-    /// Pairs whose keys are equal.
+    /// The number of row pairs with equal keys.
     pub key_matches: f64,
     pub anti: bool,
 }
 
-/// A hash join.
+/// The cost of a hash join.
 pub(crate) fn hash_join(costing: &JoinCosting<'_>, hash: &HashCosting, outer: &Path, inner: &Path) -> Cost {
     let settings = costing.settings;
     let (outer_rows, inner_rows) = (outer.rows.max(1.0), inner.rows.max(1.0));
@@ -139,19 +139,19 @@ pub(crate) fn hash_join(costing: &JoinCosting<'_>, hash: &HashCosting, outer: &P
     Cost { startup, total: startup + run }
 }
 
-/// What a merge join's formula needs besides [`JoinCosting`].
+/// The inputs of the merge join cost formula, in addition to [`JoinCosting`].
 pub(crate) struct MergeCosting {
     pub sort_outer: bool,
     pub sort_inner: bool,
     /// Cost of comparing the keys of one pair.
     pub key_cost: f64,
-    /// Pairs whose keys are equal.
+    /// The number of row pairs with equal keys.
     pub key_matches: f64,
-    /// Rows of the inner side are met again for equal outer rows, except where one match is enough.
+    /// Whether one match is enough, so that inner rows need not be rescanned for equal outer rows.
     pub skip_mark_restore: bool,
 }
 
-/// A merge join; says too whether the inner side is better materialised.
+/// Returns the cost of a merge join, and whether its inner side should be materialized.
 pub(crate) fn merge_join(
     costing: &JoinCosting<'_>,
     merge: &MergeCosting,
@@ -182,7 +182,7 @@ pub(crate) fn merge_join(
     } else if settings.enable_material && materialised < bare {
         true
     } else {
-        // Without a sort in between, the input may be unable to go back.
+        // Without a sort in between, the input may not support mark and restore.
         !merge.sort_inner && !supports_marks(inner)
     };
     run += if material { materialised } else { bare };
@@ -193,7 +193,7 @@ pub(crate) fn merge_join(
     (Cost { startup, total: startup + run }, material)
 }
 
-/// Whether PostgreSQL's node could return to a marked row.
+/// Whether the corresponding PostgreSQL node supports mark and restore.
 fn supports_marks(path: &Path) -> bool {
     use crate::planner::path::PathKind;
     matches!(path.kind, PathKind::IndexScan { .. } | PathKind::Material(_) | PathKind::Sort { .. })

@@ -11,12 +11,12 @@ use redoubt_error::PgResult;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// What semi, anti and single-match joins expect of their inner side.
+/// Estimates of how the inner side matches, for semi, anti and single-match joins.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MatchFactors {
     /// The fraction of outer rows that have a match.
     pub matched: f64,
-    /// Matches of an outer row that has any.
+    /// The average number of matches of an outer row that has at least one.
     pub matches: f64,
 }
 
@@ -57,8 +57,8 @@ impl LevelPlanner<'_, '_> {
         Ok(clamp_rows(rows))
     }
 
-    /// For each unique key of several columns that one table of `other` is joined to: the matches of a row if the columns
-    /// were independent. They seldom are, and one match is the better guess.
+    /// For each multi-column unique key that one table of `other` is joined to, returns the matches per row if the
+    /// columns were independent. They seldom are, so one match is the better estimate.
     fn matches_by_keys(&self, clauses: &[Rc<Clause>], keyed: &RelSet, other: &RelSet) -> PgResult<Vec<f64>> {
         let mut matches = Vec::new();
         if clauses.len() < 2 {
@@ -84,7 +84,7 @@ impl LevelPlanner<'_, '_> {
         Ok(matches)
     }
 
-    /// Whether such a column is among what a clause makes equal.
+    /// Whether a clause equates a column that satisfies the predicate with something else.
     fn equates(&self, clause: &Clause, is_such: impl Fn(&Var) -> bool) -> bool {
         let is_column = |expr: &Expr| matches!(strip_relabel(expr), Expr::Var(var) if is_such(var));
         match (clause.class, clause.equality.as_ref().and(clause.sides())) {
@@ -109,7 +109,7 @@ impl LevelPlanner<'_, '_> {
             product *= match (&clause.equality, clause.sides(), side) {
                 (Some(_), Some((left, right)), Some(left_is_outer)) => {
                     let (outer, inner) = if left_is_outer { (left, right) } else { (right, left) };
-                    // No more rows than the inner join of the same inputs has.
+                    // The result cannot have more rows than the inner join of the same inputs.
                     let inner_join = inner_rows * self.clause_selectivity(clause)?;
                     self.semi_equality(outer, inner, inner_rows)?.min(inner_join)
                 }

@@ -1,4 +1,4 @@
-//! Estimates for expressions, and for columns that are not independent, from statistics objects.
+//! Estimates for expressions and for correlated columns, from extended statistics objects.
 
 use super::selectivity::ColumnFacts;
 use crate::equal::same;
@@ -15,11 +15,11 @@ use redoubt_functions::{Datum, types};
 use std::cmp::Reverse;
 use std::rc::Rc;
 
-/// A set of an object's keys, a bit for each.
+/// A set of the keys of a statistics object, with one bit per key.
 type Keys = u8;
 
 impl LevelPlanner<'_, '_> {
-    /// The selectivity of conjuncts, if all are about one table and that has statistics objects.
+    /// Returns the selectivity of conjuncts, if they all refer to one table that has extended statistics.
     pub(crate) fn joint_selectivity(&self, clauses: &[Rc<Clause>]) -> PgResult<Option<f64>> {
         let Some(first) =
             clauses.first().filter(|first| clauses.len() > 1 || matches!(first.expr, Expr::Or(_)))
@@ -37,7 +37,7 @@ impl LevelPlanner<'_, '_> {
         self.share_of(&objects, clauses.iter().map(|clause| &clause.expr).collect(), true).map(Some)
     }
 
-    /// The statistics of an expression that is a key of an object, or of an index over all rows.
+    /// Returns the statistics of an expression that is a key of a statistics object or of a non-partial index.
     pub(crate) fn expression_facts(&self, expr: &Expr) -> PgResult<Option<ColumnFacts>> {
         let Some(base) = self.local_relids(expr).iter().next().and_then(|range| self.bases.get(&range))
         else {
@@ -66,7 +66,8 @@ impl LevelPlanner<'_, '_> {
         }))
     }
 
-    /// Adds what stands for a grouping expression: itself if it has statistics, otherwise its columns.
+    /// Adds the keys that represent a grouping expression: the expression itself if it has statistics, otherwise its
+    /// columns.
     pub(crate) fn add_group_keys(&self, expr: &Expr, keys: &mut Vec<(usize, Expr)>) -> PgResult<()> {
         let is_known = !matches!(expr, Expr::Var(_)) && self.expression_facts(expr)?.is_some();
         inspect::each_var(expr, &mut |var| {
@@ -78,8 +79,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// The numbers of distinct values of keys of one table. Keys that an object has counted together have one number.
-    /// The widest sets are taken first, and among them those with more expressions.
+    /// Returns the numbers of distinct values of keys of one table. Keys that a statistics object covers together yield
+    /// a single number. The largest key sets are used first, and among them those with more expressions.
     pub(crate) fn combinations(&self, range: usize, mut keys: Vec<&Expr>) -> PgResult<Vec<f64>> {
         let mut counts = Vec::new();
         while keys.len() > 1 {
@@ -105,7 +106,7 @@ impl LevelPlanner<'_, '_> {
         Ok(counts)
     }
 
-    /// The share of rows that meet `all` of the conditions, or else any.
+    /// Returns the fraction of rows that satisfy all the conditions or, if `all` is false, any of them.
     fn share_of(&self, objects: &[JointStats], mut open: Vec<&Expr>, all: bool) -> PgResult<f64> {
         if let [Expr::Or(parts)] = open[..] {
             return self.share_of(objects, parts.iter().collect(), false);
@@ -141,13 +142,14 @@ impl LevelPlanner<'_, '_> {
         Ok(corrected(object, independent, &self.listed_matches(object, conditions)?))
     }
 
-    /// Each condition adds its rows, less those that it has in common with the conditions before it.
+    /// Estimates an OR from the list of most common combinations. Each condition adds its rows, minus those shared with
+    /// the earlier conditions.
     fn any_by_list(&self, object: &JointStats, conditions: &[&Expr]) -> PgResult<f64> {
         let (mut share, mut independent) = (0.0_f64, 0.0_f64);
         let mut counted = vec![false; object.common.len()];
         for &condition in conditions {
             let (alone, matches) = (self.selectivity(condition)?, self.listed_matches(object, &[condition])?);
-            // The estimate for one key assumes no independence.
+            // An estimate for a single key does not assume independence, so it needs no correction.
             let is_of_one_key = tested_keys(object, condition).is_some_and(Keys::is_power_of_two);
             let own = if is_of_one_key { alone } else { corrected(object, alone, &matches) };
             let twice = Vec::from_iter(matches.iter().zip(&counted).map(|(now, before)| *now && *before));
@@ -158,7 +160,7 @@ impl LevelPlanner<'_, '_> {
         Ok(share)
     }
 
-    /// For each listed combination, whether it meets all conditions.
+    /// Returns, for each most common combination, whether it satisfies all conditions.
     fn listed_matches(&self, object: &JointStats, conditions: &[&Expr]) -> PgResult<Vec<bool>> {
         let mut matches = Vec::with_capacity(object.common.len());
         for item in &object.common {
@@ -169,7 +171,8 @@ impl LevelPlanner<'_, '_> {
         Ok(matches)
     }
 
-    /// Only built-in code runs, and its errors are not shown: the user may have no right to see the values.
+    /// Whether a condition is true for one combination of values. Only built-in code runs, and its errors are
+    /// suppressed, because the user may not be allowed to see the values.
     fn holds_for(&self, object: &JointStats, values: &[Datum], condition: &Expr) -> PgResult<bool> {
         let mut condition = condition.clone();
         visit::rewrite(&mut condition, 0, &mut |node, _| {
@@ -181,7 +184,7 @@ impl LevelPlanner<'_, '_> {
         Ok(folded.is_ok() && inspect::constant_bool(&condition) == Some(Some(true)))
     }
 
-    /// Takes the equalities out of `open`, and returns the share of rows that meet them.
+    /// Removes the equalities from `open`, and returns their selectivity according to the functional dependencies.
     fn share_by_dependencies(&self, objects: &[JointStats], open: &mut Vec<&Expr>) -> PgResult<f64> {
         let mut fixed: Vec<(&Expr, f64)> = Vec::new();
         for expr in std::mem::take(open) {
@@ -205,7 +208,8 @@ impl LevelPlanner<'_, '_> {
                 Some((set.iter().map(|at| places[*at]).collect::<Option<_>>()?, *degree))
             }));
         }
-        // The widest and strongest come first, and a key that is explained explains no other: no circles.
+        // Apply the widest and strongest dependencies first. To avoid cycles, a key that is already implied cannot
+        // imply another.
         usable.sort_by(|a, b| b.0.len().cmp(&a.0.len()).then(b.1.total_cmp(&a.1)));
         let mut explained = Vec::new();
         usable.retain(|(set, _)| {
@@ -244,7 +248,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// An estimate that takes the keys to be independent, with the true frequencies of the listed combinations that match.
+/// Corrects an estimate that assumes independent keys, using the actual frequencies of the matching most common
+/// combinations.
 fn corrected(object: &JointStats, independent: f64, matches: &[bool]) -> f64 {
     let (mut listed, mut others) = (0.0_f64, independent);
     for (item, _) in object.common.iter().zip(matches).filter(|(_, matches)| **matches) {
@@ -263,7 +268,8 @@ fn place(object: &JointStats, expr: &Expr) -> Option<usize> {
     object.keys.iter().position(|key| same(strip_relabel(key), strip_relabel(expr)))
 }
 
-/// The narrowest of the objects whose lists have the most of the conditions' keys, and two at least.
+/// Chooses the statistics object whose list of most common combinations covers the most keys of the conditions, and at
+/// least two. The object with the fewest keys wins a tie.
 fn best_list<'o>(objects: &'o [JointStats], conditions: &[&Expr]) -> Option<&'o JointStats> {
     let tested = |object: &JointStats| {
         conditions
@@ -278,7 +284,7 @@ fn best_list<'o>(objects: &'o [JointStats], conditions: &[&Expr]) -> Option<&'o 
         .min_by_key(|object| (Reverse(tested(object)), object.keys.len()))
 }
 
-/// The keys in a condition that has nothing else but constants and built-in comparisons.
+/// Returns the keys that a condition tests, if it otherwise contains only constants and built-in comparisons.
 fn tested_keys(object: &JointStats, expr: &Expr) -> Option<Keys> {
     if let Some(at) = place(object, expr) {
         return Some(1 << at);
@@ -304,7 +310,7 @@ fn tested_keys(object: &JointStats, expr: &Expr) -> Option<Keys> {
     parts.iter().try_fold(0, |keys, part| Some(keys | tested_keys(object, part)?))
 }
 
-/// What a condition allows only certain values of.
+/// Returns the expression that a condition restricts to specific values.
 fn fixed_key(condition: &Expr) -> Option<&Expr> {
     let has_column = |expr| visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)));
     match condition {

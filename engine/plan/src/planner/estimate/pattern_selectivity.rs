@@ -1,4 +1,5 @@
-//! What share of rows a pattern or containment selects: it is tried on the values that ANALYZE has kept.
+//! Estimates the selectivity of pattern matching and containment by applying the operator to the values that ANALYZE
+//! stored.
 
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::LevelPlanner;
@@ -6,13 +7,14 @@ use redoubt_analyze::query::Call;
 use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::{CallContext, Datum};
 
-/// A histogram of so many bounds is a sample to go by.
+/// A histogram with this many bounds is a large enough sample to be trusted fully.
 const TRUSTED_BOUNDS: f64 = 100.0;
-/// What matches none of them.
+/// The minimum selectivity, for a pattern that matches none of the histogram bounds.
 const RARE: f64 = 0.0001;
 
 impl LevelPlanner<'_, '_> {
-    /// `default` is the share of matches to assume as far as statistics are missing.
+    /// Estimates the selectivity of a pattern operator. `default` is the selectivity to assume where statistics are
+    /// missing.
     pub(crate) fn pattern_selectivity(&self, call: &Call, negated: bool, default: f64) -> PgResult<f64> {
         let (side, pattern) = self.compared_value(call)?;
         let column = strip_relabel(&call.args[side]);

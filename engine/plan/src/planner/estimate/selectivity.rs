@@ -1,6 +1,6 @@
-//! Selectivities: what share of rows a condition lets through.
+//! Selectivities: the fraction of rows that satisfy a condition.
 //!
-//! After PostgreSQL's clausesel.c and selfuncs.c, with its default constants where there are no
+//! This follows PostgreSQL's clausesel.c and selfuncs.c, and uses their default constants where there are no
 //! statistics.
 
 use crate::facts::ColumnStats;
@@ -25,7 +25,7 @@ const DEFAULT_NUM_DISTINCT: f64 = 200.0;
 /// How many elements of a list are looked up in the statistics.
 const SAMPLED_ELEMENTS: usize = 100;
 
-/// What an operator of ranges is assumed to select, by the name of its function.
+/// The default selectivity of a range operator, by the name of its function.
 fn range_selectivity(function: &str) -> f64 {
     if function.contains("_contain") {
         0.005
@@ -39,16 +39,17 @@ fn range_selectivity(function: &str) -> f64 {
 /// A column of a base table with its statistics.
 pub(crate) struct ColumnFacts {
     pub stats: Option<Arc<ColumnStats>>,
-    /// Rows of its relation.
+    /// The number of rows of the column's relation.
     pub tuples: f64,
-    /// A unique index on it alone.
+    /// Whether the column is unique on its own.
     pub unique: bool,
     pub type_oid: Oid,
     pub is_bool: bool,
 }
 
 impl LevelPlanner<'_, '_> {
-    /// The selectivity of a list of conjuncts, ranges over one column paired up.
+    /// The selectivity of a list of conjuncts. Lower and upper bounds on the same column are estimated together as a
+    /// range.
     pub(crate) fn clauses_selectivity(&self, clauses: &[Rc<Clause>]) -> PgResult<f64> {
         match self.joint_selectivity(clauses)? {
             Some(share) => Ok(share),
@@ -58,7 +59,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// The same, from each conjunct's own selectivity.
+    /// The selectivity of a list of conjuncts, computed from their individual selectivities.
     pub(crate) fn independent_selectivity<'e>(
         &self,
         conjuncts: impl Iterator<Item = (&'e Expr, PgResult<f64>)>,
@@ -102,7 +103,7 @@ impl LevelPlanner<'_, '_> {
         Ok(if between <= 0.0 { if between < -0.01 { DEFAULT_RANGE_INEQ } else { 1.0e-10 } } else { between })
     }
 
-    /// Whether the expression bounds a column by a constant: the column, and whether from below.
+    /// If the expression bounds a column by a constant, returns the column and whether it is a lower bound.
     fn range_end(&self, expr: &Expr) -> PgResult<Option<(Expr, bool)>> {
         let Some((call, operator)) = operator_of(expr) else { return Ok(None) };
         let Some(facts) = self.builder.ctx.catalog.operator(operator)? else { return Ok(None) };
@@ -121,7 +122,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// The selectivity of one clause, remembered.
+    /// The selectivity of one clause, which is cached in the clause.
     pub(crate) fn clause_selectivity(&self, clause: &Clause) -> PgResult<f64> {
         let known = clause.selectivity.get();
         if known >= 0.0 {
@@ -323,7 +324,7 @@ impl LevelPlanner<'_, '_> {
         Ok((distinct_of(&facts), facts.stats))
     }
 
-    /// What ANALYZE knows of a table's column, or of the column over the whole inheritance tree.
+    /// Returns the statistics of a table's column. With `of_tree`, they cover its whole inheritance tree.
     pub(crate) fn statistics(
         &self,
         range: usize,
@@ -341,7 +342,8 @@ impl LevelPlanner<'_, '_> {
         Ok(found)
     }
 
-    /// A column of UNION ALL is taken to repeat its values as it does in the largest branch. Which values is left open.
+    /// Returns statistics for a column of UNION ALL. Its values are assumed to repeat as they do in the largest branch,
+    /// but the values themselves are unknown.
     fn union_statistics(&self, union: &Path, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
         let PathKind::Append { children, .. } = &union.kind else { return Ok(None) };
         let largest = children.iter().max_by(|a, b| a.rows.total_cmp(&b.rows));
@@ -414,7 +416,7 @@ fn constant_selectivity(expr: &Expr) -> f64 {
     match crate::planner::inspect::constant_bool(expr) {
         Some(Some(true)) => 1.0,
         Some(_) => 0.0,
-        // Either all rows pass or none: charge as if all did.
+        // Either all rows pass or none do. Estimate as if all did.
         None => 1.0,
     }
 }
@@ -431,7 +433,7 @@ fn distinct_of(facts: &ColumnFacts) -> f64 {
     }
 }
 
-/// `column = value`, the value known or not.
+/// The selectivity of `column = value`, where the value may be unknown.
 fn equal_selectivity(facts: &ColumnFacts, value: Option<&Datum>) -> f64 {
     if matches!(value, Some(Datum::Null)) {
         return 0.0;
@@ -459,7 +461,7 @@ fn equal_selectivity(facts: &ColumnFacts, value: Option<&Datum>) -> f64 {
     stats.common.last().map_or(even, |(_, share)| even.min(*share))
 }
 
-/// `column < value` (or `>`), from the common values and the histogram.
+/// The selectivity of `column < value` (or `>`), from the most common values and the histogram.
 fn histogram_selectivity(
     stats: &ColumnStats,
     facts: &ColumnFacts,
@@ -505,7 +507,7 @@ fn histogram_selectivity(
     (rest * histogram + common_passing).clamp(0.0, 1.0)
 }
 
-/// Where a value lies between two bounds, 0 to 1.
+/// Returns the relative position of a value between two bounds, from 0 to 1.
 fn interpolate(low: &Datum, value: &Datum, high: &Datum) -> f64 {
     match (scalar(low), scalar(value), scalar(high)) {
         (Some(low), Some(value), Some(high)) if high > low => ((value - low) / (high - low)).clamp(0.0, 1.0),
@@ -529,7 +531,7 @@ fn scalar(value: &Datum) -> Option<f64> {
     })
 }
 
-/// How a value of the statistics compares with a constant, which may be of a related type.
+/// Compares a value from the statistics with a constant, which may be of a related type.
 fn order(facts: &ColumnFacts, known: &Datum, value: &Datum) -> Option<Ordering> {
     match (known, value) {
         (Datum::Array(a), Datum::Array(b)) if a.elem_type != b.elem_type => None,
@@ -541,7 +543,8 @@ fn order(facts: &ColumnFacts, known: &Datum, value: &Datum) -> Option<Ordering> 
     }
 }
 
-/// The column below the implicit casts of built-in types, which keep values apart: its statistics still apply.
+/// Strips the implicit casts of built-in types from a column. They keep distinct values distinct, so the column's
+/// statistics still apply.
 fn strip_casts(expr: &Expr) -> &Expr {
     match expr {
         Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => strip_casts(arg),

@@ -1,4 +1,4 @@
-//! Base relations: their sizes and the ways to scan them.
+//! Base relations: their size estimates and scan paths.
 
 use super::order::DISABLE_COST;
 use crate::hints::Methods;
@@ -18,7 +18,7 @@ impl LevelPlanner<'_, '_> {
     /// Registers a range-table entry of the join tree as a base relation.
     pub(crate) fn add_base(&mut self, range: usize) -> PgResult<()> {
         let local = self.builder.local_index[range];
-        // Before planning a subquery takes it out of the range table.
+        // This must be done before planning a subquery removes it from the range table.
         let lateral = if self.query.rtable[local].lateral { self.entry_relids(local) } else { RelSet::new() };
         if let Some(mut sample) = self.query.rtable[local].sample.clone() {
             sample.args.iter_mut().try_for_each(|arg| self.builder.fold(arg))?;
@@ -31,7 +31,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Finds what a base relation is and how large. Its conditions go into a subquery and choose partitions.
+    /// Determines the kind and size of a base relation. Its conditions are pushed into a subquery, or used to prune
+    /// partitions.
     pub(crate) fn open_base(&mut self, range: usize) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
         let local = self.builder.local_index[range];
@@ -79,7 +80,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Plans a subquery with as many of its conditions inside as it takes.
+    /// Plans a subquery, after pushing as many of its conditions into it as possible.
     fn open_subquery(
         &mut self,
         base: &mut BaseRel,
@@ -92,7 +93,7 @@ impl LevelPlanner<'_, '_> {
                 let source = self.source_of(&clause);
                 match push_down(self.builder, &mut query, range, &clause.expr, source)? {
                     Pushed::Wholly => continue,
-                    // The branches that have it count it in their estimates.
+                    // The branches that received the condition already include it in their estimates.
                     Pushed::Partly => clause.selectivity.set(1.0),
                     Pushed::Nowhere => {}
                 }
@@ -155,7 +156,7 @@ impl LevelPlanner<'_, '_> {
         set
     }
 
-    /// The average bytes of the columns that are used.
+    /// The average total width of the referenced columns, in bytes.
     pub(crate) fn range_width(&self, range: usize) -> PgResult<i32> {
         let columns = &self.builder.ranges[range].columns;
         let of_column = |attno: i16| match columns.get(attno as usize - 1) {
@@ -192,7 +193,7 @@ impl LevelPlanner<'_, '_> {
                     return Ok(());
                 }
                 base.indexes = self.builder.folded_indexes(*relid)?;
-                // Of indexes that cost the same, the newest is taken.
+                // Among indexes of equal cost, prefer the newest.
                 base.indexes.reverse();
             }
             BaseKind::Tree { members } => {
@@ -235,7 +236,7 @@ impl LevelPlanner<'_, '_> {
         {
             return Ok(clamp_rows(rows));
         }
-        // A transition table, in a plan for known values.
+        // This is a transition table in a custom plan, whose row count is known.
         if let ("", [_, Expr::Const { value: redoubt_functions::Datum::Int8(rows), .. }]) =
             (&*call.name, &call.args[..])
         {
@@ -282,7 +283,7 @@ impl LevelPlanner<'_, '_> {
         match &base.kind {
             BaseKind::Table { .. } => {
                 self.add(&mut paths, self.seq_scan(range, clauses)?);
-                // A sample is of the table's blocks, not of what an index finds.
+                // TABLESAMPLE samples the table's blocks, so it cannot use an index.
                 if self.builder.ranges[range].sample.is_some() {
                     return Ok(paths);
                 }
@@ -326,7 +327,7 @@ impl LevelPlanner<'_, '_> {
         Ok(paths)
     }
 
-    /// Adds a path to a list under the level's rules.
+    /// Adds a path to a list with `add_path`. Startup cost counts if this level does not fetch all rows.
     pub(crate) fn add(&self, paths: &mut Vec<Rc<Path>>, path: Path) {
         path::add_path(paths, Rc::new(path), self.fraction > 0.0);
     }
@@ -411,8 +412,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// A subquery's order as an order of its columns seen from outside
-    /// (`convert_subquery_pathkeys`).
+    /// Translates a subquery's sort order to the columns that the outer query sees (`convert_subquery_pathkeys`).
     pub(crate) fn outer_order(
         &mut self,
         range: usize,
@@ -462,7 +462,7 @@ fn series_rows(args: &[Expr]) -> Option<f64> {
     (step != 0.0).then(|| ((stop - start + step) / step).floor())
 }
 
-/// The part of a table that a sample is expected to be; a tenth when that is not known before it runs.
+/// The expected fraction of a table that a sample returns, or a tenth if that is not known before execution.
 fn sampled_fraction(sample: &TableSample, tuples: f64) -> f64 {
     let percent = match &sample.args[0] {
         Expr::Const { value: Datum::Float4(percent), .. } => f64::from(*percent),
@@ -472,7 +472,7 @@ fn sampled_fraction(sample: &TableSample, tuples: f64) -> f64 {
     if (0.0..=100.0).contains(&percent) { percent / 100.0 } else { 0.1 }
 }
 
-/// A query without anything in it, left where one was taken out.
+/// Returns an empty query, used as a placeholder when a query is moved out.
 pub(crate) fn empty_query() -> Query {
     Query {
         command: CommandType::Select,
@@ -507,7 +507,7 @@ pub(crate) fn empty_query() -> Query {
     }
 }
 
-/// The output column that is the only key of a query's DISTINCT or GROUP BY. Good for estimates only.
+/// Returns the output column that is the only key of a query's DISTINCT or GROUP BY. It may be used only for estimates.
 fn unique_column(query: &Query) -> Option<i16> {
     let keys = match &query.distinct {
         Some(Distinct::All(keys) | Distinct::On(keys)) => keys,

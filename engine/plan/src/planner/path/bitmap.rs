@@ -1,5 +1,5 @@
-//! Bitmap scans: rows found by several indexes at once, and by the arms of an OR
-//! (`generate_bitmap_or_paths` and `choose_bitmap_and` in PostgreSQL's indxpath.c; costs from costsize.c).
+//! Bitmap scan paths, which combine several indexes or the arms of an OR (`generate_bitmap_or_paths` and
+//! `choose_bitmap_and` in PostgreSQL's indxpath.c, with costs from costsize.c).
 
 use super::order::DISABLE_COST;
 use crate::equal::same;
@@ -16,13 +16,14 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Operators that uniting or intersecting two bitmaps costs.
+/// The cost of a union or intersection of two bitmaps, in operator calls.
 const COMBINE_OPERATORS: f64 = 100.0;
-/// The search for an intersection tries each pair, so it takes only so many of the cheapest bitmaps.
+/// The number of cheapest bitmaps considered for an intersection. It is limited because the search tries every pair.
 const MAX_CANDIDATES: usize = 20;
 
 impl LevelPlanner<'_, '_> {
-    /// Adds the best bitmap scan of a table by its own restrictions, if an index helps.
+    /// Adds the best bitmap scan for a table's own restrictions, if an index applies, and its parameterized bitmap
+    /// scans.
     pub(crate) fn add_bitmap_paths(
         &mut self,
         range: usize,
@@ -45,7 +46,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether some join of a table can use its indexes only by a bitmap.
+    /// Whether a join condition of a table can use its indexes only through a bitmap scan.
     fn has_bitmap_joins(&mut self, range: usize) -> PgResult<bool> {
         for index in Vec::from_iter(self.bitmap_indexes(range).cloned()) {
             if !self.joining_clauses(range, &index)?.is_empty() {
@@ -62,7 +63,7 @@ impl LevelPlanner<'_, '_> {
             .filter(move |index| index.valid && (index.gives_bitmaps_only() || base.is_hinted_to_bitmaps()))
     }
 
-    /// A bitmap scan for each row of other relations, if the join's conditions call for one.
+    /// Returns a bitmap scan parameterized by other relations, if the join conditions need one.
     pub(crate) fn driven_bitmap(
         &mut self,
         range: usize,
@@ -88,7 +89,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(Path { outer: outer.union(&path.outer), rows, ..path }))
     }
 
-    /// The best bitmap for a conjunction, among `all` conditions that hold where it stands.
+    /// Returns the best bitmap for a conjunction. `all` lists every condition that is known to hold at that point.
     fn best_bitmap(
         &mut self,
         range: usize,
@@ -105,8 +106,8 @@ impl LevelPlanner<'_, '_> {
         self.best_intersection(range, candidates, clauses, loops)
     }
 
-    /// A bitmap from every index that some of these clauses restrict; all conditions of the table may
-    /// make a partial index usable.
+    /// Returns a bitmap for each index that some of these clauses restrict. Any condition in `all` may make a partial
+    /// index usable.
     fn index_bitmaps(
         &self,
         range: usize,
@@ -119,7 +120,7 @@ impl LevelPlanner<'_, '_> {
         for index in base.indexes.iter().filter(|index| index.valid && base.may_scan(index)) {
             let mut conditions = self.match_clauses(range, index, clauses)?;
             if !conditions.is_empty() && index.key_columns > 1 && clauses.len() < all.len() {
-                // In an arm of an OR, the conditions around it may give the index's other columns.
+                // In an arm of an OR, the enclosing conditions may restrict the index's other columns.
                 conditions = self.match_clauses(range, index, all)?;
             }
             // Without a condition the whole index is read.
@@ -153,7 +154,7 @@ impl LevelPlanner<'_, '_> {
                 exprs.push(condition.clause.expr.clone());
             }
         }
-        // Pages that the bitmap has whole hold other rows too.
+        // Lossy pages also contain rows outside the index's predicate, so it must be rechecked.
         if base.restrictions.iter().all(|clause| clause.security_level.is_none()) {
             exprs.extend(self.predicate_beyond(range, index, &conditions)?);
         }
@@ -166,7 +167,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// The union of a bitmap for each arm of an OR; nothing if some arm has no index.
+    /// Returns the union of one bitmap per arm of an OR, or `None` if an arm cannot use an index.
     fn or_bitmap(
         &mut self,
         range: usize,
@@ -220,7 +221,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// The intersection of the bitmaps that makes the cheapest scan; often just one of them.
+    /// Returns the intersection of bitmaps that gives the cheapest scan. This is often a single bitmap.
     fn best_intersection(
         &self,
         range: usize,
@@ -284,7 +285,7 @@ impl LevelPlanner<'_, '_> {
         let base = &self.bases[&range];
         let tuples = clamp_rows(bitmap.selectivity * base.tuples);
         let table = base.pages.max(1.0);
-        // One scan reads no page twice. Later ones find some in the cache.
+        // A single scan reads each page at most once. Repeated scans find some pages in the cache.
         let pages = match loops > 1.0 {
             true => {
                 (pages_fetched(settings, tuples * loops, table, 0.0, self.all_pages()) / loops).min(table)
@@ -303,7 +304,7 @@ impl LevelPlanner<'_, '_> {
         Ok((startup, startup + run))
     }
 
-    /// Reading the rows of a bitmap.
+    /// Builds the bitmap heap scan path for a bitmap.
     fn bitmap_heap(
         &self,
         range: usize,
@@ -342,12 +343,12 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Whether a condition may take several searches, which an index scan cannot put together.
+/// Whether a condition may need several index searches, which a plain index scan cannot combine.
 fn needs_bitmap(clause: &Clause) -> bool {
     matches!(clause.expr, Expr::Or(_) | Expr::ScalarArrayOp { any: true, .. })
 }
 
-/// Several conditions as one.
+/// Combines several conditions with AND.
 fn conjunction(exprs: &[Expr]) -> Expr {
     match exprs {
         [single] => single.clone(),

@@ -1,4 +1,4 @@
-//! WITH queries that keep a store, and subqueries in FROM.
+//! Plans materialized WITH queries, and subqueries in FROM.
 
 use super::demand::Demand;
 use crate::builder::{Builder, CorrelatedCte, CteState};
@@ -27,8 +27,9 @@ impl Builder<'_> {
         self.plan_level_for(query, demand)
     }
 
-    /// The store that a reference to a WITH query reads. Rewrites do not reach the definition, only the reference's `inputs`:
-    /// there an outer column may have become a group's key, or a column of the row that is written.
+    /// Returns the number of the CTE plan that a reference to a WITH query reads. Rewrites change only the reference's
+    /// `inputs`, not the definition. In them an outer column may have become a grouping key, or a column of the row
+    /// being written.
     pub(crate) fn store_for(&mut self, number: usize, inputs: Vec<Expr>) -> PgResult<usize> {
         if inputs.is_empty() || self.ctes[number].changes_data() {
             return self.plan_cte(number).map(|()| number);
@@ -66,7 +67,8 @@ impl Builder<'_> {
         self.plan_store(number, number, cte)
     }
 
-    /// All stores of a recursive query use the working table of its `number`.
+    /// Plans a WITH query as the CTE plan `store`. All plans of a recursive query use the working table of its
+    /// `number`.
     fn plan_store(&mut self, number: usize, store: usize, cte: Cte) -> PgResult<()> {
         let query = *cte.query;
         let command = query.command;
@@ -89,7 +91,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Plans the data-modifying WITH queries that nothing reads: they run all the same.
+    /// Plans the data-modifying WITH queries that nothing reads, because they must still run.
     pub(crate) fn plan_unread_changes(&mut self) -> PgResult<()> {
         for number in 0..self.ctes.len() {
             if self.ctes[number].changes_data() {
@@ -99,7 +101,8 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// The slots of a level's visible columns on its top node, computing what is no column.
+    /// Returns the slots of a level's visible columns at its top node, and adds a projection for those that are not
+    /// plain columns.
     pub(crate) fn output_slots(
         &mut self,
         root: crate::node::NodeId,
@@ -111,7 +114,7 @@ impl Builder<'_> {
             match &entry.expr {
                 Expr::Var(var) if planned.level.locals.contains(var.rt) => {
                     slots.push(self.column(var.rt, var.attno));
-                    // It is in place already, and is only shown.
+                    // The value is already in its slot, so this entry only serves EXPLAIN.
                     outputs.extend(
                         self.columns.get(&(var.rt, var.attno)).map(|slot| (entry.expr.clone(), *slot)),
                     );
@@ -138,7 +141,7 @@ impl CteState {
     }
 }
 
-/// Replaces targets that nobody reads by NULL (`remove_unused_subquery_outputs`).
+/// Replaces unreferenced targets by NULL (`remove_unused_subquery_outputs`).
 pub(crate) fn drop_unused_targets(query: &mut Query, used: &[i16]) {
     if query.sort.is_empty() && query.set_operation.as_ref().is_some_and(is_union_all) {
         for entry in &mut query.rtable {

@@ -1,8 +1,9 @@
-//! What a query that reads only some rows, or reads them in order, asks of a subquery or a branch of UNION ALL. The subquery then also keeps
-//! the paths that start quickly, or that have the order without a sort. It promises neither.
+//! Passes a query's row limit and sort order down to a subquery or a branch of UNION ALL. The subquery then also keeps
+//! the paths that start quickly, or that have the order without a sort. Neither is guaranteed.
 //!
-//! A key may be an expression over the subquery's columns. A branch without an index for it is sorted, before joins and
-//! conditions above have dropped any rows. So a key that can fail passes only through levels that drop none.
+//! A key may be an expression over the subquery's columns. A branch without an index on it is sorted before the joins
+//! and conditions above have removed any rows. A key that can fail is therefore passed down only through levels that
+//! remove no rows.
 
 use crate::facts::Rewrite;
 use crate::planner::conditions::equivalence::{Member, strip_relabel};
@@ -19,18 +20,19 @@ use redoubt_error::PgResult;
 /// How the rows of a query level will be read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Demand {
-    /// 0 for all rows, below 1 a share, from 1 on a count.
+    /// The rows that will be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
     pub fraction: f64,
-    /// What stands for the level in the query around it.
+    /// The range-table entry of this level in the enclosing query.
     pub range: usize,
-    /// An order that would help, over the columns of `range`.
+    /// A sort order that the enclosing query can use, in terms of the columns of `range`.
     pub order: Vec<SortItem>,
-    /// The level is a branch of UNION ALL.
+    /// Whether the level is a branch of UNION ALL.
     pub is_branch: bool,
 }
 
 impl Demand {
-    /// The same without an order that would change which rows the query's LIMIT takes, or their effects.
+    /// Returns this demand, without its order if that would change which rows the query's LIMIT selects or their side
+    /// effects.
     pub(crate) fn accepted_by(&self, query: &mut Query) -> Demand {
         let is_cut = query.limit_count.is_some() || query.limit_offset.is_some();
         if self.order.is_empty() || is_cut || inspect::may_have_effects(query) {
@@ -41,7 +43,8 @@ impl Demand {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// What this level asks of the subquery that a relation stands for. Its conditions must have moved in.
+    /// Returns this level's demand on the subquery of a base relation. The relation's conditions must already be pushed
+    /// down.
     pub(crate) fn demand_on(&self, base: &BaseRel, subquery: &Query) -> PgResult<Demand> {
         let (fraction, order) = match &self.extremes[..] {
             [only] => (1.0, std::slice::from_ref(&only.key)),
@@ -59,7 +62,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Demand { fraction, range: base.range, order: order.collect(), is_branch: false })
     }
 
-    /// The first keys of an order, as far as the range's own query could compute them.
+    /// Returns the leading keys of an order that the subquery at `range` can compute.
     pub(crate) fn keys_over(&self, order: &[PathKey], range: usize) -> PgResult<Vec<SortItem>> {
         let own = RelSet::single(range);
         let known =
@@ -68,7 +71,7 @@ impl LevelPlanner<'_, '_> {
         Ok(keys.into_iter().take_while(|key| is_movable(&key.expr)).collect())
     }
 
-    /// The order that the query around would like, as far as this level's FROM can have it.
+    /// Returns the order that the enclosing query requests, as far as this level's FROM can supply it.
     pub(crate) fn demanded_order(&mut self) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
         for SortItem { expr, descending, nulls_first, operator } in self.demand.order.clone() {
@@ -84,7 +87,7 @@ impl LevelPlanner<'_, '_> {
         Ok(order)
     }
 
-    /// The wanted key over an expression that is the same as `key` of the subquery at `range`.
+    /// Returns the key of the query order whose expression equals `key` of the subquery at `range`.
     pub(super) fn as_wanted_key(&self, range: usize, subquery: &Level, key: &PathKey) -> Option<PathKey> {
         let inner = &subquery.classes[key.class];
         let is_inner_key = |member: &Member| {
@@ -105,14 +108,14 @@ impl LevelPlanner<'_, '_> {
         wanted.map(|wanted| PathKey { class: wanted.class, ..*key })
     }
 
-    /// Whether no join and no empty set drops a row that a scan delivers.
+    /// Whether no join and no set-returning target can remove a row that a scan returns.
     fn keeps_scanned_rows(&self) -> bool {
         self.from.len() == 1 && !self.query.has_target_srfs
     }
 }
 
-/// A key over `range` as one over what its query computes; nothing if it reads the whole row, or a column of another type,
-/// or if it would grow too large.
+/// Rewrites a key over `range` in terms of the subquery's target expressions. Returns `None` if it reads the whole row
+/// or a column of another type, or if it would grow too large.
 fn computed_from(key: &Expr, range: usize, targets: &[TargetEntry]) -> Option<Expr> {
     if copies::would_grow_too_large(key, range, targets) {
         return None;

@@ -1,7 +1,8 @@
-//! Parameterized paths of subqueries that are not pulled up, UNION ALL above all. For each set of relations that may drive
-//! it, the subquery is planned once more with the join's conditions inside, so that outer rows find theirs by index.
+//! Parameterized paths of subqueries that are not pulled up, especially UNION ALL. For each candidate set of outer
+//! relations, the subquery is planned again with the join conditions pushed into it, so that each outer row finds its
+//! matches by index.
 //!
-//! The subquery must not be volatile; `prep/join_pushdown.rs` says what the conditions need.
+//! The subquery must not be volatile. `prep/join_pushdown.rs` lists the requirements for the conditions.
 
 use super::demand::Demand;
 use crate::facts::Rewrite;
@@ -20,40 +21,42 @@ use std::rc::Rc;
 
 /// A subquery that costs less is not worth planning again.
 const MIN_COST: f64 = 40.0;
-/// A scan that costs less and has fewer rows is not worth a second driver.
+/// If a scan costs less than `MIN_COST` and returns fewer rows than this, it is not worth parameterizing by a further
+/// relation.
 const FEW_ROWS: f64 = 20.0;
-/// Only the relations with the fewest rows are tried as drivers, alone and then in pairs.
+/// Only this many relations, those with the fewest rows, are tried as outer relations, first alone and then in pairs.
 const MAX_SINGLE_DRIVERS: usize = 4;
-/// So many plans are tried for any other.
+/// The number of plans that is tried for every subquery that costs at least `MIN_COST`.
 const MIN_PLANS: usize = 2;
-/// A further one is tried for this much of the subquery's cost per range-table entry, so planning stays a small part of it.
+/// One more plan is tried for each multiple of this cost per range-table entry, so that planning stays a small part of
+/// the subquery's cost.
 const COST_PER_PLAN: f64 = 25.0;
-/// Copies of copies would be exponentially many.
+/// The maximum nesting of replanned subqueries, because their copies multiply exponentially.
 const MAX_NESTING: usize = 2;
-/// How many times cheaper the join's conditions have to make it, since the number of outer rows is a guess.
+/// The factor by which the join conditions must reduce the cost, since the number of outer rows is only an estimate.
 const MIN_GAIN: f64 = 3.0;
 
-/// A subquery before pulling up has moved its range-table entries.
+/// A copy of a subquery from before pull-up moved its range-table entries.
 #[derive(Debug)]
 pub(crate) struct Unplanned {
     pub query: Query,
     places: Vec<(usize, usize)>,
 }
 
-/// A subquery while it is planned with a join's conditions inside.
+/// The state of a subquery while it is planned again with join conditions pushed into it.
 pub(crate) struct Replanning {
-    /// The relations whose rows drive it.
+    /// The outer relations that supply its parameters.
     outer: RelSet,
-    /// How many rows those are.
+    /// The estimated number of outer rows.
     loops: f64,
-    /// A condition has become one that can fail, so the plan must not be used.
+    /// Whether a pushed condition can now fail, in which case the plan must not be used.
     can_fail: bool,
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Whether a joined subquery may run more often, or less often, than the statement says.
+    /// Whether a joined subquery may run more or less often than once without changing the result.
     pub(crate) fn is_repeatable(&self, base: &BaseRel, query: &mut Query) -> bool {
-        // Other stored WITH queries run once, whoever reads them.
+        // Other materialized WITH queries run only once, however often they are read.
         let is_changing_store = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Cte { self_reference, outer, .. } if *self_reference || !outer.is_empty());
         self.from.len() > 1
             && !base.restrictions.iter().any(|clause| properties::is_volatile(&clause.expr))
@@ -75,7 +78,7 @@ impl LevelPlanner<'_, '_> {
         is_kept.then(|| Box::new(Unplanned { query: query.clone(), places: self.builder.places_of(query) }))
     }
 
-    /// Adds scans of a subquery under other relations' rows. The join still tests its conditions.
+    /// Adds the parameterized scans of a subquery. The join still tests its conditions.
     pub(crate) fn add_driven_subquery(
         &mut self,
         range: usize,
@@ -109,7 +112,7 @@ impl LevelPlanner<'_, '_> {
             };
             plans_left -= 1;
             let mut planned = self.replan(range, &unplanned, query, &outer, &Demand::default())?;
-            // A lesser condition must not cost the search by the keys.
+            // If a non-equality condition made the plan unusable, retry with the equalities alone.
             let keys = Vec::from_iter(joins.iter().filter(|join| join.equality.is_some()).cloned());
             if planned.is_none()
                 && keys.len() < joins.len()
@@ -131,7 +134,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// The most promising come first. A LATERAL subquery runs for each row of what it refers to anyway.
+    /// Returns the candidate sets of outer relations, most promising first. A LATERAL subquery already runs once per
+    /// row of the relations that it refers to.
     fn subquery_drivers(&self, range: usize) -> Vec<RelSet> {
         let lateral = &self.bases[&range].lateral;
         if !lateral.is_empty() {
@@ -145,7 +149,7 @@ impl LevelPlanner<'_, '_> {
         drivers
     }
 
-    /// Plans a copy of the subquery that has conditions on `outer` inside; nothing if that plan must not be used.
+    /// Plans a copy of the subquery that contains conditions on `outer`. Returns `None` if that plan must not be used.
     pub(super) fn replan(
         &mut self,
         range: usize,
@@ -159,20 +163,21 @@ impl LevelPlanner<'_, '_> {
         self.builder.replanning.push(Replanning { outer: outer.clone(), loops, can_fail: false });
         let planned = self.builder.plan_subquery(query, &self.builder.used_columns(range), demand)?;
         let can_fail = self.builder.replanning.pop().expect("just pushed").can_fail;
-        // Whichever plan is chosen must find its entries where it has put them.
+        // All alternative plans must leave the range-table entries at the same positions, since any of them may be
+        // chosen.
         let is_alike = self.builder.places_of(&unplanned.query) == places;
         self.builder.restore_places(&places);
         Ok((is_alike && !can_fail).then_some(planned))
     }
 
-    /// Inside a driven subquery, a join's condition looks like a restriction.
+    /// Returns whether a restriction is really a join condition that was pushed into a parameterized subquery.
     pub(super) fn source_of(&self, restriction: &Clause) -> Source {
         let is_driving = |around: &Replanning| inspect::mentions(&restriction.expr, &around.outer);
         if self.builder.replanning.iter().any(is_driving) { Source::Join } else { Source::Restriction }
     }
 
-    /// Looks at the joins' conditions again where they have arrived. Pulling up has put expressions in the
-    /// places of their columns.
+    /// Checks again whether the pushed join conditions can fail, now that pull-up has replaced their columns by
+    /// expressions.
     pub(super) fn check_driving_conditions(&mut self) -> PgResult<()> {
         for at in 0..self.builder.replanning.len() {
             for clause in
@@ -188,7 +193,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// How often a search by these conditions runs because a subquery around it is driven. Later runs find pages cached.
+    /// Returns how often an index search by these conditions runs because an enclosing subquery is parameterized. Later
+    /// runs find pages in the cache.
     pub(crate) fn driven_loops<'c>(&self, conditions: impl Iterator<Item = &'c Rc<Clause>> + Clone) -> f64 {
         let drives = |outer| conditions.clone().any(|condition| inspect::mentions(&condition.expr, outer));
         self.builder

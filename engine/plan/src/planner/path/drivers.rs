@@ -1,4 +1,5 @@
-//! What parameterized paths of all kinds share: whose rows may drive a relation's scan, and what the scan can test then.
+//! Shared code for parameterized paths: which outer relations may parameterize a scan, and which conditions the scan
+//! can then test.
 
 use crate::planner::conditions::clause::Clause;
 use crate::planner::level::LevelPlanner;
@@ -7,11 +8,11 @@ use redoubt_analyze::properties;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// Many joined relations would make many combinations that hardly differ.
+/// The maximum number of outer sets per relation. Many joined relations would give many nearly identical combinations.
 const MAX_DRIVERS: usize = 10;
 
 impl LevelPlanner<'_, '_> {
-    /// The sets of relations that single conditions join a relation with.
+    /// Returns the sets of relations that a single condition joins to this relation.
     pub(crate) fn drivers(&self, range: usize) -> Vec<RelSet> {
         let own = RelSet::single(range);
         let clauses = self.bases[&range].join_clauses.iter();
@@ -29,7 +30,7 @@ impl LevelPlanner<'_, '_> {
         first_distinct(by_clause.chain(by_class).filter(is_elsewhere))
     }
 
-    /// The conditions that can be tested in a relation's scan once these relations' rows are known.
+    /// Returns the join conditions that a relation's scan can test when it is parameterized by `outer`.
     pub(crate) fn clauses_under(&mut self, range: usize, outer: &RelSet) -> PgResult<Vec<Rc<Clause>>> {
         let own = RelSet::single(range);
         let allowed = outer.union(&own);
@@ -48,8 +49,9 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Each set followed by its pairs with later ones, as far as they are worth trying. Where many relations share a key, this
-/// leaves few single drivers, and must: a path for each would make the join search several times as long.
+/// Returns each set followed by its unions with later sets, up to `MAX_OUTER_SETS` in total. If many relations share a
+/// key, few single sets remain. That is intended, because a path for each would make the join search several times
+/// slower.
 pub(crate) fn with_pairs(singles: &[RelSet]) -> Vec<RelSet> {
     let with_later = |at: usize| singles[at..].iter().map(move |second| singles[at].union(second));
     first_distinct((0..singles.len()).flat_map(with_later))

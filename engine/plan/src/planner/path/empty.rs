@@ -14,7 +14,7 @@ use redoubt_analyze::visit;
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
-    /// Whether FROM has an empty relation of which each joined row needs a row.
+    /// Whether FROM contains an empty relation that makes the whole join empty.
     pub(super) fn needs_empty_relation(&self) -> bool {
         let does_without = |special: &SpecialJoin, range: usize| match special.join {
             JoinType::Semi => false,
@@ -28,7 +28,7 @@ impl LevelPlanner<'_, '_> {
             })
     }
 
-    /// Takes the empty ones out of the branches of UNION ALL, each given by its paths. One always stays.
+    /// Removes the empty branches of a UNION ALL, each given by its paths. At least one branch is kept.
     pub(super) fn drop_empty_branches(&self, branches: &mut Vec<Vec<Rc<Path>>>) {
         if !self.builder.allows(Rewrite::EmptyRelations) {
             return;
@@ -40,13 +40,14 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Without grouping keys, a part of HAVING that has no aggregate is the same for all rows. A copy in WHERE spares reading them.
+    /// Without grouping keys, copies the parts of HAVING that have no aggregate into WHERE. They have the same value
+    /// for all rows, and the copy can avoid reading any.
     pub(super) fn gate_by_having(&mut self) {
         let is_wanted = self.query.group_by.is_empty() && self.builder.allows(Rewrite::EmptyRelations);
         let Some(having) = self.query.having.as_ref().filter(|_| is_wanted) else { return };
         let mut gates = Vec::new();
         conjuncts(having.clone(), &mut gates);
-        // An aggregate's test may be there to keep another part from failing.
+        // Leave out parts that can fail, because a test of an aggregate may be guarding them.
         gates.retain(|gate| {
             !visit::any(gate, &mut |node, _| {
                 matches!(node, Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::SubLink(_))
@@ -61,7 +62,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// A parameterized path may be empty by its join's conditions alone.
+/// Whether a relation is known to be empty. All its paths must be, because a parameterized path may be empty only due
+/// to its join conditions.
 fn has_no_rows(paths: &[Rc<Path>]) -> bool {
     !paths.is_empty() && paths.iter().all(|path| is_empty(path))
 }

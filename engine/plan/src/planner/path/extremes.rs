@@ -1,7 +1,7 @@
-//! `min` and `max` need only the first row in the order of their argument. If all aggregates of a level are such,
-//! each becomes an init plan that reads that row.
+//! The MIN/MAX optimization. `min` and `max` need only the first row in the order of their argument. If a level has no
+//! other aggregates, each call becomes an init plan that reads that row.
 //!
-//! The arguments must not be volatile, nor a condition that several scans would test.
+//! The arguments must not be volatile, and neither must a condition that several scans would test.
 
 use super::finish::{first_row_cost, first_row_of};
 use super::index_paths::matches_column;
@@ -28,7 +28,7 @@ pub(crate) struct Extreme {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// The aggregates of a level over one relation, if all are extremes.
+    /// Returns the aggregates of a level over one relation, if they are all `min` or `max`.
     pub(crate) fn find_extremes(&mut self) -> PgResult<Vec<Extreme>> {
         let query = &self.query;
         if !query.has_aggs
@@ -49,7 +49,7 @@ impl LevelPlanner<'_, '_> {
     fn as_extreme(&mut self, call: &Aggregate) -> PgResult<Option<Extreme>> {
         let ([value], [], None) = (&call.args[..], &call.order_by[..], &call.filter) else { return Ok(None) };
         let catalog = self.builder.ctx.catalog;
-        // The result must be the argument's value as it is.
+        // The result must be the argument's value, unchanged.
         let facts = catalog
             .aggregate(call.proc_oid)?
             .filter(|facts| facts.initial.is_none() && facts.finalizer.is_none());
@@ -66,7 +66,7 @@ impl LevelPlanner<'_, '_> {
         Ok(self.path_key(value, &key)?.map(|key| Extreme { value: value.clone(), key }))
     }
 
-    /// The aggregation by first rows, if the level has scans for that.
+    /// Returns the path that computes each aggregate from the first row of a scan, if the level has such scans.
     pub(crate) fn extremes_path(&mut self, spec: &Rc<AggregateSpec>) -> PgResult<Option<Path>> {
         let scans = std::mem::take(&mut self.extreme_scans);
         if scans.is_empty() || !spec.carried.is_empty() {
@@ -79,7 +79,7 @@ impl LevelPlanner<'_, '_> {
         self.grouped_path(PathKind::Extremes { firsts, spec: spec.clone() }, &scans[0], spec, cost).map(Some)
     }
 
-    /// A scan in the order of each extreme, if all can be had without a sort.
+    /// Returns an ordered scan for each `min` or `max`, if none of them needs a sort.
     pub(crate) fn plan_extreme_scans(&mut self) -> PgResult<Vec<Rc<Path>>> {
         let extremes = std::mem::take(&mut self.extremes);
         let Some(range) = self.from.singleton().filter(|_| !extremes.is_empty()) else {
@@ -92,7 +92,7 @@ impl LevelPlanner<'_, '_> {
                 columns.any(|column| matches_column(range, column, &extreme.value))
             }),
             BaseKind::Tree { .. } => self.builder.ranges[range].sample.is_none(),
-            // Any other than UNION ALL has been planned for one order.
+            // A subquery other than UNION ALL has been planned for one order only.
             BaseKind::Subquery(_) => extremes.len() == 1 || base.unplanned.is_some(),
             _ => false,
         };
@@ -138,10 +138,10 @@ impl LevelPlanner<'_, '_> {
         Ok(best)
     }
 
-    /// Makes a relation's paths under one more condition.
+    /// Builds a relation's paths with an additional IS NOT NULL condition.
     fn plan_base_with(&mut self, range: usize, not_null: &Expr) -> PgResult<()> {
         let clause = Rc::new(self.make_clause(not_null.clone(), true, false, None, RelSet::new())?);
-        // The conditions may be there to keep the value from failing.
+        // If the value can fail, test it last, because the other conditions may be guarding it.
         let can_fail = redoubt_analyze::visit::any(not_null, &mut |node, _| properties::can_fail(node));
         let place = if can_fail { self.bases[&range].restrictions.len() } else { 0 };
         self.bases.get_mut(&range).expect("registered").restrictions.insert(place, clause);
@@ -150,14 +150,14 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// If the relation is UNION ALL, plans it again for the wanted order. Says how much of it tests `not_null`; nothing if it
-    /// has no plan for this extreme.
+    /// If the relation is a UNION ALL, plans it again for the query order. Returns how far `not_null` was pushed down,
+    /// or `None` if there is no plan for this aggregate.
     fn reopen_union(&mut self, range: usize, not_null: &Expr) -> PgResult<Option<Pushed>> {
         let Some(unplanned) = self.bases.get_mut(&range).expect("registered").unplanned.take() else {
             return Ok(Some(Pushed::Nowhere));
         };
         let mut query = unplanned.query.clone();
-        // Like a join's condition, this one is not written for the rows that a branch drops.
+        // Like a join condition, this condition must not fail on rows that a branch would remove.
         let pushed = if has_nested_subqueries(&query) {
             Pushed::Nowhere
         } else {
@@ -173,7 +173,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Whether a branch reads more than tables. Pulling that up may put an expression that can fail in the place of a column.
+/// Whether a branch reads anything other than tables. Pulling that up may replace a column by an expression that can
+/// fail.
 fn has_nested_subqueries(union: &Query) -> bool {
     let is_table = |entry: &RangeTblEntry| matches!(entry.kind, RteKind::Relation { .. } | RteKind::Join);
     let mut entries = union.rtable.iter();

@@ -1,8 +1,8 @@
-//! What comes above the joins: grouping, window functions, set-returning targets, DISTINCT, ORDER BY,
-//! LIMIT, row locks.
+//! Plans the steps above the joins: grouping, window functions, set-returning targets, DISTINCT, ORDER BY, LIMIT and
+//! row locks.
 //!
-//! Expressions move up in stages. Whatever a stage computes becomes columns of a computed range,
-//! and the target list refers to those from then on.
+//! Expressions are evaluated in stages. The results of each stage become the columns of a computed range-table entry,
+//! which the target list refers to from then on.
 
 use crate::facts::Rewrite;
 use crate::planner::estimate::cost::{self, clamp_rows};
@@ -20,7 +20,7 @@ use std::rc::Rc;
 const LATERAL_HINT: &str = "You might be able to move the set-returning function into a LATERAL FROM item.";
 
 impl LevelPlanner<'_, '_> {
-    /// Everything from grouping to LIMIT over the joined rows.
+    /// Plans all steps from grouping to LIMIT on top of the joined rows.
     pub(crate) fn plan_above_joins(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         if self.query.has_aggs || !self.query.group_by.is_empty() || self.query.grouping_sets.is_some() {
             let keys: Vec<usize> = self.query.group_by.iter().map(|key| key.target).collect();
@@ -49,7 +49,7 @@ impl LevelPlanner<'_, '_> {
         self.plan_end(paths)
     }
 
-    /// Row locks and LIMIT.
+    /// Plans row locks and LIMIT.
     pub(crate) fn plan_end(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         if !self.query.row_marks.is_empty() {
             self.builder.writes = true;
@@ -59,13 +59,13 @@ impl LevelPlanner<'_, '_> {
                 .into_iter()
                 .map(|sub| {
                     let (startup, total) = (sub.startup, sub.total + tuple * sub.rows);
-                    // Waiting for a lock may show newer values: the order is not certain any more.
+                    // A row may have newer values after a lock wait, so the sort order is no longer guaranteed.
                     over(&sub, startup, total, sub.rows, Vec::new(), |sub| PathKind::LockRows { sub })
                 })
                 .collect();
         }
         if self.query.limit_offset.is_some() {
-            // The rows that OFFSET skips have their effects too.
+            // Volatile targets must also be evaluated for the rows that OFFSET skips.
             let targets = &self.query.target_list;
             let volatile =
                 Vec::from_iter((0..targets.len()).filter(|at| properties::is_volatile(&targets[*at].expr)));
@@ -80,7 +80,7 @@ impl LevelPlanner<'_, '_> {
         Ok(paths)
     }
 
-    /// Targets that ORDER BY or DISTINCT look at.
+    /// Returns, for each target, whether it is a key of ORDER BY or DISTINCT.
     fn sort_columns(&self) -> Vec<bool> {
         let mut wanted = vec![false; self.query.target_list.len()];
         let distinct = match &self.query.distinct {
@@ -93,8 +93,8 @@ impl LevelPlanner<'_, '_> {
         wanted
     }
 
-    /// Whether set-returning targets must be expanded before sorting and DISTINCT: some key depends on them, or there is no
-    /// ORDER BY that it could wait for.
+    /// Whether set-returning targets must be expanded before sorting and DISTINCT, because a key depends on them or
+    /// there is no ORDER BY to postpone them past.
     fn target_sets(&self, sort_columns: &[bool]) -> bool {
         let targets = &self.query.target_list;
         self.query.has_target_srfs
@@ -105,9 +105,8 @@ impl LevelPlanner<'_, '_> {
                     .any(|(entry, key)| *key && inspect::returns_set(&entry.expr)))
     }
 
-    /// Computes, below DISTINCT and ORDER BY, the targets that must be or may be computed there
-    /// (`make_sort_input_target`): keys always, others unless they are volatile, or LIMIT makes it
-    /// worth waiting with dear ones.
+    /// Computes targets below DISTINCT and ORDER BY (`make_sort_input_target`). Keys are always computed there. Other
+    /// targets are postponed if they are volatile, or if they are expensive and there is a LIMIT.
     fn compute_targets(&mut self, paths: Vec<Rc<Path>>, sort_columns: &[bool]) -> PgResult<Vec<Rc<Path>>> {
         if self.query.sort.is_empty() && self.query.distinct.is_none() {
             return Ok(paths);
@@ -152,7 +151,7 @@ impl LevelPlanner<'_, '_> {
         Ok((self.computing(paths, range)?, range))
     }
 
-    /// The paths with the values of a computed range added to their rows.
+    /// Returns the paths with the values of a computed range-table entry added to their rows.
     pub(crate) fn computing(&self, paths: Vec<Rc<Path>>, range: usize) -> PgResult<Vec<Rc<Path>>> {
         let crate::range::RangeKind::Computed(values) = &self.builder.ranges[range].kind else {
             return Err(PgError::internal("a projection computes a computed range"));
@@ -177,13 +176,13 @@ impl LevelPlanner<'_, '_> {
         Ok(paths)
     }
 
-    /// Expands set-returning calls in the target list; nested ones level by level.
+    /// Expands the set-returning calls in the target list. Nested calls are expanded level by level.
     fn plan_target_sets(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         let all: Vec<usize> = (0..self.query.target_list.len()).collect();
         self.plan_sets_of(paths, &all)
     }
 
-    /// Expands the set-returning calls in the keys of windows. The arguments of window functions may have no others.
+    /// Expands the set-returning calls in window keys, and rejects any others in the arguments of window functions.
     fn plan_window_sets(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         if !self.query.has_target_srfs {
             return Ok(paths);
@@ -223,7 +222,7 @@ impl LevelPlanner<'_, '_> {
             for call in &calls {
                 rows = rows.max(self.set_rows(call)?);
             }
-            // A call that is not found again would be planned for ever.
+            // A call that does not equal itself would never be replaced, and this loop would not end.
             assert!(calls.iter().all(|call| crate::equal::same(call, call)), "an expression equals itself");
             let cost = self.exprs_cost(&calls)?;
             let range = self.new_computed_range(calls.clone())?;
@@ -259,8 +258,9 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// If each target that returns a set is one of the `calls` itself, and some are volatile, each gets a call of its own.
-    /// Returns those targets with their calls' places. Inside expressions equal calls are one, which `(f()).*` relies on.
+    /// Gives each set-returning target its own call, if each such target is itself one of `calls` and some are
+    /// volatile. Returns those targets with the indexes of their calls. Inside expressions, equal calls are evaluated
+    /// once, which `(f()).*` relies on.
     fn targets_with_own_calls(&self, targets: &[usize], calls: &mut Vec<Expr>) -> Vec<(usize, usize)> {
         let exprs = targets.iter().map(|&at| (at, &self.query.target_list[at].expr));
         let sets = Vec::from_iter(exprs.filter(|(_, expr)| inspect::returns_set(expr)));
@@ -271,8 +271,8 @@ impl LevelPlanner<'_, '_> {
         sets.iter().map(|(at, _)| *at).zip(0..).collect()
     }
 
-    /// Replaces each call of `values` inside `expr` by the column of `range` that stands for it. Calls in subqueries are
-    /// those subqueries' own.
+    /// Replaces each occurrence of one of `values` in `expr` by the corresponding column of `range`. Subqueries are
+    /// skipped, because their calls belong to them.
     pub(crate) fn replace_computed(&self, expr: &mut Expr, values: &[Expr], range: usize) {
         visit::rewrite(expr, 0, &mut |node, depth| {
             let Some(index) = values.iter().position(|value| depth == 0 && value == node) else {
@@ -294,7 +294,8 @@ impl LevelPlanner<'_, '_> {
         let groups = self.estimate_groups(&exprs, input.rows)?;
         let mut result = Vec::new();
         if let Some(order) = self.order_of(&keys, &targets)? {
-            // DISTINCT ON keeps the first row in ORDER BY's order; plain DISTINCT only profits.
+            // DISTINCT ON must keep the first row in the order of ORDER BY. For plain DISTINCT that order only saves a
+            // later sort.
             let sort = self.query.sort.clone();
             let full = match self.order_of(&sort, &targets)? {
                 Some(wanted) if on || wanted.len() > order.len() => extend_order(&wanted, &order),
@@ -397,7 +398,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// A path over another with the same relations.
+/// Builds a path on top of `sub` that covers the same relations.
 pub(crate) fn over(
     sub: &Rc<Path>,
     startup: f64,
@@ -418,12 +419,12 @@ pub(crate) fn over(
     })
 }
 
-/// What a path's first row costs.
+/// The cost of fetching a path's first row.
 pub(crate) fn first_row_cost(path: &Path) -> f64 {
     path.startup + (path.total - path.startup) / path.rows.max(1.0)
 }
 
-/// A path under `LIMIT 1`.
+/// Puts `LIMIT 1` on top of a path.
 pub(crate) fn first_row_of(path: &Rc<Path>, order: Vec<PathKey>) -> Rc<Path> {
     let ty = ColumnType { type_oid: redoubt_functions::types::INT8, typmod: -1, collation: 0 };
     let count = Some(Expr::Const { value: Datum::Int8(1), ty });
@@ -442,7 +443,7 @@ fn extend_order(wanted: &[PathKey], order: &[PathKey]) -> Vec<PathKey> {
     result
 }
 
-/// What returns a set must be called for every row.
+/// Rejects set-returning calls inside CASE and COALESCE, because they must be evaluated for every row.
 fn check_unconditional(expr: &Expr) -> PgResult<()> {
     let mut found = None;
     visit::visit(expr, 0, &mut |node, depth| {
@@ -473,7 +474,7 @@ fn check_unconditional(expr: &Expr) -> PgResult<()> {
     }
 }
 
-/// Set-returning calls without a set-returning call among their arguments.
+/// Collects the set-returning calls that have no set-returning call among their arguments.
 fn innermost_sets(expr: &Expr, calls: &mut Vec<Expr>) {
     visit::visit(expr, 0, &mut |node, depth| {
         if depth > 0 {

@@ -15,12 +15,12 @@ use redoubt_error::{PgError, PgResult, code};
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
-    /// Grouping over the joined rows. Afterwards the query's expressions refer to the groups.
+    /// Plans the grouping of the joined rows. Afterwards the query's expressions refer to the grouping's output.
     pub(crate) fn plan_grouping(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         let group_by = self.group_clause();
         let keys: Vec<Expr> =
             group_by.iter().map(|key| self.query.target_list[key.target].expr.clone()).collect();
-        // Keys that are no plain columns are computed below the grouping.
+        // Keys that are not plain columns are computed below the grouping.
         let computed: Vec<Expr> = keys.iter().filter(|key| !matches!(key, Expr::Var(_))).cloned().collect();
         let mut inputs = keys.clone();
         let mut targets = self.query.target_list.clone();
@@ -45,7 +45,7 @@ impl LevelPlanner<'_, '_> {
         let groups = self.group_count(&keys, rows)?;
         let spec = Rc::new(self.group_spec(&group_by, &keys, inputs, groups)?);
         if let Some(remote) = self.grouped_remotely(&spec)? {
-            // There are never more groups to fetch than rows.
+            // Always prefer the remote grouping, because there are never more groups to fetch than rows.
             return Ok(vec![remote]);
         }
         let mut result = match spec.sets {
@@ -53,7 +53,7 @@ impl LevelPlanner<'_, '_> {
             None => self.group_paths(paths, &spec, order.as_deref())?,
         };
         if let Some(path) = self.extremes_path(&spec)? {
-            // At about the same cost it is the safer one: it reads a single row even if the estimates are wrong.
+            // Prefer this path at similar cost, because it reads a single row even if the estimates are wrong.
             let others = std::mem::replace(&mut result, vec![Rc::new(path)]);
             others.into_iter().for_each(|other| path::add_path(&mut result, other, false));
         }
@@ -76,7 +76,7 @@ impl LevelPlanner<'_, '_> {
         for sort in &self.query.sort {
             match group_by.iter().find(|key| key.target == sort.target && key.eq_operator == sort.eq_operator)
             {
-                // The sort's direction serves both.
+                // Use the direction of ORDER BY, so that one sort serves both.
                 Some(_) if sort.sort_operator != 0 => result.push(*sort),
                 _ => break,
             }
@@ -104,8 +104,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Gathers what the grouping computes, makes its outputs columns, and replaces them in the
-    /// target list, HAVING and the window definitions.
+    /// Collects the values that the grouping computes, and replaces them by its output columns in the target list,
+    /// HAVING and the window definitions.
     fn group_spec(
         &mut self,
         group_by: &[SortGroup],
@@ -121,7 +121,7 @@ impl LevelPlanner<'_, '_> {
         outputs.extend(calls.iter().map(|call| Expr::Aggregate(Box::new(call.clone()))));
         outputs.extend(groupings.iter().map(|keys| Expr::Grouping { keys: keys.clone(), levels_up: 0 }));
         let range = match self.query.grouping_sets {
-            // A key is NULL in the sets without it, whatever it was equal to.
+            // A key is NULL in the sets that lack it, so its equivalences no longer hold.
             Some(_) => self.new_unrelated_range(outputs.clone()),
             None => self.new_computed_range(outputs.clone())?,
         };
@@ -171,11 +171,12 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Replaces, everywhere above the grouping, what it computes by its output columns.
+    /// Replaces the values that the grouping computes by its output columns, in all expressions above it.
     fn replace_upper(&mut self, group_by: &[SortGroup], outputs: &[Expr], range: usize) {
         let mut query = std::mem::replace(&mut self.query, super::base::empty_query());
         for (at, entry) in query.target_list.iter_mut().enumerate() {
-            // A constant that is grouped by is NULL in the sets without it, and volatile keys may look alike.
+            // Match these keys by position. A constant key is NULL in the sets that lack it, and different volatile
+            // keys may look alike.
             let key = group_by.iter().position(|key| key.target == at);
             match key.filter(|_| query.grouping_sets.is_some() || properties::is_volatile(&entry.expr)) {
                 Some(key) => entry.expr = self.builder.computed_var(range, key),
@@ -198,7 +199,7 @@ impl LevelPlanner<'_, '_> {
     fn replace_grouped(&self, expr: &mut Expr, outputs: &[Expr], range: usize) {
         visit::rewrite(expr, 0, &mut |node, depth| {
             let found = match &*node {
-                // Inside a subquery an aggregate of this level counts its levels.
+                // Inside a subquery, an aggregate of this level has `levels_up` equal to the nesting depth.
                 Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
                     let mut own = (**aggregate).clone();
                     own.levels_up = 0;
@@ -223,7 +224,8 @@ impl LevelPlanner<'_, '_> {
         });
     }
 
-    /// Columns used above the grouping that are no keys: they depend on a grouped primary key.
+    /// Returns the non-key columns that are used above the grouping. They are functionally dependent on a grouped
+    /// primary key.
     fn carried_columns(&self, keys: &[Expr], calls: &[Aggregate]) -> Vec<Expr> {
         let mut carried: Vec<Expr> = Vec::new();
         let mut gather = |expr: &Expr| {
@@ -371,7 +373,7 @@ impl LevelPlanner<'_, '_> {
             && catalog.is_hashable(type_oid)?)
     }
 
-    /// DISTINCT by a hash table: an aggregation without aggregates.
+    /// Builds a hashed DISTINCT path, which is an aggregation without aggregates.
     pub(crate) fn hashed_distinct(
         &mut self,
         sub: &Rc<Path>,
@@ -438,7 +440,7 @@ impl LevelPlanner<'_, '_> {
         Ok(clamp_rows(total.min(rows)))
     }
 
-    /// The expression behind a computed column, down to base columns.
+    /// Expands the computed columns of an expression down to base columns.
     fn underlying(&self, expr: &Expr) -> Expr {
         let mut result = expr.clone();
         for _ in 0..8 {
@@ -458,15 +460,15 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Whether a key's value may be taken for an expression. A subquery has only columns in common with its outer query:
-/// its `random()` or `$1` is not the key that looks the same.
+/// Whether a grouping key's value may replace an expression. A subquery shares only columns with its outer query, so
+/// its `random()` or `$1` does not match a key that looks the same.
 fn stands_for(key: &Expr, expr: &Expr, depth: usize) -> bool {
     key == expr
         && (depth == 0
             || !properties::is_volatile(key) && visit::any(key, &mut |node, _| matches!(node, Expr::Var(_))))
 }
 
-/// Distinct combinations left when `rows` of `tuples` rows pass the restrictions.
+/// The number of distinct combinations that remain when `rows` of `tuples` rows pass the restrictions.
 fn restrict_distinct(mut distinct: f64, estimates: &[f64], tuples: f64, rows: f64) -> f64 {
     if tuples <= 0.0 {
         return distinct;

@@ -1,7 +1,8 @@
-//! Grouping sets: which are computed from sorted rows, and which in hash tables.
+//! Decides which grouping sets are computed from sorted rows, and which in hash tables.
 //!
-//! The input is read once, in the order of the first chain if that is sorted. Hash tables are filled meanwhile, and each
-//! further sorted chain costs a sort. Chains are hashed only as far as their tables are expected to fit in memory together.
+//! The input is read once, in the order of the first chain if that is sorted. Hash tables are filled during that pass,
+//! and each further sorted chain costs a sort. Chains are hashed only as long as their tables are expected to fit in
+//! memory together.
 
 mod chains;
 
@@ -16,18 +17,18 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use std::rc::Rc;
 
-/// One way to compute all sets.
+/// One way to compute all grouping sets.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Passes {
     pub sorted: Vec<Chain>,
-    /// Sets by number, with their keys.
+    /// The hashed sets, as (set number, keys).
     pub hashed: Vec<(usize, Vec<usize>)>,
     /// The ordering operator of each key.
     pub sort_operators: Vec<Oid>,
 }
 
 impl Passes {
-    /// Every set is sorted that can be.
+    /// Returns the passes in which every sortable set is sorted.
     fn all_sorted(query: &Query) -> PgResult<Passes> {
         let sets = query.grouping_sets.as_deref().unwrap_or_default();
         let sort_operators = Vec::from_iter(query.group_by.iter().map(|key| key.sort_operator));
@@ -39,7 +40,7 @@ impl Passes {
         Ok(Passes { sorted, hashed, sort_operators })
     }
 
-    /// The same with some chains hashed. Empty sets need neither a table nor an order.
+    /// Returns a copy with the chosen chains hashed. Empty sets need neither a hash table nor an order.
     fn hashing(&self, chosen: impl Iterator<Item = usize>) -> Passes {
         let mut passes = self.clone();
         for at in chosen {
@@ -67,7 +68,7 @@ impl Passes {
     }
 }
 
-/// The order of its input that saves a grouping a sort.
+/// Returns the input order that saves the grouping a sort.
 pub(super) fn input_order(query: &Query) -> PgResult<Vec<SortGroup>> {
     Ok(match query.grouping_sets {
         Some(_) => numbered(query, Passes::all_sorted(query)?.first_keys()),
@@ -80,7 +81,8 @@ fn numbered(query: &Query, keys: &[usize]) -> Vec<SortGroup> {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// The ways to compute the sets. `targets` are the query's as they are below the grouping.
+    /// Returns the paths that compute the grouping sets. `targets` is the query's target list as it is below the
+    /// grouping.
     pub(super) fn grouping_sets_paths(
         &mut self,
         paths: &[Rc<Path>],
@@ -128,7 +130,8 @@ impl LevelPlanner<'_, '_> {
         Ok(result)
     }
 
-    /// How many groups hash tables may be planned for. Where sorts are switched off, the tables spill instead.
+    /// Returns the number of groups that fit in the memory for hash tables. It is unlimited if sorts are disabled, and
+    /// the tables then spill.
     fn hash_room(&self, spec: &AggregateSpec, input: &Path) -> f64 {
         const ENTRY_BYTES: f64 = 56.0;
         let settings = self.builder.ctx.settings;
@@ -146,7 +149,7 @@ impl LevelPlanner<'_, '_> {
         targets: &[TargetEntry],
         groups: &[f64],
     ) -> PgResult<Vec<(usize, f64)>> {
-        // Such a call has a sort for each group that is open.
+        // An aggregate with DISTINCT or ORDER BY would need a sort for each group in the hash table.
         let sorts = spec.calls.iter().any(|call| call.distinct || !call.order_by.is_empty());
         let mut found = Vec::new();
         for (at, chain) in passes.sorted.iter().enumerate() {
@@ -184,7 +187,8 @@ impl LevelPlanner<'_, '_> {
         Ok(Cost { startup: startup + penalty, total: total + penalty })
     }
 
-    /// A lone chain delivers a total after its groups. That is the order of its keys, as far as they put those NULLs last.
+    /// Returns the output order of the grouping. A single sorted chain emits each total after its groups, which matches
+    /// the order of its keys as long as they sort NULLs last.
     fn passes_order(&mut self, spec: &AggregateSpec) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
         let ([chain], []) = (&spec.passes.sorted[..], &spec.passes.hashed[..]) else { return Ok(order) };
@@ -200,7 +204,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// As many chains as have room for their groups. Each saves one sort, so the smallest are taken.
+/// Selects as many chains as fit in the given number of groups. Each saves one sort, so the smallest are chosen.
 fn fitting(mut chains: Vec<(usize, f64)>, mut room: f64) -> Vec<usize> {
     chains.sort_by(|a, b| a.1.total_cmp(&b.1));
     let mut taken = Vec::from_iter(chains.into_iter().map_while(|(at, groups)| {

@@ -1,7 +1,8 @@
-//! Hints for scans and joins.
+//! Applies scan and join hints.
 //!
-//! A hint acts as the `enable_*` settings do, for one table or one join: the other paths get a penalty. So every plan is one that
-//! the planner could have chosen by itself, and a hint that cannot be followed leaves a plan.
+//! A hint works like the `enable_*` settings for one table or one join: the other paths get a cost penalty. Every plan
+//! is therefore one that the planner could have chosen itself, and a hint that cannot be followed still leaves a valid
+//! plan.
 
 pub(crate) mod joins;
 pub(crate) mod scans;

@@ -1,5 +1,5 @@
-//! Bounds on an index column that follow from a condition which the index cannot test itself: the fixed prefix of a
-//! pattern, the ends of a network. The condition stays as a filter.
+//! Derives bounds on an index column from a condition that the index cannot test itself, such as the fixed prefix of a
+//! pattern or the first and last address of a network. The condition remains as a filter.
 
 use super::index_paths::matches_column;
 use crate::facts::IndexFacts;
@@ -17,11 +17,11 @@ const AT_MOST: u8 = 2;
 const EQUAL: u8 = 3;
 const AT_LEAST: u8 = 4;
 const GREATER: u8 = 5;
-/// `^@`.
+/// The OID of the operator `^@`.
 const STARTS_WITH: redoubt_functions::Oid = 3877;
 
 impl LevelPlanner<'_, '_> {
-    /// Comparisons of a B-tree's column that hold wherever the clause does.
+    /// Returns comparisons on a B-tree column that are true whenever the clause is.
     pub(crate) fn bounds_of(
         &self,
         range: usize,
@@ -71,7 +71,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// In the order of code points, strings with one prefix lie together.
+/// Returns the bounds implied by a pattern's fixed prefix. In code point order, all strings with the same prefix are
+/// adjacent.
 fn pattern_bounds(call: &Call, is_padded: bool) -> Vec<(u8, Expr)> {
     let Expr::Const { value: Datum::Text(pattern), ty } = &call.args[1] else { return Vec::new() };
     let (prefix, is_whole) = match &*call.name {
@@ -105,7 +106,7 @@ fn pattern_bounds(call: &Call, is_padded: bool) -> Vec<(u8, Expr)> {
     vec![(AT_LEAST, text(&prefix)), (LESS, text(&end))]
 }
 
-/// What all matches begin with, and whether that is the only match.
+/// Returns the fixed prefix of a LIKE pattern, and whether the pattern matches only that prefix.
 fn like_prefix(pattern: &str) -> (String, bool) {
     let (mut prefix, mut rest) = (String::new(), pattern.chars());
     while let Some(next) = rest.next() {
@@ -133,7 +134,7 @@ fn regex_prefix(pattern: &str) -> (String, bool) {
     };
     let rest = body.trim_start_matches(|c: char| c.is_alphanumeric() || "_-/ ".contains(c));
     let mut prefix = body[..body.len() - rest.len()].to_owned();
-    // A comment in parentheses may stand between a character and its quantifier.
+    // A regex comment in parentheses may appear between a character and its quantifier.
     if rest.starts_with(['*', '?', '{', '(']) {
         prefix.pop();
     }

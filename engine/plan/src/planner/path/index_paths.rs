@@ -1,4 +1,4 @@
-//! Ways to use indexes (PostgreSQL's src/backend/optimizer/path/indxpath.c).
+//! Builds index scan paths (PostgreSQL's src/backend/optimizer/path/indxpath.c).
 
 use super::drivers::with_pairs;
 use super::order::DISABLE_COST;
@@ -26,8 +26,8 @@ const EQUAL: u8 = 3;
 pub(crate) const BOOL_EQUALS: redoubt_functions::Oid = 91;
 
 impl LevelPlanner<'_, '_> {
-    /// Adds the index scans of a table: by its own restrictions, in useful orders, and driven by
-    /// other relations' rows.
+    /// Adds the index scans of a table: those that use its own restrictions, those with a useful order, and
+    /// parameterized ones.
     pub(crate) fn add_index_paths(
         &mut self,
         range: usize,
@@ -46,7 +46,7 @@ impl LevelPlanner<'_, '_> {
             let unsettled = self.unsettled(range, index, clauses)?;
             let clauses = unsettled.as_deref().unwrap_or(clauses);
             self.add_index_scans(range, index, &own, clauses, RelSet::new(), paths)?;
-            // What drives the scans of a tree's tables is the same for all of them.
+            // The members of an inheritance tree are parameterized together, through their parent.
             if self.builder.ranges[range].parent.is_some() {
                 continue;
             }
@@ -104,7 +104,7 @@ impl LevelPlanner<'_, '_> {
         Ok(found)
     }
 
-    /// What a clause asks of an index column, if it can be asked of the index.
+    /// Returns the test that a clause performs on an index column, if the index can evaluate it.
     fn match_clause(
         &self,
         range: usize,
@@ -164,7 +164,8 @@ impl LevelPlanner<'_, '_> {
         Ok(strategy.map(|strategy| IndexClauseTest::Compare { strategy, value: value.clone() }))
     }
 
-    /// The operator's strategy in the column's operator family; `=` in a hash family as B-trees number it.
+    /// Returns the operator's strategy number in the column's operator family. The `=` of a hash family gets its B-tree
+    /// number.
     pub(crate) fn strategy(
         &self,
         index: &IndexFacts,
@@ -176,7 +177,8 @@ impl LevelPlanner<'_, '_> {
         if operator == 0 || !self.builder.index_serves(column, is_sorted, operator, call.input_collation)? {
             return Ok(None);
         }
-        // Only an order needs values of one kind; else the operator family says what goes together.
+        // Only an ordered index needs operands of the key's type. For other indexes, the operator family defines the
+        // valid combinations.
         let fits = |facts: Arc<OperatorFacts>| {
             [facts.left_type, facts.right_type].into_iter().all(|declared| {
                 fits_key(column, declared)
@@ -196,7 +198,7 @@ impl LevelPlanner<'_, '_> {
         !self.local_relids(expr).contains(range) && !inspect::varies_by_row(expr)
     }
 
-    /// The conditions of joins that a scan of the table may test for outer rows.
+    /// Returns the join conditions that a parameterized scan of the table may test.
     pub(crate) fn movable_joins(&self, range: usize) -> impl Iterator<Item = Rc<Clause>> {
         let all = self.bases[&range].join_clauses.iter();
         all.filter(move |clause| {
@@ -265,7 +267,7 @@ impl LevelPlanner<'_, '_> {
         Ok(clauses)
     }
 
-    /// Scans driven by other relations: one for each set of relations that some clauses need.
+    /// Adds the parameterized scans of an index, one for each set of outer relations that some clauses need.
     fn add_driven_scans(
         &mut self,
         range: usize,
@@ -309,8 +311,8 @@ impl LevelPlanner<'_, '_> {
             }
             self.add(paths, path);
         }
-        // Without skip scans PostgreSQL takes no order from a B-tree with a list on a later column. An index
-        // that knows no order leaves a list to a bitmap, or to the filter.
+        // Without skip scans, PostgreSQL does not use the order of a B-tree that has an array condition on a later
+        // column. An unordered index leaves array conditions to a bitmap scan or to the filter.
         let listed = |condition: &IndexClause| matches!(condition.test, IndexClauseTest::AnyOf { .. });
         if !index.is_ordered() && conditions.iter().any(listed) {
             let others = Vec::from_iter(conditions.iter().filter(|condition| !listed(condition)).cloned());
@@ -414,13 +416,13 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// How often a scan under these relations' rows is expected to run.
+    /// Returns how often a scan parameterized by these relations is expected to run.
     pub(crate) fn loops_under(&self, outer: &RelSet) -> f64 {
         let rows = outer.iter().filter_map(|range| self.bases.get(&range)).map(|other| other.rows);
         rows.reduce(f64::min).map_or(1.0, |rows| rows.max(1.0))
     }
 
-    /// Whether the index alone has every column of the table that is used.
+    /// Whether an index-only scan is possible: the index contains every referenced column of the table.
     pub(crate) fn covers(
         &self,
         range: usize,
@@ -443,7 +445,7 @@ impl LevelPlanner<'_, '_> {
             .all(|attno| *attno > 0 && (is_held(*attno) || unread.contains(attno)))
     }
 
-    /// What an index column holds.
+    /// Returns the expression or table column that an index column stores.
     fn indexed_expr(&self, range: usize, column: &IndexColumn) -> Expr {
         match &column.expr {
             Some(expr) => over_range(expr, range),
@@ -454,7 +456,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// The order that reading the index delivers.
+    /// Returns the sort order of an index scan.
     fn index_order(
         &mut self,
         range: usize,
@@ -465,7 +467,7 @@ impl LevelPlanner<'_, '_> {
         let mut order = Vec::new();
         for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
             let expr = self.indexed_expr(range, column);
-            // Only what something asks to be ordered by is worth a class.
+            // Use only existing classes, since an order that nothing requests is not useful.
             let stripped = strip_relabel(&expr);
             let known = (0..self.classes.len()).find(|&at| {
                 let class = &self.classes[at];
@@ -475,7 +477,7 @@ impl LevelPlanner<'_, '_> {
                     && class.collation == column.collation
                     && class.members.iter().any(|member| same(&member.expr, stripped))
             });
-            // Policies, booleans and IS NULL fix a column without making a class.
+            // Policies, boolean tests and IS NULL restrict a column to one value without creating a class.
             let is_fixed = |condition: &IndexClause| {
                 condition.column == at
                     && condition.clause.relids.len() == 1
@@ -516,19 +518,19 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// A family's strategy as the scans of its index number it.
+/// Converts an operator family's strategy number to the numbering that scans of this index use.
 fn scan_strategy(index: &IndexFacts, strategy: i16) -> Option<u8> {
     match &index.form {
         IndexForm::Ordered | IndexForm::Summarized(_) => u8::try_from(strategy).ok(),
         IndexForm::Nearest { .. } => None,
         // A hash family has one operator.
         IndexForm::Hashed(_) | IndexForm::Bloom(_) => Some(EQUAL),
-        // Every family has numbers of its own.
+        // Each family has its own strategy numbers.
         IndexForm::Searched(_) | IndexForm::Inverted(_) => u8::try_from(strategy).ok(),
     }
 }
 
-/// Whether an expression is what an index column holds.
+/// Whether an expression is the one that an index column stores.
 pub(crate) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) -> bool {
     let expr = strip_relabel(expr);
     match &column.expr {
@@ -537,18 +539,18 @@ pub(crate) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) ->
     }
 }
 
-/// Whether an operator's operands of a type can be made keys of the column: they are of its operator class's type, or of
-/// one that the scan converts.
+/// Whether operands of a declared type can be used as search keys of the column: they have its operator class's type,
+/// or one that the scan converts.
 fn fits_key(column: &IndexColumn, declared: redoubt_functions::Oid) -> bool {
     use redoubt_functions::types::{NAME, TEXT};
     let types = [column.class_type, declared];
-    // A user's base type is in a family by the functions of a built-in one.
+    // A user-defined base type joins a family by using the functions of a built-in type.
     have_one_order(types)
         || matches!(types, [TEXT, NAME] | [NAME, TEXT])
         || redoubt_functions::builtin_type(declared).is_none()
 }
 
-/// An index's expression over its table (range-table entry 0) made one over this entry.
+/// Rewrites an index expression, which refers to range-table entry 0, to refer to `range`.
 pub(crate) fn over_range(expr: &Expr, range: usize) -> Expr {
     let mut expr = expr.clone();
     inspect::replace_vars(&mut expr, &mut |var| (var.rt == 0).then(|| Expr::Var(Var { rt: range, ..*var })));

@@ -1,8 +1,8 @@
-//! Tables whose rows are in several tables: inheritance trees and partitioned tables.
+//! Paths for inheritance trees and partitioned tables.
 //!
-//! A FROM item over such a tree is one relation to the join search, whose paths put together those of its
-//! tables (`expand_inherited_rtentry` and `set_append_rel_pathlist` in PostgreSQL's inherit.c and allpaths.c).
-//! Each table has an entry of its own, for EXPLAIN and for its indexes; its columns share the slots of the item's.
+//! The join search treats a FROM item over such a tree as one relation, whose paths combine those of its member tables
+//! (`expand_inherited_rtentry` and `set_append_rel_pathlist` in PostgreSQL's inherit.c and allpaths.c). Each member has
+//! its own range-table entry, for EXPLAIN and for its indexes. Its columns share the parent's slots.
 
 use crate::builder::ChildColumns;
 use crate::facts::{Rewrite, TreeTable, column_type};
@@ -20,7 +20,8 @@ use redoubt_functions::TupleDesc;
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
-    /// The base relation of a table: of one table, or of a tree if other tables have rows of it.
+    /// Returns the kind of base relation for a table: a single table, or a tree if it has partitions or inheritance
+    /// children.
     pub(crate) fn table_kind(
         &mut self,
         range: usize,
@@ -44,13 +45,13 @@ impl LevelPlanner<'_, '_> {
                 let members = tables.into_iter().map(|table| self.add_member(range, local, table));
                 Ok(BaseKind::Tree { members: members.collect::<PgResult<_>>()? })
             }
-            // ONLY a partitioned table: it has no rows of its own.
+            // With ONLY, a partitioned table has no rows.
             None if relkind == 'p' => Ok(BaseKind::Tree { members: Vec::new() }),
             None => Ok(BaseKind::Table { relid, size: self.builder.ctx.catalog.relation_size(relid)? }),
         }
     }
 
-    /// Makes one table of a tree a base relation that takes no part in the join search.
+    /// Registers one member table as a base relation that takes no part in the join search.
     fn add_member(&mut self, parent: usize, local: usize, table: TreeTable) -> PgResult<usize> {
         let range = self.builder.ranges.len();
         let item = &self.builder.ranges[parent];
@@ -66,7 +67,7 @@ impl LevelPlanner<'_, '_> {
             })
             .collect();
         let columns = ChildColumns { parent, attnos, desc: desc.clone() };
-        // Where the item renames columns, the same columns are called so here.
+        // Column aliases of the parent also apply to the member's columns.
         let names = table.desc.attrs.iter().enumerate().map(|(at, attr)| {
             columns
                 .parent_attno(at as i16 + 1)
@@ -95,7 +96,7 @@ impl LevelPlanner<'_, '_> {
         Ok(range)
     }
 
-    /// Plans the scans of a tree's tables and puts them together.
+    /// Plans the scans of an inheritance tree's member tables, and combines them.
     pub(crate) fn plan_tree(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
         let restrictions = self.bases[&range].restrictions.clone();
         self.add_member_classes(range, members)?;
@@ -123,7 +124,7 @@ impl LevelPlanner<'_, '_> {
         self.divide_table(range, &live)
     }
 
-    /// The ways to read these tables of an item.
+    /// Returns the paths that read these member tables of a FROM item.
     pub(crate) fn tree_paths(&mut self, range: usize, live: &[usize]) -> PgResult<Vec<Rc<Path>>> {
         let mut paths = Vec::new();
         self.append_cheapest(range, live, &mut paths)?;
@@ -134,7 +135,7 @@ impl LevelPlanner<'_, '_> {
         Ok(paths)
     }
 
-    /// A relation without a row.
+    /// Returns a path that produces no rows.
     pub(crate) fn no_rows(&self, range: usize) -> Rc<Path> {
         Rc::new(Path {
             kind: PathKind::Result { conditions: vec![crate::planner::prep::fold::bool_const(false)] },
@@ -148,7 +149,8 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// What is known to be equal to the item's columns is known of each table's, too: for the order of its indexes.
+    /// Adds each member table's columns to the equivalence classes of the parent's columns, so that the order of its
+    /// indexes can be used.
     fn add_member_classes(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
         for class in 0..self.classes.len() {
             // A tree is planned again for each `min` and `max`.
@@ -174,7 +176,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Conditions on the item as conditions on one of its tables.
+    /// Translates conditions on the parent to conditions on one member table.
     fn clauses_of_member(
         &mut self,
         clauses: &[Rc<Clause>],
@@ -214,7 +216,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Merges tables in the orders that some index delivers; the others are sorted
+    /// Adds Merge Append paths for each order that some member's index provides. Members without that order are sorted
     /// (`generate_orderedappend_paths`).
     fn append_ordered(&mut self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
         let mut orders: Vec<Vec<PathKey>> = Vec::new();
@@ -272,7 +274,7 @@ impl LevelPlanner<'_, '_> {
             (super::index_paths::over_range(&expr, range), &self.classes[self.canonical_class(key.class)]);
         let is_key =
             |member: &Member| member.expr == *crate::planner::conditions::equivalence::strip_relabel(&expr);
-        // The default partition and the parts of a partition have no place of their own among the bounds.
+        // The default partition and subpartitions have no position of their own among the bounds.
         let mut bounded =
             facts.table.in_order().iter().filter(|at| Some(**at) != facts.table.default_partition());
         let is_next = |member: &usize| {
@@ -284,7 +286,7 @@ impl LevelPlanner<'_, '_> {
             && live.iter().all(is_next))
     }
 
-    /// Sorted paths of such partitions, one after the other.
+    /// Builds a path that appends the sorted paths of disjoint range partitions in order.
     fn appended_in_order(
         &self,
         range: usize,
@@ -301,7 +303,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Path { kind, startup, ..self.appended(range, children, RelSet::new(), order, Vec::new()) })
     }
 
-    /// Scans driven by other relations' rows, where an index of some table can use them.
+    /// Adds parameterized Append paths, where an index of some member table can use the parameters.
     fn append_driven(&mut self, range: usize, live: &[usize], paths: &mut Vec<Rc<Path>>) -> PgResult<()> {
         for outer in super::drivers::with_pairs(&self.drivers(range)) {
             let tested = self.clauses_under(range, &outer)?;
@@ -329,7 +331,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether one table of an item can be searched by index for other relations' rows, without a penalty.
+    /// Whether a member table has a parameterized index scan without a cost penalty.
     pub(crate) fn has_enabled_driven_scan(&mut self, range: usize, member: usize) -> PgResult<bool> {
         for outer in super::drivers::with_pairs(&self.drivers(range)) {
             let tested = self.clauses_under(range, &outer)?;
@@ -342,7 +344,8 @@ impl LevelPlanner<'_, '_> {
         Ok(false)
     }
 
-    /// The cheapest scan of one table that tests these conditions too, and whether an index helps with them.
+    /// Returns the cheapest scan of a member table that also tests these join conditions, and whether it uses an index
+    /// for them.
     fn driven_scan(
         &mut self,
         member: usize,
@@ -381,7 +384,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// The rows of each path in turn (`cost_append`).
+    /// Builds an Append path (`cost_append`).
     pub(crate) fn appended(
         &self,
         range: usize,
@@ -393,7 +396,7 @@ impl LevelPlanner<'_, '_> {
         let rows: f64 = children.iter().map(|child| child.rows).sum();
         let run: f64 = children.iter().map(|child| child.total).sum();
         let single = children.len() == 1;
-        // PostgreSQL's APPEND_CPU_COST_MULTIPLIER is a half; a single child stands for itself.
+        // PostgreSQL's APPEND_CPU_COST_MULTIPLIER is 0.5. A single child needs no Append node.
         let own = if single { 0.0 } else { 0.5 * self.builder.ctx.settings.cpu_tuple_cost * rows };
         Path {
             relids: RelSet::single(range),
@@ -407,7 +410,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Sorted paths merged (`cost_merge_append`).
+    /// Builds a Merge Append path (`cost_merge_append`).
     pub(crate) fn merged(
         &self,
         range: usize,
@@ -439,7 +442,7 @@ impl LevelPlanner<'_, '_> {
 }
 
 impl crate::builder::Builder<'_> {
-    /// An expression over a tree's item as one over the row of one of its tables.
+    /// Rewrites an expression over an inheritance parent to refer to one of its member tables.
     pub(crate) fn over_member(&self, expr: &Expr, item: usize, member: usize) -> Expr {
         let mut expr = expr.clone();
         let columns = &self.inherited[&member];
@@ -458,7 +461,7 @@ fn no_path() -> PgError {
     PgError::internal("failed to find a path for a table of an inheritance tree")
 }
 
-/// An expression over one table's row (range-table entry 0) as one over another's that has columns of the same names.
+/// Rewrites an expression over one table (range-table entry 0) for another table, matching columns by name.
 pub(crate) fn over_columns(expr: &mut Expr, from: &TupleDesc, to: &TupleDesc) {
     inspect::replace_vars(expr, &mut |var| {
         let name = &from.attrs.get(var.attno.checked_sub(1)? as usize)?.name;

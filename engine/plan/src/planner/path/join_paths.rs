@@ -1,6 +1,6 @@
-//! Ways to join two sets of relations: nested loops, hash joins, merge joins.
+//! Builds the paths that join two sets of relations: nested loops, hash joins and merge joins.
 //!
-//! After `add_paths_to_joinrel` (PostgreSQL's src/backend/optimizer/path/joinpath.c).
+//! This follows `add_paths_to_joinrel` in PostgreSQL's src/backend/optimizer/path/joinpath.c.
 
 mod candidates;
 mod memoize;
@@ -31,9 +31,10 @@ struct Pair<'s> {
     joined: &'s RelSet,
     outer_paths: Vec<Rc<Path>>,
     inner_paths: Vec<Rc<Path>>,
-    /// What the two refer to laterally, outside of the join.
+    /// The relations outside the join that the two inputs refer to laterally.
     outside: RelSet,
-    /// What the inputs of a full join refer to laterally. It has no nested loop, so it hashes or merges for each row of those.
+    /// For a full join, the relations that its inputs refer to laterally. It cannot use a nested loop, so its hash or
+    /// merge join is repeated for each of their rows.
     lateral: RelSet,
     /// Conditions tested while matching.
     clauses: Vec<Rc<Clause>>,
@@ -73,7 +74,7 @@ impl LevelPlanner<'_, '_> {
         self.add_partitionwise_join([left, right], legal, &clauses)
     }
 
-    /// Joins the paths that two sets have, with either as the outer side. `right` is that of a special join.
+    /// Adds the join paths of two sets, trying each as the outer side. For a special join, `right` is its right side.
     pub(crate) fn add_both_ways(
         &mut self,
         left: &RelSet,
@@ -103,7 +104,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// A semi join as such, and as an inner join with the right side made unique.
+    /// Adds the paths of a semi join: as a semi join, and as an inner join with the right side deduplicated.
     fn add_semi_paths(
         &mut self,
         left: &RelSet,
@@ -121,7 +122,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let Some(unique) = self.unique_path(right, special)? else { return Ok(()) };
-        // A table of the left side spares grouping the right one.
+        // Hashing the smaller left side avoids deduplicating the right side.
         let max_rows = self.join_rels[right].rows.min(unique.rows * DISTINCT_ERROR);
         if is_direct && self.builder.ctx.settings.hashes_smaller_side && self.join_rels[left].rows < max_rows
         {
@@ -212,7 +213,7 @@ impl LevelPlanner<'_, '_> {
         let rel = &self.join_rels[&joined];
         let (rows, width) = (rel.rows, rel.width);
         let outer_join = !matches!(join, JoinType::Inner | JoinType::Semi);
-        // An outer join's own conditions decide what matches; others filter its result.
+        // An outer join's own conditions decide which rows match. The other conditions filter its result.
         let (own, filter): (Vec<_>, Vec<_>) =
             clauses.iter().cloned().partition(|clause| !outer_join || !clause.pushed_down);
         let unique = matches!(join, JoinType::Inner | JoinType::Left | JoinType::Full | JoinType::Right)
@@ -374,7 +375,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Distinct values of the best inner key, if known.
+    /// Returns the highest known number of distinct values among the inner keys.
     fn inner_distinct(&self, pair: &Pair<'_>, keys: &[Rc<Clause>]) -> PgResult<Option<f64>> {
         let mut best: Option<f64> = None;
         for clause in keys {
@@ -409,7 +410,7 @@ fn without(clauses: &[Rc<Clause>], keys: &[Rc<Clause>]) -> Vec<Rc<Clause>> {
     clauses.iter().filter(|clause| !keys.iter().any(|key| Rc::ptr_eq(key, clause))).cloned().collect()
 }
 
-/// Join clauses that a path over outer rows tests itself.
+/// Returns the join clauses that a parameterized path tests itself.
 fn tested_inside(path: &Path) -> Vec<Rc<Clause>> {
     match &path.kind {
         PathKind::IndexScan { conditions, filter, .. } => conditions

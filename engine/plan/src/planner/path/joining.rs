@@ -18,9 +18,9 @@ const GREEDY_MIN: usize = 12;
 
 /// How a join of two sets may be done.
 pub(crate) struct LegalJoin {
-    /// The outer, semi or anti join that it performs, if it is no inner join.
+    /// The outer, semi or anti join that is performed, or `None` for an inner join.
     pub special: Option<SpecialJoin>,
-    /// The right-hand side of the special join is the first set.
+    /// Whether the first set is the right side of the special join.
     pub reversed: bool,
 }
 
@@ -33,9 +33,9 @@ impl LegalJoin {
 impl LevelPlanner<'_, '_> {
     /// Plans all base relations and joins them.
     pub(crate) fn plan_joins(&mut self, items: Vec<JoinItem>) -> PgResult<Vec<Rc<Path>>> {
-        // The tables of an inheritance tree are planned with their item.
+        // The members of an inheritance tree are planned together with their parent.
         let mut ranges = Vec::from_iter(self.from.iter());
-        // What a driven subquery costs depends on how many rows the others have.
+        // Plan parameterized subqueries last, because their cost depends on the row counts of the other relations.
         ranges.sort_by_key(|range| self.bases[range].unplanned.is_some());
         for range in ranges {
             self.plan_base(range)?;
@@ -91,7 +91,7 @@ impl LevelPlanner<'_, '_> {
 
     fn search_level(&mut self, levels: &[Vec<RelSet>], level: usize, made: &mut Vec<RelSet>) -> PgResult<()> {
         for (at, old) in levels[level - 1].iter().enumerate() {
-            // At the second level each pair is met twice; once is enough.
+            // At the second level each pair would be visited twice, so try only later sets.
             let others = if level == 2 { &levels[1][at + 1..] } else { &levels[1][..] };
             let connected = self.has_join_clauses(old) || self.is_restricted(old);
             for other in others {
@@ -129,9 +129,9 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Joins the pair with the fewest resulting rows, again and again.
+    /// Repeatedly joins the pair of sets whose join has the fewest rows.
     fn greedy_search(&mut self, mut sets: Vec<RelSet>) -> PgResult<RelSet> {
-        // A round changes one set: the other pairs are as they were.
+        // Each iteration changes only one set, so the results for the other pairs stay valid.
         let (mut tried, mut connected) = (HashSet::new(), HashSet::new());
         while sets.len() > 1 {
             let mut best: Option<(f64, usize, usize, RelSet)> = None;
@@ -180,7 +180,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Join clauses of a set with relations outside of it; one may come several times.
+    /// Returns the join clauses between a set and relations outside it. A clause may appear several times.
     pub(crate) fn outward_clauses(&self, set: &RelSet) -> impl Iterator<Item = &Rc<Clause>> {
         let clauses =
             set.iter().filter_map(|range| self.bases.get(&range)).flat_map(|base| &base.join_clauses);
@@ -232,7 +232,7 @@ impl LevelPlanner<'_, '_> {
             && !self.has_legal_clause_join(right)
     }
 
-    /// Whether the set can be joined somewhere by a clause; then nothing forces it.
+    /// Whether a clause allows a legal join of the set with some other relation. If so, no join needs to be forced.
     fn has_legal_clause_join(&self, set: &RelSet) -> bool {
         self.from.iter().filter(|&range| !set.contains(range)).any(|range| {
             let other = RelSet::single(range);
@@ -322,8 +322,8 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Whether a set refers laterally to something that can only be joined to it as the inner side of a special join, and
-    /// so never has its row first.
+    /// Whether a set has a lateral reference to a relation that can only be joined to it as the inner side of a special
+    /// join, so that the referenced row is never available first.
     fn waits_for_inner_side(&self, set: &RelSet) -> bool {
         let lateral = self.lateral_of(set);
         let mut reached = set.clone();
@@ -339,7 +339,8 @@ impl LevelPlanner<'_, '_> {
         reached.overlaps(&lateral)
     }
 
-    /// A lateral reference goes to the outer side, which must not be the null-extended one.
+    /// Whether the lateral references allow this join. A referenced relation must be on the outer side, which must not
+    /// be null-extended.
     fn lateral_is_legal(&self, left: &RelSet, right: &RelSet, found: Option<(&SpecialJoin, bool)>) -> bool {
         let forward = self.lateral_of(right).overlaps(left);
         let backward = self.lateral_of(left).overlaps(right);

@@ -19,7 +19,8 @@ use std::sync::Arc;
 /// The default of `hnsw.ef_search`.
 const USUAL_CANDIDATES: f64 = 40.0;
 
-/// For a distance that GiST indexes know: which of the function's arguments may be the column, and its strategy.
+/// For a distance function that GiST indexes support, returns the argument positions that may be the indexed column,
+/// and the strategy number.
 fn searched_operands(function: &str) -> Option<(std::ops::Range<usize>, i16)> {
     let sides = match function {
         "point_distance" => 0..2,
@@ -38,7 +39,7 @@ fn searched_operands(function: &str) -> Option<(std::ops::Range<usize>, i16)> {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// The scan of such an index, if the query asks for its order.
+    /// Returns the scan of a vector index, if the query orders by its distance.
     pub(crate) fn nearest_path(
         &self,
         range: usize,
@@ -80,7 +81,8 @@ impl LevelPlanner<'_, '_> {
         }))
     }
 
-    /// The index may miss rows. So it serves only a query for the first few, in which no row's value depends on others.
+    /// Returns the distance that the query orders by, if the vector index may be used. The index may miss rows, so it
+    /// serves only queries with a LIMIT in which no row's value depends on other rows.
     fn wanted_distance(&self, range: usize, index: &IndexFacts, operator: Oid) -> Option<ByDistance> {
         let (query, [key]) = (&self.query, &self.wanted_order[..]) else { return None };
         let combines_rows = query.has_aggs
@@ -104,7 +106,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// The first key of the wanted order, if it is a distance that a GiST index knows.
+    /// Returns the first key of the query order, if it is a distance that a GiST index supports.
     pub(crate) fn searched_distance(&self, range: usize, index: &IndexFacts) -> PgResult<Option<ByDistance>> {
         let (IndexForm::Searched(classes), [key, ..]) = (&index.form, &self.wanted_order[..]) else {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! Orders: ORDER BY and grouping lists as canonical path keys, and sorting paths by them.
+//! Sort orders: converts ORDER BY and grouping lists to canonical path keys, and sorts paths by them.
 
 use crate::join::JoinType;
 use crate::planner::conditions::equivalence::Member;
@@ -11,8 +11,8 @@ use redoubt_error::{PgError, PgResult};
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
-    /// The canonical order of a list of keys over these targets, redundant keys dropped; `None`
-    /// if one of them cannot be sorted by.
+    /// Returns the canonical order for a list of keys over these targets, without redundant keys. Returns `None` if a
+    /// key is not sortable.
     pub(crate) fn order_of(
         &mut self,
         keys: &[SortGroup],
@@ -29,7 +29,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(order))
     }
 
-    /// Adds a key unless it is redundant: a constant's, or an earlier key's class.
+    /// Adds a key unless it is redundant, because its class is constant or already in the order.
     pub(crate) fn push_key(&self, order: &mut Vec<PathKey>, key: PathKey) {
         let redundant =
             self.class_is_constant(key.class) || order.iter().any(|known| known.class == key.class);
@@ -60,7 +60,7 @@ impl LevelPlanner<'_, '_> {
         }))
     }
 
-    /// The keys as something to sort these relations' rows by.
+    /// Converts path keys to sort expressions that can be computed from these relations.
     pub(crate) fn sort_items(&self, order: &[PathKey], relids: &RelSet) -> PgResult<Vec<SortItem>> {
         order
             .iter()
@@ -94,7 +94,8 @@ impl LevelPlanner<'_, '_> {
             .collect()
     }
 
-    /// Whether a member is made of what a join of these relations delivers: semi joins only look for a match on their right.
+    /// Whether a member can be computed from the output of a join of these relations. A semi join does not output the
+    /// columns of its right side.
     fn is_shown(&self, member: &Member, relids: &RelSet) -> bool {
         let hides = |join: &SpecialJoin| {
             join.join == JoinType::Semi
@@ -109,7 +110,8 @@ impl LevelPlanner<'_, '_> {
         matches!(expr, Expr::Var(var) if matches!(self.builder.ranges[var.rt].kind, RangeKind::Computed(_)))
     }
 
-    /// The path in this order: itself if it is, or sorted. `limit` rows are wanted, 0 for all.
+    /// Returns the path itself if it has this order, or else with a sort on top. `limit` is the number of rows needed,
+    /// or 0 for all.
     pub(crate) fn sorted(&self, sub: &Rc<Path>, order: &[PathKey], limit: f64) -> PgResult<Rc<Path>> {
         if order_satisfies(&sub.order, order) {
             return Ok(sub.clone());
@@ -136,8 +138,8 @@ impl LevelPlanner<'_, '_> {
         }))
     }
 
-    /// The ways to get a relation's rows in an order: paths that have it, the cheapest one sorted, and those that have
-    /// its first keys sorted incrementally.
+    /// Returns the paths that produce a relation's rows in an order: those that already have it, a sort of the cheapest
+    /// one, and incremental sorts of those that have its leading keys.
     pub(crate) fn in_order(
         &self,
         paths: &[Rc<Path>],
@@ -156,14 +158,14 @@ impl LevelPlanner<'_, '_> {
         Ok(found)
     }
 
-    /// Sorts only among rows that are equal in the keys by which they are in order already, if those are some but not all.
+    /// Returns an incremental sort of a path that is already sorted by some, but not all, of the leading keys.
     pub(crate) fn sorted_incrementally(
         &self,
         sub: &Rc<Path>,
         order: &[PathKey],
         limit: f64,
     ) -> PgResult<Option<Rc<Path>>> {
-        /// Groups differ in size, and the large ones cost more than the small ones save.
+        /// A factor for uneven group sizes, since large groups cost more than small ones save.
         const UNEVEN_GROUPS: f64 = 1.5;
         let settings = self.builder.ctx.settings;
         let presorted = sub.order.iter().zip(order).take_while(|(have, want)| have == want).count();
@@ -180,8 +182,8 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(super::finish::over(sub, startup, total, sub.rows, order.to_vec(), kind)))
     }
 
-    /// Makes values that inner nodes compute into columns of a new range, replaces the expressions
-    /// they stand for in `exprs`, and tells the equivalence classes.
+    /// Adds a range-table entry for values that a lower node computes. Each new column joins the equivalence classes of
+    /// its expression.
     pub(crate) fn new_computed_range(&mut self, values: Vec<Expr>) -> PgResult<usize> {
         let range = self.new_unrelated_range(values.clone());
         for (index, value) in values.iter().enumerate() {
@@ -191,14 +193,14 @@ impl LevelPlanner<'_, '_> {
         Ok(range)
     }
 
-    /// The same for columns that are not known to equal anything.
+    /// Like `new_computed_range`, but the columns join no equivalence class.
     pub(crate) fn new_unrelated_range(&mut self, values: Vec<Expr>) -> usize {
         let range = self.builder.computed_range(values);
         self.locals.insert(range);
         range
     }
 
-    /// Where `expr` is a member of a class, `alias` becomes one too.
+    /// Adds `alias` to every equivalence class that has `expr` as a member.
     fn add_alias_member(&mut self, expr: &Expr, alias: Expr) {
         let stripped = crate::planner::conditions::equivalence::strip_relabel(expr);
         let relids = self.local_relids(&alias);
@@ -216,5 +218,5 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// What a method that is switched off costs (PostgreSQL's `disable_cost`).
+/// The cost penalty of a disabled method (PostgreSQL's `disable_cost`).
 pub const DISABLE_COST: f64 = 1.0e10;

@@ -1,4 +1,4 @@
-//! What the predicate of a partial index settles for its scans.
+//! Uses the predicate of a partial index to simplify the conditions of its scans.
 
 use super::index_paths::over_range;
 use crate::facts::IndexFacts;
@@ -32,8 +32,8 @@ impl LevelPlanner<'_, '_> {
         Ok(beyond)
     }
 
-    /// The restrictions that a row of the index may fail; `None` for all. A row that is locked or changed may be
-    /// tested again in a version that is not in the index.
+    /// Returns the restrictions that the index's predicate does not imply, or `None` if all must be tested. All must be
+    /// if rows are locked or modified, because a recheck may see a row version that is not in the index.
     pub(crate) fn unsettled(
         &self,
         range: usize,
@@ -53,7 +53,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(left))
     }
 
-    /// The columns that nothing reads but restrictions which are settled.
+    /// Returns the columns that are read only by restrictions that the index's predicate implies.
     pub(crate) fn unread(
         &self,
         range: usize,
@@ -61,7 +61,7 @@ impl LevelPlanner<'_, '_> {
         unsettled: &[Rc<Clause>],
         conditions: &[IndexClause],
     ) -> Vec<i16> {
-        // Rows may be sorted by any column that is equal to a wanted one.
+        // Rows may be sorted by any column that is equal to a column of the query order.
         let has_equals = self.classes.iter().any(|class| !class.has_constant && class.members.len() > 1);
         if index.predicate.is_none()
             || self.from.singleton() != Some(range)

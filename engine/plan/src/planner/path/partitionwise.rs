@@ -1,7 +1,8 @@
-//! Joins and groupings that are done partition by partition.
+//! Partitionwise joins and groupings.
 //!
-//! A *part* is a relation restricted to some partitions of its tables. Partitions write the slots of their FROM item, so a
-//! part's paths have the relation's own `relids`, and its conditions, classes and orders serve them unchanged.
+//! A *part* is a relation restricted to some partitions of its tables. Partitions write to the slots of their FROM
+//! item, so a part's paths have the same `relids` as the whole relation, and can use its conditions, classes and orders
+//! unchanged.
 
 mod grouping;
 mod join;
@@ -23,32 +24,33 @@ use rustc_hash::FxHashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A relation as two or more parts, which together have each of its rows once.
+/// A relation divided into two or more parts, which together contain each of its rows exactly once.
 pub(crate) struct Partitioned {
-    /// In the order of their items.
+    /// The partition keys, ordered by FROM item.
     keys: Vec<Key>,
     parts: Vec<Part>,
 }
 
-/// The partition key of one of a relation's items. Where a row has that item, the key tells its part.
+/// The partition key of one FROM item of a relation. Unless the item is null-extended in a row, this key determines the
+/// row's part.
 #[derive(Clone)]
 struct Key {
     item: usize,
     facts: Arc<PartitionFacts>,
-    /// The key's columns, over the item.
+    /// The key's columns, as expressions over the FROM item.
     exprs: Vec<Expr>,
-    /// For each place in the order of the bounds; none for a partition that adds no row.
+    /// The part of each partition, in the order of the bounds. `None` for a partition that contributes no rows.
     part_of: Vec<Option<usize>>,
 }
 
 struct Part {
     rel: JoinRel,
-    /// Its tables, unless it is a join.
+    /// The part's member tables. Empty if the part is a join.
     members: Vec<usize>,
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Makes a part of each partition of an item that has some of these tables.
+    /// Divides a partitioned FROM item into parts: one for each partition that contains some of the `live` tables.
     pub(crate) fn divide_table(&mut self, item: usize, live: &[usize]) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
         let is_wanted = match self.from.len() {
@@ -78,7 +80,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// An item's key, if rows whose keys are equal by its operator families are certain to be in one partition.
+    /// Returns a FROM item's partition key, if rows whose keys are equal under its operator families are certain to be
+    /// in the same partition.
     fn partition_key(&self, item: usize) -> PgResult<Option<Key>> {
         let RangeKind::Relation { relid, relkind: 'p', desc } = &self.builder.ranges[item].kind else {
             return Ok(None);
@@ -94,7 +97,7 @@ impl LevelPlanner<'_, '_> {
             let has_its_order = facts.key.strategy == PartitionStrategy::Hash
                 || is_built_in(column.family)
                 || column.family == ctx.catalog.default_btree_family(column.type_oid)?;
-            // Such as `coalesce(a, 0)`, which would have a value in any part.
+            // A key such as `coalesce(a, 0)` is not NULL in a null-extended row, which may be in any part.
             let outlives_row = self.nullable.contains(item)
                 && !inspect::yields_null(&expr, &|leaf| matches!(leaf, Expr::Var(_)));
             if !has_its_order || outlives_row || !column.tells_partition(ctx.env)? {
@@ -119,15 +122,15 @@ impl LevelPlanner<'_, '_> {
         Ok(JoinRel { rows, width: self.bases[&item].width, paths: self.tree_paths(item, members)? })
     }
 
-    /// Whether an equality operator under a collation is that of a key's column.
+    /// Whether an operator and collation test the same equality as a column of the partition key.
     fn is_equality_of(&self, key: &Key, column: usize, operator: Oid, collation: Oid) -> PgResult<bool> {
         let column = &key.facts.key.columns[column];
         Ok(self.builder.same_equality(column.collation, collation)
             && self.builder.ctx.catalog.strategy(operator, column.family)?.is_some())
     }
 
-    /// The ways to get the rows of all these parts, one part after the other. They cannot be merged: a join or a grouping
-    /// expects its inputs' slots to stay as it left them.
+    /// Returns the paths that append the rows of all these parts. They cannot be merged, because a join or grouping
+    /// expects its input slots not to be overwritten between rows.
     fn reunited(&self, parts: &[&[Rc<Path>]], rows: f64) -> Vec<Path> {
         let appended = |children: Vec<Rc<Path>>| {
             let (relids, width) = (children[0].relids.clone(), children[0].width);

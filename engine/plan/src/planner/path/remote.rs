@@ -1,6 +1,7 @@
 //! Paths that a remote server computes for `postgres_fdw`.
 //!
-//! A remote path carries its query as clauses of SQL. A scan begins one; a join, a grouping, an order and a limit each extend it.
+//! A remote path holds its query as SQL clauses. A scan starts the query, and a join, a grouping, a sort and a limit
+//! each extend it.
 
 pub(crate) mod deparse;
 mod estimate;
@@ -33,21 +34,22 @@ use std::rc::Rc;
 pub(crate) struct RemotePath {
     pub source: ForeignSource,
     pub tables: RelSet,
-    /// The first table, whose options count for the whole query.
+    /// The first table, whose options apply to the whole query.
     pub options: Rc<RemoteTable>,
     /// The role whose user mapping is used; 0 is the current user.
     pub user: Oid,
-    /// False if the statement changes a foreign table. A query that is sent again for each outer row would see the changes.
+    /// Whether the query may be sent again for each outer row. False if the statement modifies a foreign table, because
+    /// the repeated query would see the changes.
     pub may_repeat: bool,
-    /// The results of a grouping. Other queries get their columns when the whole plan is known.
+    /// The select list of a grouping. Other queries get their select list once the whole plan is known.
     pub targets: Vec<Sql>,
     pub from: Sql,
     pub conditions: Vec<Sql>,
-    /// The query groups by so many of its first targets.
+    /// The number of leading `targets` that are grouping keys.
     pub group_keys: usize,
     pub having: Vec<Sql>,
     pub order: Vec<Sql>,
-    /// LIMIT and OFFSET with their key words.
+    /// The LIMIT and OFFSET clauses, including their keywords.
     pub limits: Vec<Sql>,
     /// The clauses of a table's scan that the remote server tests.
     pub sent: Vec<Rc<Clause>>,
@@ -71,7 +73,8 @@ impl RemotePath {
             .list(" ", &self.limits, " ")
     }
 
-    /// Whether further steps may follow on the remote server. It knows of no security barrier, and might reorder them.
+    /// Whether further steps may be added to the remote query. No local or security conditions may remain, because the
+    /// remote server has no security barrier and might reorder them.
     pub(crate) fn is_extensible(&self) -> bool {
         self.filter.is_empty()
             && self.local_having.is_empty()
@@ -120,7 +123,7 @@ impl LevelPlanner<'_, '_> {
     /// Makes a scan that tests these clauses for each row of the `outer` relations.
     pub(crate) fn remote_scan(&self, range: usize, clauses: &[Rc<Clause>], outer: &RelSet) -> PgResult<Path> {
         let mut remote = self.builder.whole_remote_table(range)?;
-        // Only the remote server's estimate can show that it has an index for a query per outer row.
+        // Only a remote estimate can show that the remote server has an index that makes a query per outer row cheap.
         let locals = match remote.options.uses_remote_estimate {
             true => self.locals.difference(outer),
             false => self.locals.clone(),
@@ -152,7 +155,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Path { outer: outer.union(&base.lateral), ..self.remote_path(remote, base.width)? })
     }
 
-    /// Adds a scan or a join to the paths of its relation, and notes it for the steps above.
+    /// Adds a remote scan or join to the paths of its relation, and records it in `remote_rels` for the steps above.
     fn add_remote_path(&mut self, paths: &mut Vec<Rc<Path>>, path: Rc<Path>) -> PgResult<()> {
         self.remote_rels.insert(path.relids.clone(), path.clone());
         super::add_path(paths, path.clone(), self.fraction > 0.0);
@@ -176,7 +179,7 @@ impl Builder<'_> {
         format!("r{}.{}", range + 1, self.remote_tables[&range].columns[index])
     }
 
-    /// The command that changes the rows which the scan of a table finds.
+    /// Returns the command that modifies the rows of a scanned table, if any.
     pub(crate) fn command_on(&self, range: usize) -> Option<CommandType> {
         let item = self.ranges[range].parent.unwrap_or(range);
         self.scanned_targets.iter().find(|(target, _)| *target == item).map(|(_, command)| *command)

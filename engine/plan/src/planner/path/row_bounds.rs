@@ -1,4 +1,4 @@
-//! A row comparison as a bound over several columns of a B-tree.
+//! Converts a row comparison into a bound on several columns of a B-tree.
 
 use super::index_paths::matches_column;
 use crate::facts::IndexFacts;
@@ -13,7 +13,8 @@ const AT_MOST: u8 = 2;
 const AT_LEAST: u8 = 4;
 
 impl LevelPlanner<'_, '_> {
-    /// The bound of as many fields as are the index's columns from `first` on, all in one direction.
+    /// Builds an index bound from the leading fields of a row comparison that match the index's columns from `first`
+    /// on. Those columns must all have the same sort direction.
     pub(crate) fn row_bound(
         &self,
         range: usize,

@@ -1,5 +1,6 @@
-//! Conditions on window functions that only rise or only fall within a partition: once one fails, it fails for the rest
-//! of the partition, which need not be computed (PostgreSQL's `find_window_run_conditions`).
+//! Run conditions: conditions on window functions that are monotonic within a partition. Once such a condition is
+//! false, it stays false for the rest of the partition, which therefore need not be computed (PostgreSQL's
+//! `find_window_run_conditions`).
 
 use crate::builder::Builder;
 use crate::facts::operator_call;
@@ -13,9 +14,9 @@ const ROW_NUMBER: Oid = 3100;
 const RANK: Oid = 3101;
 const DENSE_RANK: Oid = 3102;
 const RANKS: [Oid; 3] = [ROW_NUMBER, RANK, DENSE_RANK];
-/// `percent_rank`, `cume_dist`, `ntile`: they need the size of the partition.
+/// The OIDs of `percent_rank`, `cume_dist` and `ntile`, which need the size of the partition.
 const SHARES: [Oid; 3] = [3103, 3104, 3105];
-/// `count(*)`, `count("any")`.
+/// The OIDs of `count(*)` and `count("any")`.
 const COUNTS: [Oid; 2] = [2803, 2147];
 const INTEGER_OPS: Oid = 1976;
 const AT_MOST: u8 = 2;
@@ -23,7 +24,8 @@ const EQUAL: u8 = 3;
 const AT_LEAST: u8 = 4;
 
 impl Builder<'_> {
-    /// Gives a condition on a subquery's column to the window that computes it. Tells whether that settles it.
+    /// Adds a condition on a subquery's column as a run condition of the window that computes it. Returns whether the
+    /// original condition can be dropped.
     pub(crate) fn stop_window_by(&self, query: &mut Query, range: usize, condition: &Expr) -> PgResult<bool> {
         let is_cut = query.limit_count.is_some() || query.limit_offset.is_some() || query.distinct.is_some();
         let Expr::Call(call) = condition else { return Ok(false) };
@@ -63,15 +65,15 @@ impl Builder<'_> {
 #[derive(Clone, Copy)]
 pub(crate) struct RankLimit {
     function: Oid,
-    /// The highest rank that is wanted; none for a parameter.
+    /// The highest rank that is needed, or `None` if it is a parameter.
     pub rank: Option<f64>,
 }
 
 impl RankLimit {
-    /// The share of the rows that a parameter is taken to ask for.
+    /// The fraction of the rows that is assumed to be needed if the bound is a parameter.
     pub(crate) const GUESSED_SHARE: f64 = 0.1;
 
-    /// The share of `rows` that is read, if they form so many groups of peers.
+    /// Returns the fraction of `rows` that is read, if they form `groups` peer groups.
     pub(crate) fn share(self, rows: f64, groups: f64) -> f64 {
         let share = match (self.rank, self.function) {
             (None, _) => Self::GUESSED_SHARE,
@@ -84,7 +86,8 @@ impl RankLimit {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// The lowest one, if the level has a single window with a single partition, whose end no function needs.
+    /// Returns the lowest rank limit, if the level has a single window with a single partition, and no function needs
+    /// to read to the partition's end.
     pub(crate) fn rank_limit(&self) -> Option<RankLimit> {
         let [window] = &self.query.windows[..] else { return None };
         let reads_all = |call: &WindowFunc| {
@@ -114,7 +117,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Whether a function's value never falls, and whether it never rises, within a partition.
+/// Returns whether a function's value never decreases, and whether it never increases, within a partition.
 fn trend(function: &WindowFunc, window: &WindowClause) -> (bool, bool) {
     let frame = &window.frame;
     let counts_frame = COUNTS.contains(&function.proc_oid)

@@ -1,4 +1,4 @@
-//! A SELECT level from its FROM list to its paths.
+//! Plans one SELECT level, from its FROM list to its final paths.
 
 use super::base::empty_query;
 use super::run_condition::RankLimit;
@@ -47,7 +47,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         }
     }
 
-    /// Plans a level that is no set operation.
+    /// Plans a query level that is not a set operation.
     pub(crate) fn plan_select(&mut self) -> PgResult<PlannedLevel> {
         crate::planner::prep::grouping_keys::refer_to_keys(&mut self.query);
         self.builder.fold_query(&mut self.query)?;
@@ -61,7 +61,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         Ok(self.finish_level(paths))
     }
 
-    /// Scans and joins: everything up to WHERE.
+    /// Plans the scans and joins of FROM and WHERE.
     pub(crate) fn plan_from(&mut self, tree: JoinTree) -> PgResult<Vec<Rc<Path>>> {
         self.from = tree.relids();
         for range in self.from.iter().collect::<Vec<_>>() {
@@ -85,12 +85,12 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         if self.constants.is_empty() || self.from.is_empty() {
             return Ok(paths);
         }
-        // Neither the parts nor the remote queries test these.
+        // Partitionwise parts and remote queries do not test these conditions.
         self.remote_rels.clear();
         self.partitioned.clear();
         let conditions = std::mem::take(&mut self.constants);
         let cost = self.exprs_cost(&conditions)?;
-        // What is false for all rows need not look at any.
+        // If a condition is always false, no rows need to be read.
         if conditions.iter().any(inspect::never_holds) {
             self.constants = vec![crate::planner::prep::fold::bool_const(false)];
             let mut empty = self.empty_result()?;
@@ -103,7 +103,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         Ok(paths.into_iter().map(|sub| gate(sub, conditions.clone(), cost.startup + cost.total)).collect())
     }
 
-    /// No FROM: one row, if the conditions hold.
+    /// Returns the path of a query without FROM: one row, if the conditions are true.
     fn empty_result(&mut self) -> PgResult<Rc<Path>> {
         let conditions = std::mem::take(&mut self.constants);
         let cost = self.exprs_cost(&conditions)?;
@@ -138,7 +138,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         let count = number(&query.limit_count);
         let offset = number(&query.limit_offset).map(|offset| offset.map_or(0.0, |n| n.max(0) as f64));
         let wanted = match (count, offset) {
-            // An expression: expect a tenth of the rows.
+            // The limit is not a constant, so assume a tenth of the rows.
             (None, _) => Some(0.10),
             (Some(Some(count)), Some(offset)) => Some((count.max(1) as f64) + offset),
             (Some(Some(_)), None) => Some(0.10),
@@ -149,7 +149,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         }
     }
 
-    /// The rows that a sort under the LIMIT must deliver, 0 for all.
+    /// The number of rows that a sort below the LIMIT must return, or 0 for all.
     pub(crate) fn sort_limit(&self) -> f64 {
         let number = |expr: &Expr| match expr {
             Expr::Const { value: Datum::Int8(value), .. } => Some(*value as f64),
@@ -190,7 +190,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         Ok(self.order_of(&keys, &targets)?.unwrap_or_default())
     }
 
-    /// Packs what later steps need of the level.
+    /// Collects the data of the level that later steps need.
     pub(crate) fn finish_level(&mut self, paths: Vec<Rc<Path>>) -> PlannedLevel {
         let query = std::mem::replace(&mut self.query, empty_query());
         let trees = self
@@ -212,7 +212,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         PlannedLevel { level: Rc::new(level), paths }
     }
 
-    /// Simplifies FROM and WHERE: pull-ups, outer joins that need not be.
+    /// Simplifies FROM and WHERE by pulling up subqueries, and by reducing or removing outer joins.
     pub(crate) fn prepare_tree(&mut self) -> PgResult<JoinTree> {
         let mut jointree = std::mem::take(&mut self.query.jointree);
         if let Some(condition) = &mut jointree.quals {
@@ -229,7 +229,8 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         Ok(tree)
     }
 
-    /// Forgets the columns of tables and of UNION ALL that only the dropped outputs of subqueries read, so that an index may cover the rest.
+    /// Removes the references to columns of tables and UNION ALL that only dropped subquery outputs read, so that an
+    /// index may cover the remaining columns.
     fn narrow_used_columns(&mut self, tree: &mut JoinTree) {
         let Builder { ranges, used, local_index, narrowed_unions, .. } = &mut *self.builder;
         if self.query.command != CommandType::Select
@@ -244,7 +245,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
                 continue;
             }
             narrowed.insert(range);
-            // An earlier plan of this level may still be chosen, and then asks which columns of a union to deliver.
+            // An earlier plan of this level may still be chosen, and it then needs the union's earlier list of columns.
             if !narrowed_unions.contains(range) {
                 used.entry(range).or_default().retain(|attno| *attno <= 0);
             }
@@ -266,7 +267,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     }
 }
 
-/// A condition tested once before a path runs.
+/// Puts conditions that are tested only once on top of a path.
 pub(super) fn gate(sub: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> Rc<Path> {
     Rc::new(Path {
         relids: sub.relids.clone(),
@@ -280,7 +281,7 @@ pub(super) fn gate(sub: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> Rc<Path> 
     })
 }
 
-/// The stricter of two expectations, where a share and a count cannot be compared exactly.
+/// Returns the stricter of two row limits. Each is a fraction or a count, and the two kinds cannot be compared exactly.
 fn combine_fractions(outer: f64, limit: f64) -> f64 {
     if outer >= 1.0 {
         if limit >= 1.0 { outer.min(limit) } else { outer }

@@ -1,7 +1,7 @@
-//! UNION, INTERSECT and EXCEPT.
+//! Plans UNION, INTERSECT and EXCEPT.
 //!
-//! All inputs of an operation write the same result columns, those of the leftmost leaf, which the
-//! target list and ORDER BY refer to. After PostgreSQL's src/backend/optimizer/prep/prepunion.c.
+//! All inputs of an operation write the same result columns: those of the leftmost leaf, which the target list and
+//! ORDER BY refer to. This follows PostgreSQL's src/backend/optimizer/prep/prepunion.c.
 
 use super::demand::Demand;
 use super::order::DISABLE_COST;
@@ -65,7 +65,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// UNION ALL: its branches in turn, or merged in the order that is wanted.
+    /// Returns the paths of a UNION ALL: its branches appended, or merged in the requested order.
     fn union_all_paths(&mut self, tree: &SetOperation, result: usize) -> PgResult<Vec<Rc<Path>>> {
         let order = if self.query.sort.is_empty() {
             self.demanded_order()?
@@ -138,7 +138,7 @@ impl LevelPlanner<'_, '_> {
             outer: RelSet::new(),
             rows,
             startup: children.first().map_or(0.0, |child| child.startup),
-            // PostgreSQL's APPEND_CPU_COST_MULTIPLIER is a half.
+            // PostgreSQL's APPEND_CPU_COST_MULTIPLIER is 0.5.
             total: run + 0.5 * settings.cpu_tuple_cost * rows,
             width: children.iter().map(|child| child.width).max().unwrap_or(0),
             order: Vec::new(),
@@ -146,18 +146,18 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// The result columns as keys.
+    /// Pairs each key with the result column that it refers to.
     fn set_keys(&mut self, keys: &[SortGroup], result: usize) -> Vec<(SortGroup, Expr)> {
         keys.iter()
             .map(|key| {
-                // The leftmost leaf's own type modifier says nothing of the other leaves' values.
+                // The leftmost leaf's type modifier need not apply to the other leaves' values.
                 let ty = self.query.target_list[key.target].expr.ty();
                 (*key, crate::builder::column_var(result, key.target as i16 + 1, ty))
             })
             .collect()
     }
 
-    /// The keys as an order, if all can be sorted by.
+    /// Converts the keys to a sort order, if they are all sortable.
     fn set_order(&mut self, keys: &[(SortGroup, Expr)]) -> PgResult<Option<Vec<PathKey>>> {
         let mut order = Vec::with_capacity(keys.len());
         for (key, expr) in keys {
@@ -179,7 +179,7 @@ impl LevelPlanner<'_, '_> {
         Ok(true)
     }
 
-    /// UNION: duplicates removed, by hashing or by sorting, whichever is cheaper.
+    /// Removes the duplicates of a UNION by hashing or by sorting, whichever is cheaper.
     fn distinct_rows(&mut self, sub: Rc<Path>, keys: &[SortGroup], result: usize) -> PgResult<Rc<Path>> {
         let keys = self.set_keys(keys, result);
         let order = self.set_order(&keys)?;
@@ -225,7 +225,7 @@ impl LevelPlanner<'_, '_> {
         path::cheapest_total(&candidates).cloned().ok_or_else(|| cannot_implement("UNION"))
     }
 
-    /// INTERSECT or EXCEPT over both inputs, appended and told apart by a flag.
+    /// Builds the path of an INTERSECT or EXCEPT. Both inputs are appended, with a flag that identifies the side.
     fn set_node(
         &mut self,
         op: SetOp,
@@ -244,7 +244,7 @@ impl LevelPlanner<'_, '_> {
                     PathKind::Flag { sub, range: flag, value }
                 })
             };
-        // The smaller input goes first for INTERSECT, so that its groups are what is kept.
+        // For INTERSECT the smaller input goes first, so that only its groups are stored.
         let children = if op == SetOp::Intersect && right_rows < left_rows {
             vec![mark(right, 0), mark(left, 1)]
         } else {

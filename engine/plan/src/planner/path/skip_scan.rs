@@ -1,4 +1,4 @@
-//! Which conditions bound what is read of a B-tree, and how often it is searched.
+//! Estimates which conditions bound a B-tree scan, and how many searches it makes, including for skip scans.
 
 use super::index_paths::over_range;
 use crate::builder::column_var;
@@ -11,29 +11,32 @@ use redoubt_functions::key::Layout;
 use redoubt_functions::types;
 use redoubt_version::Behavior;
 
-/// A narrower range says too little about the number of values in it.
+/// The minimum selectivity of a skipped column's range. For a narrower range, the number of values in it cannot be
+/// estimated.
 const MIN_SKIPPED_SHARE: f64 = 0.005;
 
-/// A scan that skips goes on to the next leaf where that is near, so it searches for only a share of them.
+/// The searches per leaf page of a skip scan. It moves on to the next leaf when that is close, so it searches for only
+/// a fraction of them.
 const SEARCHES_PER_PAGE: f64 = 1.0 / 3.0;
 
-/// Whether a list makes so many combinations with the columns before it that a scan skips among its values, and does not
-/// search for each.
+/// Whether an array condition forms so many combinations with the preceding columns that the scan skips through its
+/// values instead of searching for each.
 pub fn skips_among(prefixes: usize, values: usize) -> bool {
     const COMBINATIONS_PER_VALUE: usize = 16;
     prefixes.saturating_mul(values) / COMBINATIONS_PER_VALUE > prefixes.saturating_add(values)
 }
 
 impl IndexColumn {
-    /// How its values are delimited in a B-tree's keys. Only a column that has a layout can be skipped.
+    /// Returns how the column's values are delimited in a B-tree's keys. Only a column that has a layout can be
+    /// skipped.
     pub fn key_layout(&self) -> Option<Layout> {
         Layout::of(self.class_type, self.collator.is_some())
     }
 }
 
 impl LevelPlanner<'_, '_> {
-    /// The bounding conditions, and the number of searches. A column without an equality counts as the list of its
-    /// values, unless that makes more searches than the index has pages.
+    /// Returns the conditions that bound a B-tree scan, and its number of searches. A column without an equality is
+    /// treated as the list of its values, unless that needs more searches than the index has pages.
     pub(crate) fn bounding<'c>(
         &self,
         range: usize,
@@ -77,7 +80,7 @@ impl LevelPlanner<'_, '_> {
         Ok((bounds, searches))
     }
 
-    /// How many searches skipping a column takes under its inequalities, if that is known.
+    /// Returns the number of searches needed to skip over a column under its inequalities, if that can be estimated.
     fn skipped_values(
         &self,
         range: usize,

@@ -1,5 +1,5 @@
-//! Index conditions and estimates that extensions supply: `st_dwithin(a, b, 5)` implies `a && st_expand(b, 5)`.
-//! The implied condition goes to the index, and the call stays as a filter.
+//! Index conditions and estimates that extensions supply. For example, `st_dwithin(a, b, 5)` implies `a && st_expand(b,
+//! 5)`. The index tests the implied condition, and the call remains as a filter.
 
 use super::index_paths::matches_column;
 use crate::facts::IndexColumn;
@@ -14,7 +14,8 @@ use redoubt_version::is_built_in;
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
-    /// Conditions on an index's column that hold wherever the clause does. They share its number and its estimate.
+    /// Returns conditions on an index column that are true whenever the clause is. They share its serial number and its
+    /// selectivity.
     pub(crate) fn implied_clauses(
         &self,
         range: usize,
@@ -33,11 +34,12 @@ impl LevelPlanner<'_, '_> {
         Ok(found)
     }
 
-    /// The estimate of an extension's own estimator: an operator's, or that of the operator which a function implies.
+    /// Returns the selectivity from an extension's estimator: that of the operator, or of the operator that a function
+    /// implies.
     pub(crate) fn extension_selectivity(&self, expr: &Expr) -> PgResult<Option<f64>> {
         let Some(call) = extension_call(expr) else { return Ok(None) };
         let Some(estimator) = self.estimator_of(call)? else { return Ok(None) };
-        // An estimate must not tell where hidden rows lie.
+        // An estimate must not reveal the values of hidden rows.
         let is_hidden =
             visit::any(expr, &mut |node, _| matches!(node, Expr::Var(var) if self.has_hidden_rows(var)));
         let (mut known, mut not_null) = (Vec::new(), 1.0);

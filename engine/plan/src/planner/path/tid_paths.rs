@@ -1,4 +1,4 @@
-//! Reading rows by ctid: at given places, or between two.
+//! TID scan paths, which read rows at given ctids or in a range of ctids.
 
 use super::order::DISABLE_COST;
 use crate::hints::Methods;
@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 const CTID: i16 = -1;
 const TID_EQUALS: Oid = 387;
-/// Operators, and what they ask with ctid on their left and on their right.
+/// The TID comparison operators, each with its test when ctid is the left operand and when it is the right one.
 const COMPARISONS: [(Oid, [TidTest; 2]); 5] = [
     (TID_EQUALS, [TidTest::Equal; 2]),
     (2799, [TidTest::Below, TidTest::Above]),
@@ -58,7 +58,7 @@ impl LevelPlanner<'_, '_> {
                 if expr == clause.expr { clause.clone() } else { Rc::new(clause.with_expr(expr)) };
             let path = self.tid_path(range, tids, vec![condition], clauses)?;
             if clause.expr.current_of().is_some() {
-                // Only this scan asks the cursor even of an empty table, and follows a row that is being updated.
+                // Only this scan checks the cursor even for an empty table, and follows a row that is being updated.
                 *paths = vec![path.into()];
                 break;
             }
@@ -122,7 +122,7 @@ impl LevelPlanner<'_, '_> {
         self.is_index_value(range, &call.args[1 - side]).then(|| (call.args[1 - side].clone(), tests[side]))
     }
 
-    /// The only places where a condition can hold, and the part of it that says so.
+    /// Returns the only TIDs at which a condition can be true, and the part of the condition that determines them.
     fn tids_of(&self, range: usize, expr: &Expr) -> Option<(Tests, Expr)> {
         if let (Some(row), RangeKind::Relation { relid, .. }) =
             (expr.current_of(), &self.builder.ranges[range].kind)
@@ -140,7 +140,7 @@ impl LevelPlanner<'_, '_> {
                 Some((vec![(call.args[1].clone(), TidTest::AnyOf)], expr.clone()))
             }
             Expr::And(parts) => parts.iter().find_map(|part| self.tids_of(range, part)),
-            // Every arm must name places.
+            // Every arm must specify TIDs.
             Expr::Or(arms) => {
                 let (tids, parts): (Vec<_>, Vec<_>) =
                     arms.iter().map(|arm| self.tids_of(range, arm)).collect::<Option<_>>()?;

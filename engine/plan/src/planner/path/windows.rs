@@ -21,7 +21,7 @@ impl LevelPlanner<'_, '_> {
         Ok(paths)
     }
 
-    /// Keys that are no plain columns are computed below all windows.
+    /// Computes the window keys that are not plain columns, below all windows.
     fn compute_window_keys(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         let mut early: Vec<usize> = Vec::new();
         for window in &self.query.windows {
@@ -63,7 +63,8 @@ impl LevelPlanner<'_, '_> {
             let all = window.partition_by.iter().chain(&window.order_by);
             all.map(|key| (first_use(key.target), key.sort_operator, key.nulls_first)).collect::<Vec<_>>()
         };
-        // A list that another one begins with comes after it; otherwise keys named later come first, so that ORDER BY may need no sort.
+        // A key list that is a prefix of another comes after it. Otherwise keys named later come first, so that ORDER
+        // BY may need no sort.
         active.sort_by(|a, b| {
             let (a, b) = (keys(a), keys(b));
             for (left, right) in a.iter().zip(&b) {
@@ -148,14 +149,14 @@ impl LevelPlanner<'_, '_> {
         Ok(result)
     }
 
-    /// The share of its input that a window in this order reads.
+    /// Returns the fraction of its input that a window with this order reads.
     fn share_read(&self, paths: &[Rc<Path>], order: &[SortItem]) -> PgResult<f64> {
         let (Some(limit), Some(input)) = (self.rank_limit(), paths.first()) else { return Ok(1.0) };
         let keys = Vec::from_iter(order.iter().map(|key| key.expr.clone()));
         Ok(limit.share(input.rows.max(1.0), self.estimate_groups(&keys, input.rows)?))
     }
 
-    /// Windows without a name are numbered in the order in which they are computed.
+    /// Returns a window's name. Unnamed windows are numbered in the order in which they are computed.
     fn window_name(&self, window: usize, active: &[usize]) -> std::sync::Arc<str> {
         let name = |at: &usize| self.query.windows[*at].name.as_deref();
         let before = active.iter().take_while(|at| **at != window).filter(|at| name(at).is_none()).count();
@@ -165,7 +166,7 @@ impl LevelPlanner<'_, '_> {
         name(&window).map_or_else(|| free.nth(before).unwrap_or_default().into(), Into::into)
     }
 
-    /// Those of a window that has been planned, over its results.
+    /// Returns the run conditions of an already planned window, rewritten to refer to its results.
     fn run_conditions(&self, window: usize) -> Vec<Expr> {
         let over_result = |(target, mut condition): (usize, Expr)| {
             inspect::replace_vars(&mut condition, &mut |_| Some(self.query.target_list[target].expr.clone()));

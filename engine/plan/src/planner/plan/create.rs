@@ -1,7 +1,7 @@
-//! The chosen path made a plan: nodes with compiled expressions.
+//! Creates the plan nodes, with compiled expressions, for the chosen path.
 //!
-//! Children are made before parents and outer inputs before inner ones, so that a column has its
-//! slot by the time something above refers to it.
+//! Children are created before parents, and outer inputs before inner ones, so that a column has its slot by the time a
+//! node above refers to it.
 
 mod aggregate;
 mod append;
@@ -28,7 +28,7 @@ use redoubt_functions::collation::is_pattern_family;
 use std::rc::Rc;
 
 impl Builder<'_> {
-    /// Makes a path of a level a subtree of the plan.
+    /// Creates the plan subtree for a path of a query level.
     pub(crate) fn create(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         redoubt_functions::interrupts::check_periodically()?;
         let rows_above = std::mem::replace(&mut self.expression_rows, path.rows);
@@ -127,7 +127,7 @@ impl Builder<'_> {
             _ => true,
         });
         let mut wanted: Vec<(Expr, Slot)> = wanted.cloned().collect();
-        // A literal that became a parameter must fail its cast before a sequence has moved, as a folded one does.
+        // A literal that became a parameter must fail its cast before a sequence is advanced, as a folded literal does.
         if self.writes && wanted.iter().any(|(expr, _)| properties::is_volatile(expr)) {
             wanted.sort_by_key(|(expr, _)| !is_of_parameters(expr));
         }
@@ -139,7 +139,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// As [`Builder::project`], for the row that a query level delivers: EXPLAIN shows it.
+    /// Like [`Builder::project`], for the output row of a query level, which EXPLAIN shows.
     pub(crate) fn project_row(&mut self, node: NodeId, mut outputs: Vec<(Expr, Slot)>) -> PgResult<()> {
         let mark = self.trail_mark();
         self.project(node, &outputs)?;
@@ -193,11 +193,11 @@ impl Builder<'_> {
         let is_volatile = offset.iter().chain(count).any(properties::is_volatile);
         let offset = offset.as_ref().map(|expr| self.compile(expr)).transpose()?;
         let count = count.as_ref().map(|expr| self.compile(expr)).transpose()?;
-        // A sort right below need not keep more rows than will be taken.
+        // A sort directly below need not keep more rows than the limit reads.
         if let (NodeKind::Sort { bound, .. }, Some(count), None) =
             (&mut self.nodes[child.index()].kind, &count, &ties)
         {
-            // What is volatile is computed once, by the Limit.
+            // Volatile limits are computed only once, by the Limit node.
             let shared = |value: &Value| match is_volatile {
                 true => Value { program: Default::default(), slot: value.slot },
                 false => value.clone(),
@@ -207,7 +207,7 @@ impl Builder<'_> {
         Ok(self.node(NodeKind::Limit(Limit { child, offset, count, ties })))
     }
 
-    /// The slot of an expression over a node's rows: a column's own, else one that the node
+    /// Returns the slot of an expression over a node's rows. That is a column's own slot, or else one that the node
     /// computes.
     pub(crate) fn input_slot(&mut self, node: NodeId, expr: &Expr) -> PgResult<Slot> {
         match crate::planner::conditions::equivalence::strip_relabel(expr) {
@@ -240,7 +240,7 @@ impl Builder<'_> {
             .collect()
     }
 
-    /// The comparison function of a sort by another operator class than the type's default.
+    /// Returns the `<` function for a sort by an operator class other than the type's default.
     fn special_less(&mut self, item: &SortItem) -> PgResult<Option<(redoubt_functions::ScalarFn, SiteId)>> {
         let type_oid = item.expr.ty().type_oid;
         let catalog = self.ctx.catalog;
@@ -289,8 +289,8 @@ impl Builder<'_> {
             .collect()
     }
 
-    /// The conditions of some clauses in the order to test them: cheap ones first, as
-    /// `order_qual_clauses`, and otherwise as written.
+    /// Compiles clauses into a filter. Cheaper clauses are tested first, as by `order_qual_clauses`, and clauses of
+    /// equal cost in the order written.
     pub(crate) fn clause_filter(&mut self, clauses: &[Rc<Clause>]) -> PgResult<Option<Filter>> {
         let mut exprs = Vec::with_capacity(clauses.len());
         let is_secured = clauses.iter().any(|clause| clause.security_level.is_some());

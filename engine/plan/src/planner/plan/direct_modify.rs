@@ -17,8 +17,8 @@ use redoubt_error::PgResult;
 use redoubt_functions::types::{TEXT, VARCHAR};
 
 impl Builder<'_> {
-    /// Makes the node that sends the statement, unless a row needs local work before it is changed.
-    /// The node delivers each changed row as the target's new row.
+    /// Creates the node that sends the statement, unless rows need local processing before they are modified. The node
+    /// returns each modified row as the target's new row.
     pub(super) fn create_direct_modify(
         &mut self,
         level: &Level,
@@ -61,7 +61,7 @@ impl Builder<'_> {
         let deparser = remote.deparser(self, &level.locals);
         let mut assignments = Vec::new();
         for entry in level.targets.iter().filter(|entry| entry.target_attno > 0) {
-            // A literal without a type takes that of the remote column.
+            // An untyped literal takes the type of the remote column.
             let value = match deparser.is_value(&entry.expr) {
                 true => Sql::value(&entry.expr),
                 // The remote column may be of an enum, to which computed text cannot be assigned.

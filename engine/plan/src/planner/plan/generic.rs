@@ -1,4 +1,5 @@
-//! Whether a generic plan rests on a guess: knowing its parameters, the planner might find a much better one.
+//! Decides whether a generic plan is parameter-sensitive, meaning that the planner might find a much better plan if it
+//! knew the parameter values.
 
 use crate::builder::Builder;
 use crate::facts::IndexFacts;
@@ -9,13 +10,13 @@ use crate::planner::path::{self, BitmapKind, IndexClause, IndexClauseTest, Path,
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// Reading so many rows takes about as long as planning.
+/// Reading this many rows takes about as long as planning.
 const FEW_ROWS: f64 = 500.0;
-/// The same in the planner's unit.
+/// A scan with this cost takes about as long as planning.
 const SMALL_COST: f64 = 50.0;
 
 impl LevelPlanner<'_, '_> {
-    /// Notes which scans of a table suit any values, if its conditions have parameters.
+    /// If a table's conditions have parameters, records which of its scans perform well for any parameter values.
     pub(crate) fn note_open_conditions(&mut self, range: usize, paths: &[Rc<Path>]) -> PgResult<()> {
         let (base, settings) = (&self.bases[&range], self.builder.ctx.settings);
         let is_open = |clause: &Rc<Clause>| has_parameter(&clause.expr);
@@ -35,7 +36,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// A scan does if it reads few rows at worst, or only rows that the query needs, in the order in which it needs them.
+    /// Whether a scan performs well for any parameter values: it reads few rows at worst, or only rows that the query
+    /// needs, in the order needed.
     fn suits_any_values(&self, range: usize, path: &Path) -> PgResult<bool> {
         let (index, conditions, filter) = match &path.kind {
             PathKind::IndexScan { index, conditions, filter, .. } => (index, conditions, filter),
@@ -47,7 +49,7 @@ impl LevelPlanner<'_, '_> {
             _ => return Ok(self.all_pages() * self.builder.ctx.settings.seq_page_cost <= SMALL_COST),
         };
         if !path.outer.is_empty() {
-            // A filter may be what the join should have begun with.
+            // A filter with a parameter may be so selective that the join should have started from this table.
             return Ok(!filter.iter().any(|clause| has_parameter(&clause.expr))
                 && self.most_rows(range, index, conditions)? <= 1.0);
         }
@@ -57,7 +59,8 @@ impl LevelPlanner<'_, '_> {
         Ok(is_exact || self.most_rows(range, index, conditions)? <= FEW_ROWS)
     }
 
-    /// How many rows the equalities on an index's first columns leave for their most common values.
+    /// Returns the number of rows that the equalities on an index's leading columns select for their most common
+    /// values.
     fn most_rows(&self, range: usize, index: &IndexFacts, conditions: &[IndexClause]) -> PgResult<f64> {
         let mut rows = self.bases[&range].tuples;
         for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
@@ -74,7 +77,8 @@ impl LevelPlanner<'_, '_> {
         Ok(if index.unique { 1.0 } else { rows })
     }
 
-    /// A LIMIT that is a parameter is taken for a tenth of the rows.
+    /// Marks the plan as parameter-sensitive if a LIMIT over many rows is a parameter, which is only estimated as a
+    /// tenth of the rows.
     pub(crate) fn note_open_limit(&mut self, paths: &[Rc<Path>]) {
         let is_open = self.query.limit_count.iter().chain(&self.query.limit_offset).any(has_parameter)
             || self.rank_limit().is_some_and(|limit| limit.rank.is_none());
@@ -84,7 +88,7 @@ impl LevelPlanner<'_, '_> {
 }
 
 impl Builder<'_> {
-    /// Notes that a scan is part of the plan.
+    /// Marks the plan as parameter-sensitive if a chosen scan does not perform well for all parameter values.
     pub(crate) fn note_chosen_scan(&mut self, scan: &Path) {
         let suitable = scan.relids.singleton().and_then(|range| self.scans_for_any_values.get(&range));
         self.guesses_values |=

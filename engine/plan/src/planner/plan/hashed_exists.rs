@@ -1,6 +1,8 @@
+//! Decides whether to hash a correlated EXISTS.
+//!
 //! An EXISTS that could not become a join runs for every outer row. If no index makes that cheap and only equalities
-//! link it with that row, it is asked as `(outer values) IN (SELECT ...) IS TRUE`, which is hashed once.
-//! `prep/uncorrelated_exists.rs` makes that form; here it is weighed.
+//! link it to that row, it is evaluated as `(outer values) IN (SELECT ...) IS TRUE`, which is hashed once.
+//! `prep/uncorrelated_exists.rs` builds that form, and this module compares the costs.
 
 use super::sublink::simplify_exists;
 use crate::builder::Builder;
@@ -11,17 +13,18 @@ use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// What a hashed row takes besides its keys.
+/// The overhead of a hashed row, in addition to its keys.
 const ENTRY_BYTES: f64 = 32.0;
-/// No more calls are counted on, since a LIMIT may end them.
+/// The maximum number of calls that is assumed, since a LIMIT may stop the outer query early.
 const MAX_CALLS: f64 = 100.0;
-/// If the calls would cost as much as so many whole scans, even a hash table that exceeds its memory is better.
+/// If the calls would cost as much as this many full scans, hashing is better even if the table exceeds its memory
+/// limit.
 const MAX_SCANS: f64 = 1000.0;
-/// A call that costs no more is served well by an index.
+/// A call that costs at most this much is considered a cheap index lookup.
 const LOOK_UP_COST: f64 = 25.0;
 
 impl Builder<'_> {
-    /// The hashed form of a subquery, if it has one that pays.
+    /// Returns the hashed form of an EXISTS subquery, if it has one and that is cheaper.
     pub(crate) fn hashed_exists(&mut self, link: &SubLink) -> PgResult<Option<Expr>> {
         if link.kind != SubLinkKind::Exists || !self.allows(Rewrite::HashedExists) {
             return Ok(None);
@@ -41,7 +44,7 @@ impl Builder<'_> {
         };
         let settings = self.ctx.settings;
         let memory_bytes = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
-        // Without an index, a call that finds nothing reads it all.
+        // Without an index, a call that finds no match reads all rows.
         let first_row = each.startup + (each.total - each.startup) / each.rows.max(1.0);
         let calls = (self.expression_rows * self.expression_loops).clamp(1.0, MAX_CALLS);
         let pays = whole.total >= all.total || whole.total > LOOK_UP_COST && first_row * calls >= all.total;
@@ -65,7 +68,7 @@ impl Builder<'_> {
         }))
     }
 
-    /// The paths of a query that may not become part of the plan.
+    /// Plans a query only for its costs, and restores the builder's state afterwards.
     pub(crate) fn trial(&mut self, query: Query, fraction: f64) -> PgResult<Vec<Rc<Path>>> {
         let (places, rows) = (self.places_of(&query), self.expression_rows);
         let planned = self.plan_level(query, fraction)?;

@@ -1,8 +1,8 @@
-//! Which slots live where: the last pass over a plan.
+//! Slot liveness analysis, the last pass over a plan.
 //!
-//! Bottom up it finds what every subtree reads and writes; what it reads without writing comes from
-//! outside (an outer query, the outer side of a nested loop). Top down it finds what is still
-//! wanted above every node: that is what sorts, hash tables and stores keep.
+//! The bottom-up phase finds the slots that each subtree reads and writes. Slots that it reads without writing come
+//! from outside: an outer query, or the outer side of a nested loop. The top-down phase finds the slots that are still
+//! needed above each node. Sorts, hash tables and materializing nodes store only those.
 
 mod dependents;
 mod late_values;
@@ -21,18 +21,18 @@ use crate::subplan::{SubPlanId, SubPlanKind};
 use crate::window::{Bound as FrameBound, WindowFunction, Windowing};
 use redoubt_error::PgResult;
 
-/// What one node itself reads and writes, its children not included.
+/// The slots that one node reads and writes, excluding its children.
 #[derive(Default, Clone)]
 struct Effect {
     reads: SlotSet,
     writes: SlotSet,
     calls: Vec<SubPlanId>,
-    /// Of a node with a filter: what it reads before its projection.
+    /// For a node with a filter, the slots that it reads before its projection.
     tested: Option<SlotSet>,
 }
 
-/// Fills in `live` and `external` of every node and subplan.
-/// `fixed` slots hold constants and parameters: reading them depends on nothing.
+/// Fills in `live` and `external` of every node and subplan. The `fixed` slots hold constants and parameters, so
+/// reading them creates no dependency.
 pub(crate) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgResult<()> {
     let mut pass = Pass {
         fixed,
@@ -50,15 +50,15 @@ pub(crate) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgRe
 struct Pass<'p> {
     plan: &'p mut Plan,
     fixed: &'p SlotSet,
-    /// Per node: its own effect.
+    /// The effects of each node by itself.
     effects: Vec<Option<Effect>>,
-    /// Per node: its whole subtree's.
+    /// The effects of each node's whole subtree.
     subtree: Vec<Option<Effect>>,
-    /// Per subplan: what it reads from outside.
+    /// The slots that each subplan reads from outside.
     subplan_reads: Vec<Option<SlotSet>>,
-    /// The slots that IS NULL is asked of.
+    /// The slots that are tested with IS NULL.
     null_tested: SlotSet,
-    /// That does not count as reading them.
+    /// Whether an IS NULL test is currently not counted as a read.
     skips_null_tests: bool,
 }
 
@@ -90,7 +90,7 @@ impl Pass<'_> {
         for at in 0..self.plan.subplans.len() {
             let (root, mut wanted) = (self.plan.subplans[at].root, SlotSet::new());
             wanted.extend(self.plan.subplans[at].columns.iter().copied());
-            // The root's projection casts them to the types of the comparisons.
+            // The root's projection casts the columns to the types of the comparisons.
             if let SubPlanKind::HashedAny { keys, .. } = &self.plan.subplans[at].kind {
                 wanted.extend(keys.iter().map(|key| key.right));
             }
@@ -104,7 +104,7 @@ impl Pass<'_> {
         self.find_only_sent();
     }
 
-    /// What a subplan reads from outside, the left sides of its comparisons included.
+    /// Returns the slots that a subplan reads from outside, including those of the left operands of its comparisons.
     fn subplan(&mut self, at: usize) -> SlotSet {
         if let Some(known) = &self.subplan_reads[at] {
             return known.clone();
@@ -163,7 +163,7 @@ impl Pass<'_> {
         self.plan.nodes[node.index()].external = external;
     }
 
-    /// Notes what is wanted above each node of a subtree.
+    /// Records, for each node of a subtree, the slots that are needed above it.
     fn down(&mut self, node: NodeId, wanted: &SlotSet) {
         let effect = self.subtree[node.index()].as_ref().expect("computed");
         let mut live = wanted.clone();
@@ -372,7 +372,8 @@ impl Pass<'_> {
             NodeKind::ValuesScan(node) => self.values_scan(node, effect),
             NodeKind::CteScan(node) => {
                 effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
-                // A store is filled once; what its query needs from outside, the reader needs.
+                // A WITH query is materialized once. The slots that it reads from outside count as reads of each of its
+                // scans.
                 if let Some(Some(cte)) = self.plan.ctes.get(node.cte) {
                     let root = cte.root;
                     self.up(root);
@@ -508,7 +509,7 @@ impl Pass<'_> {
     fn aggregation(&mut self, node: &Aggregation, effect: &mut Effect) {
         effect.reads.extend(node.keys.iter().map(|key| key.slot));
         effect.reads.extend(node.carried.iter().map(|(from, _)| *from));
-        // What is put back where it came from may be a column of an outer query, and stays that query's.
+        // A value that stays in its own slot may be a column of an outer query, so it must not count as written here.
         let keys = node.keys.iter().zip(&node.key_outs).map(|(key, out)| (key.slot, *out));
         let moved = keys.chain(node.carried.iter().copied()).filter(|(from, to)| from != to);
         effect.writes.extend(moved.map(|(_, to)| to));

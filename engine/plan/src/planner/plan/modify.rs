@@ -1,4 +1,4 @@
-//! INSERT, UPDATE and DELETE, and FOR UPDATE.
+//! Plans INSERT, UPDATE, DELETE and FOR UPDATE.
 
 use super::modify_tree::TABLEOID;
 use crate::builder::Builder;
@@ -25,13 +25,13 @@ pub(crate) struct Target {
     pub relid: Oid,
     pub desc: TupleDesc,
     pub rules: Arc<TableRules>,
-    /// The range whose columns are the new row.
+    /// The range-table entry whose columns are the new row.
     pub new_range: usize,
     pub new_row: Slot,
 }
 
 impl Builder<'_> {
-    /// Plans a DML statement; `sets_tag` says that its rows are what the command tag counts.
+    /// Plans a DML statement. `sets_tag` says that its row count goes into the command tag.
     pub(crate) fn plan_modify(&mut self, mut query: Query, sets_tag: bool) -> PgResult<TopPlan> {
         self.writes = true;
         self.rechecks |= query.command != CommandType::Insert;
@@ -101,8 +101,8 @@ impl Builder<'_> {
         self.returning(node, planned.level.returning.clone(), &returned, &target, estimate)
     }
 
-    /// Compiles MERGE's clauses over the rows that the join delivers. What any UPDATE assigns, all assign: the column's
-    /// own value, where a clause does not speak of it.
+    /// Compiles the WHEN clauses of MERGE over the join's output. All UPDATE actions assign the same set of columns,
+    /// and a column that a clause does not mention gets its old value.
     fn merge_whens(&mut self, node: &mut ModifyTable, target: &Target, level: &Level) -> PgResult<()> {
         let steps = &level.merge;
         if steps.iter().any(|step| step.kind == MatchKind::NotMatchedBySource) {
@@ -158,7 +158,7 @@ impl Builder<'_> {
             return Err(PgError::internal("the target of DML is no table"));
         };
         match relkind {
-            // The analyzer lets only REFRESH change a materialized view.
+            // The analyzer allows only REFRESH to modify a materialized view.
             'r' | 't' | 'p' | 'v' | 'f' | 'm' => {}
             _ => {
                 let name = &self.ranges[range].alias;
@@ -174,7 +174,7 @@ impl Builder<'_> {
         Ok(Target { range, relid, desc, rules, new_range, new_row })
     }
 
-    /// A range whose columns are given slots: the new row, EXCLUDED.
+    /// Adds a range-table entry whose columns are in the given slots, such as the new row or EXCLUDED.
     pub(crate) fn row_range(&mut self, like: usize, first: Slot, count: usize) -> usize {
         let range = self.ranges.len();
         let template = &self.ranges[like];
@@ -193,7 +193,7 @@ impl Builder<'_> {
         range
     }
 
-    /// Wires the child's values to the node's slots.
+    /// Makes the child node compute its values into the ModifyTable node's slots.
     fn connect_source(&mut self, node: &mut ModifyTable, target: &Target, level: &Level) -> PgResult<()> {
         let child = node.child;
         if node.operation == CommandType::Insert {
@@ -222,7 +222,7 @@ impl Builder<'_> {
             outputs.push((entry.expr.clone(), slot));
         }
         if let Some(row) = view_row {
-            // A view's row has no place, and is never looked at again: it comes whole instead.
+            // A view's row has no ctid and is never rechecked, so the whole row is passed instead.
             outputs.extend(node.ctid.map(|slot| (row.expr.clone(), slot)));
             return self.project_row(child, outputs);
         }
@@ -244,7 +244,7 @@ impl Builder<'_> {
                 node.required.push((*attno, self.compile(&value)?));
             }
             let expr = match column.is_virtual() {
-                // Whatever a trigger has put there.
+                // A virtual column is stored as NULL, even if a trigger assigned it a value.
                 true => Expr::Const { value: Datum::Null, ty: expr.ty() },
                 false => self.over_own_row(expr, target)?,
             };
@@ -290,7 +290,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// What makes the new row one of a partition's.
+    /// Compiles the partition constraint over the new row.
     pub(crate) fn partition_filter(&mut self, target: &Target) -> PgResult<Option<Value>> {
         let condition = match target.rules.partition.as_slice() {
             [] => return Ok(None),
@@ -301,14 +301,14 @@ impl Builder<'_> {
         self.compile(&condition).map(Some)
     }
 
-    /// COPY FROM ... WHERE over the new row.
+    /// Compiles the WHERE condition of COPY FROM over the new row.
     fn copy_filter(&mut self, new_range: usize) -> PgResult<Option<Value>> {
         let Some(condition) = self.copy_condition.take() else { return Ok(None) };
         let condition = self.over_row(&condition, new_range)?;
         self.compile(&condition).map(Some)
     }
 
-    /// As [`Builder::over_row`], for one that may ask which table the row is in.
+    /// Like [`Builder::map_to_row`], for an expression that may read `tableoid`.
     fn over_own_row(&mut self, expr: &Expr, target: &Target) -> PgResult<Expr> {
         let mut expr = expr.clone();
         crate::planner::inspect::replace_vars(&mut expr, &mut |var| {
@@ -319,7 +319,7 @@ impl Builder<'_> {
         self.over_row(&expr, target.new_range)
     }
 
-    /// An expression over a table's row (range-table entry 0) made one over this range.
+    /// Rewrites an expression over a table's row (range-table entry 0) to refer to `range`, and folds it.
     pub(crate) fn over_row(&mut self, expr: &Expr, range: usize) -> PgResult<Expr> {
         let mut expr = expr.clone();
         self.replace_row(&mut expr, 0, range);
@@ -327,7 +327,7 @@ impl Builder<'_> {
         Ok(expr)
     }
 
-    /// Makes references to one range's row refer to another's, whose whole row is built here.
+    /// Redirects the references from one range-table entry to another. A whole-row reference becomes a row constructor.
     pub(crate) fn replace_row(&mut self, expr: &mut Expr, from: usize, to: usize) {
         let columns = self.ranges[to].columns.clone();
         crate::planner::inspect::replace_vars(expr, &mut |var| {
@@ -347,7 +347,7 @@ impl Builder<'_> {
         });
     }
 
-    /// ON CONFLICT in one table; the clause's expressions are over the range `item`.
+    /// Compiles ON CONFLICT for one table. The clause's expressions refer to the range-table entry `item`.
     pub(crate) fn conflict(
         &mut self,
         conflict: OnConflict,
@@ -404,7 +404,7 @@ impl Builder<'_> {
         })
     }
 
-    /// The system columns of a row range that compiled expressions read.
+    /// Returns the system columns of a row's range-table entry that compiled expressions read.
     fn system_columns(&self, range: usize) -> Vec<(i16, Slot)> {
         let mut found: Vec<(i16, Slot)> = self
             .columns
@@ -416,7 +416,7 @@ impl Builder<'_> {
         found
     }
 
-    /// Adds RETURNING and makes the node.
+    /// Compiles RETURNING and creates the ModifyTable node.
     fn returning(
         &mut self,
         mut node: ModifyTable,
@@ -489,7 +489,7 @@ impl Builder<'_> {
     }
 }
 
-/// What MERGE's clauses read besides the target, as [`Projection::hidden`].
+/// Returns the columns that MERGE's clauses read from other relations than the target, for [`Projection::hidden`].
 fn source_columns(level: &Level, target: usize) -> Vec<(usize, Expr)> {
     let mut columns = Vec::new();
     for step in &level.merge {
@@ -502,7 +502,7 @@ fn source_columns(level: &Level, target: usize) -> Vec<(usize, Expr)> {
     columns
 }
 
-/// Notes which columns an index depends on.
+/// Marks the columns that an index depends on.
 fn note_columns(index: &IndexFacts, indexed: &mut [bool], referable: &mut [bool]) {
     let mut note = |expr: &Expr| {
         crate::planner::inspect::each_var(expr, &mut |var| match var.attno {
@@ -521,8 +521,8 @@ fn note_columns(index: &IndexFacts, indexed: &mut [bool], referable: &mut [bool]
     }
 }
 
-/// The arbiters, and the indexes that enforce the same as one of them. REINDEX CONCURRENTLY keeps such a twin for a while,
-/// and a rival may reach it first.
+/// Returns the arbiter indexes, plus any index that enforces the same constraint as one of them. REINDEX CONCURRENTLY
+/// temporarily keeps such a duplicate, and a concurrent insert may reach it first.
 fn with_twins(arbiters: &[usize], indexes: &[IndexMaintenance]) -> Vec<usize> {
     let is_twin = |at: usize, of: usize| {
         !indexes[at].index.valid && enforce_same(&indexes[at].index, &indexes[of].index)
@@ -530,7 +530,7 @@ fn with_twins(arbiters: &[usize], indexes: &[IndexMaintenance]) -> Vec<usize> {
     (0..indexes.len()).filter(|&at| arbiters.iter().any(|&of| at == of || is_twin(at, of))).collect()
 }
 
-/// Whether both are unique indexes that refuse the same rows at the same time.
+/// Whether both are unique indexes that reject the same rows at the same time.
 fn enforce_same(one: &IndexFacts, other: &IndexFacts) -> bool {
     let kind =
         |index: &IndexFacts| (index.unique, index.immediate, index.nulls_not_distinct, index.key_columns);

@@ -1,4 +1,4 @@
-//! UPDATE and DELETE of tables that others inherit from: each table has its own columns, indexes and constraints.
+//! Plans UPDATE and DELETE of inheritance trees, in which each table has its own columns, indexes and constraints.
 
 use super::modify::Target;
 use super::routing::{same_columns, shown_columns};
@@ -15,7 +15,7 @@ use redoubt_functions::Oid;
 pub(crate) const TABLEOID: i16 = -6;
 
 impl Builder<'_> {
-    /// The tables that an item of FROM reads, if it is over several.
+    /// Returns the member tables that a FROM item reads, if it is an inheritance tree or a partitioned table.
     pub(crate) fn tree_members(&mut self, item: usize) -> Option<TreeMembers> {
         let member = |(range, entry): (usize, &crate::range::PlanRange)| match entry.kind {
             RangeKind::Relation { relid, .. }
@@ -29,7 +29,7 @@ impl Builder<'_> {
         (!tables.is_empty()).then(|| TreeMembers { tableoid: self.column(item, TABLEOID), tables })
     }
 
-    /// What the statement does in each table that the plan reads.
+    /// Builds the modification of each member table that the plan reads.
     pub(crate) fn target_tree(&mut self, root: &ModifyTable, target: &Target) -> PgResult<TargetTree> {
         let tableoid = self.column(target.range, TABLEOID);
         let tables = self.tree_members(target.range).map(|members| members.tables).unwrap_or_default();
@@ -48,8 +48,8 @@ impl Builder<'_> {
         matches!(self.ranges[range].kind, RangeKind::Relation { relkind: 'p', .. })
     }
 
-    /// Whether a statement gives rows of a partitioned table their places: it inserts them, assigns to a column that some
-    /// table of the tree is cut by, or has triggers called that may.
+    /// Whether a statement needs tuple routing: it inserts rows, assigns to a partition key column at any level, or
+    /// fires triggers that may do so.
     pub(crate) fn may_place_rows(&mut self, node: &ModifyTable, target: &Target) -> PgResult<bool> {
         match node.operation {
             CommandType::Insert => Ok(true),
@@ -57,7 +57,7 @@ impl Builder<'_> {
                 Ok(true)
             }
             CommandType::Update | CommandType::Merge => {
-                // Of a partition that is partitioned itself, rows must stay within its own bound, too.
+                // If the target is itself a partition, rows must also stay within its own bound.
                 Ok(!target.rules.partition.is_empty()
                     || self.assigns_key(target.relid, node, target)?
                     || self.has_rows_changed(target.range)?)
@@ -66,7 +66,7 @@ impl Builder<'_> {
         }
     }
 
-    /// Whether a table of the tree has triggers that may change its new rows.
+    /// Whether a member table has BEFORE UPDATE row triggers, which may change the new rows.
     fn has_rows_changed(&mut self, item: usize) -> PgResult<bool> {
         for (_, table) in self.tree_members(item).into_iter().flat_map(|members| members.tables) {
             let rules = self.ctx.catalog.table_rules(table)?;

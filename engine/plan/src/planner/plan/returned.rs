@@ -18,7 +18,7 @@ impl Builder<'_> {
         ranges.collect()
     }
 
-    /// Makes the whole rows of OLD and NEW of their columns.
+    /// Expands whole-row references to OLD and NEW into rows of their columns.
     pub(crate) fn expand_returned_rows(&self, expr: &mut Expr, returned: &[(usize, Returned)]) {
         inspect::replace_vars(expr, &mut |var| {
             returned.iter().find(|(range, _)| (*range, 0) == (var.rt, var.attno))?;
@@ -28,7 +28,7 @@ impl Builder<'_> {
         });
     }
 
-    /// What RETURNING has read, once it is compiled.
+    /// Returns the slots that the compiled RETURNING list reads.
     pub(crate) fn returned_slots(
         &mut self,
         returned: &[(usize, Returned)],
@@ -50,7 +50,7 @@ impl Builder<'_> {
 }
 
 impl ReturnedSlots {
-    /// The part that one table of several fills in.
+    /// Returns the slots that one member table of an inheritance tree fills.
     pub(crate) fn for_table(&self, target: &TupleDesc, own: &TupleDesc) -> ReturnedSlots {
         let old = self.old.iter().filter_map(|&(attno, slot)| match usize::try_from(attno - 1) {
             Ok(at) => Some((own.position(&target.attrs[at].name)? as i16 + 1, slot)),

@@ -1,5 +1,5 @@
-//! Rows on their way into partitions: what finds the partition of a row, and what is done with the row there
-//! (PostgreSQL's src/backend/executor/execPartition.c).
+//! Plans tuple routing: finding a row's partition, and inserting the row there (PostgreSQL's
+//! src/backend/executor/execPartition.c).
 
 use super::modify::Target;
 use crate::builder::Builder;
@@ -16,7 +16,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, TupleDesc, types};
 
 impl Builder<'_> {
-    /// The way of a partitioned table's new rows to its partitions. `row` has the values of an INSERT.
+    /// Builds the routing of a partitioned table's new rows to its partitions. `row` holds the values of an INSERT.
     pub(crate) fn routing(
         &mut self,
         root: &ModifyTable,
@@ -47,7 +47,7 @@ impl Builder<'_> {
         let mut keys = Vec::with_capacity(key.columns.len());
         for column in &key.columns {
             let mut expr = column.expr.clone();
-            // The key is over the table's own columns; rows come as the outermost table's.
+            // The key refers to this table's own columns, but rows arrive in the layout of the statement's target.
             crate::planner::over_columns(&mut expr, desc, &target.desc);
             let expr = self.over_row(&expr, target.new_range)?;
             let value = self.compile(&expr)?;
@@ -81,7 +81,8 @@ impl Builder<'_> {
         Ok(Router { relid, name: name.clone(), program, keys, table, places })
     }
 
-    /// The partition that all rows go to, if their key is constant: the others need not be opened and locked.
+    /// Returns the partition that all rows go to, if their key is constant. The other partitions then need not be
+    /// opened or locked.
     fn only_partition(&self, facts: &PartitionFacts, target: &Target, row: &[TargetEntry]) -> Option<usize> {
         if facts.key.strategy == crate::partition::PartitionStrategy::Hash
             || facts.key.columns.iter().any(|column| column.user_order.is_some())
@@ -112,7 +113,7 @@ impl Builder<'_> {
         facts.table.find(&key, 0)
     }
 
-    /// Gives ON CONFLICT to the partitions, whose own parts of the arbitrating indexes decide.
+    /// Adds ON CONFLICT to each partition, using the partition's own parts of the arbiter indexes.
     pub(crate) fn route_conflicts(
         &mut self,
         conflict: &OnConflict,
@@ -143,7 +144,7 @@ impl Builder<'_> {
             };
             if conflict.do_update {
                 renumber_clause(&mut clause, target, &own.desc)?;
-                // The new values may belong elsewhere.
+                // The updated row may no longer belong to this partition.
                 node.partition = self.partition_filter(&own)?;
             }
             node.conflict = Some(self.conflict(clause, target.range, &own, node)?);
@@ -170,7 +171,7 @@ impl Builder<'_> {
         Ok((function, site))
     }
 
-    /// What an INSERT does in one partition.
+    /// Builds the INSERT into one partition.
     fn routed_table(
         &mut self,
         root: &ModifyTable,
@@ -199,7 +200,7 @@ impl Builder<'_> {
         node.operation = CommandType::Insert;
         self.compile_rules(&mut node, &own)?;
         node.shown = shown_columns(&target.desc, &own);
-        // The way to the partition is proof enough, unless a trigger changes the row there.
+        // Routing has already checked the partition constraint, unless a trigger changes the row afterwards.
         if !own.rules.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Insert)) {
             node.partition = None;
         }
@@ -216,7 +217,7 @@ fn partition_alias(builder: &Builder<'_>, item: usize) -> std::sync::Arc<str> {
     builder.ranges[item].alias.clone()
 }
 
-/// A table's row with the columns of the statement's target, in their order.
+/// Returns the slots and types of a member table's row, in the column order of the statement's target.
 pub(crate) fn shown_columns(target: &TupleDesc, own: &Target) -> Vec<(Slot, Oid)> {
     let columns = target.attrs.iter().filter(|column| !column.dropped);
     let place = |column: &redoubt_functions::Attribute| {
@@ -225,7 +226,7 @@ pub(crate) fn shown_columns(target: &TupleDesc, own: &Target) -> Vec<(Slot, Oid)
     columns.filter_map(place).collect()
 }
 
-/// Makes DO UPDATE, which is over the columns of the statement's target, one over a partition's.
+/// Rewrites DO UPDATE, which refers to the columns of the statement's target, to refer to a partition's columns.
 fn renumber_clause(clause: &mut OnConflict, target: &Target, own: &TupleDesc) -> PgResult<()> {
     let place = |attno: i16| {
         let name = &target.desc.attrs.get(attno.checked_sub(1)? as usize)?.name;
@@ -284,7 +285,7 @@ pub(crate) fn same_columns(from: &TupleDesc, first: Slot, to: &TupleDesc, other:
 }
 
 impl ModifyTable {
-    /// What is done in one table of several: as in the tree's `root`, but for the table's own.
+    /// Returns the node for one member table, with the statement-level settings of the tree's `root`.
     pub(crate) fn for_table(own: &Target, root: &ModifyTable) -> ModifyTable {
         ModifyTable {
             ctid: root.ctid,

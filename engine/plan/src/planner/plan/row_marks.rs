@@ -1,4 +1,4 @@
-//! Row marks: what identifies the rows that a joined row was made of, so that it can be checked again.
+//! Row marks, which identify the source rows of a joined row so that it can be rechecked.
 
 use super::modify_tree::TABLEOID;
 use crate::builder::Builder;
@@ -20,12 +20,13 @@ const CTID: i16 = -1;
 /// A scan node and its range-table entry.
 type Scan = (NodeId, usize);
 
-/// Where a node is among the outer and anti joins.
+/// The position of a node relative to the outer and anti joins above it.
 #[derive(Clone, Copy, PartialEq)]
 enum Side {
     Preserved,
     Nullable,
-    /// Preserved within a nullable side. Any row but the marked one would seem to have no match, since a recheck hides those.
+    /// Preserved within a nullable side. Only the marked row may be used, because a recheck hides the matches of any
+    /// other row.
     Fixed,
 }
 
@@ -52,7 +53,7 @@ impl Builder<'_> {
     pub(crate) fn mark_rows(&mut self, level: &Level, input: NodeId) -> Recheck {
         let mut items: BTreeMap<usize, Vec<Scan>> = BTreeMap::new();
         let mut searchable = RelSet::new();
-        // MERGE acts once for each row of its source.
+        // MERGE acts once for each row of its source, so the marked rows must not be replaced.
         let mut open = vec![(input, if level.merge.is_empty() { Side::Preserved } else { Side::Fixed })];
         while let Some((id, side)) = open.pop() {
             let kind = &self.nodes[id.index()].kind;
@@ -73,8 +74,9 @@ impl Builder<'_> {
         Recheck { marks, written: Default::default(), is_forced: self.ctx.settings.rechecks_all_rows }
     }
 
-    /// Whether a node scans a subquery that a recheck runs again: one without FROM, or a LATERAL one that only joins and
-    /// filters. PostgreSQL pulls those up even below an outer join. Their own FROM items are marked instead.
+    /// Whether a node scans a subquery that a recheck runs again: one without FROM, or a LATERAL one that only joins
+    /// and filters. PostgreSQL pulls those up even below an outer join. The subquery's own FROM items are marked
+    /// instead.
     fn is_run_again(&self, level: &Level, kind: &NodeKind) -> bool {
         let &NodeKind::SubqueryScan { child, range } = kind else { return false };
         let top = &self.nodes[child.index()];
@@ -128,7 +130,7 @@ impl Builder<'_> {
                 is_searchable,
             };
         }
-        // The columns alone cannot tell a row of NULLs from no row.
+        // The columns alone cannot distinguish a row of NULLs from a missing row.
         let table = self.new_slot();
         for &(scan, range) in scans {
             let from = self.constant(Datum::Oid(self.scanned_table(range)));

@@ -1,7 +1,7 @@
-//! Subqueries in expressions.
+//! Plans subqueries in expressions.
 //!
-//! They are planned when the expression around them is compiled, after every rewriting of that
-//! expression, so that the outer columns in them are the ones that its node delivers.
+//! A subquery is planned when the enclosing expression is compiled, after all rewrites of that expression, so that its
+//! outer columns are the ones that the calling node provides.
 
 use crate::builder::Builder;
 use crate::facts::operator_call;
@@ -35,7 +35,8 @@ impl Builder<'_> {
         Ok(id)
     }
 
-    /// The subquery with the columns of partitions and child tables named as their parent's, whose slots they share.
+    /// Returns the subquery with the columns of partitions and child tables replaced by those of their parent, whose
+    /// slots they share.
     fn over_parents(&self, link: &SubLink) -> SubLink {
         let mut link = link.clone();
         let mut rename = |node: &mut Expr, _: usize| {
@@ -59,7 +60,8 @@ impl Builder<'_> {
     }
 
     fn plan_sublink_anew(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
-        // Pulling up moves the range-table entries of this copy of the query; another starts from what the query says.
+        // Pull-up moves the range-table entries of this copy of the query. Restore them afterwards, because another
+        // copy starts from the original positions.
         let places = self.places_of(&link.query);
         self.trails.push(Vec::new());
         let rows = std::mem::take(&mut self.expression_rows);
@@ -70,7 +72,7 @@ impl Builder<'_> {
         planned
     }
 
-    /// Where each range-table entry of a query, or of one inside it, is in its own level.
+    /// Returns each range-table entry of a query and its nested queries, with its index in its own level's range table.
     pub(crate) fn places_of(&self, query: &Query) -> Vec<(usize, usize)> {
         let mut inside = RelSet::new();
         own_ranges(query, &mut inside);
@@ -139,7 +141,8 @@ impl Builder<'_> {
         Ok(SubPlanId(self.subplans.len() as u32 - 1))
     }
 
-    /// A sort leaves out a key that is an outer column. Yet `ORDER BY random(), outer.id` has to run for each outer row.
+    /// Makes the subplan read the outer columns among its sort keys. A sort omits such keys, yet `ORDER BY random(),
+    /// outer.id` must run again for each outer row.
     fn read_outer_keys(&mut self, root: NodeId, query: &Query) -> PgResult<()> {
         let (outside, mut read) = (outer_ranges(query), Vec::new());
         visit::each_query(&mut query.clone(), 0, &mut |query, _| {
@@ -154,7 +157,7 @@ impl Builder<'_> {
         self.project(root, &read)
     }
 
-    /// A node that has the rows of this one, and computes them once.
+    /// Returns a node that computes the child's rows only once, adding a Material node if necessary.
     pub(crate) fn keeping_rows(&mut self, child: NodeId, is_volatile: bool) -> NodeId {
         let node = self.node_mut(child);
         let estimate = node.estimate;
@@ -165,7 +168,7 @@ impl Builder<'_> {
                 | NodeKind::TuplestoreScan(_)
                 | NodeKind::CteScan(_)
         );
-        // Such a node would still compute its projection again.
+        // A node that already stores its rows would still compute a volatile projection again.
         if !is_volatile && (has_them || !self.ctx.settings.enable_material) {
             return child;
         }
@@ -252,7 +255,8 @@ impl Builder<'_> {
         self.compile(&test)
     }
 
-    /// The comparison of two rows by their first fields that differ, with the equalities of the operators' families.
+    /// Builds a row comparison, in which the first unequal pair of fields decides. Equality comes from each operator's
+    /// family.
     fn row_order(&self, fields: Vec<Expr>, op: RowCompareOp) -> PgResult<Expr> {
         const EQUAL: u8 = 3;
         let catalog = self.ctx.catalog;
@@ -276,8 +280,8 @@ impl Builder<'_> {
         Ok(Expr::RowCompare { calls, equalities, op })
     }
 
-    /// Compiles the comparison of the left sides with the keys of one row of the hash table, which are what the
-    /// operators compare: the subquery's columns after their casts.
+    /// Compiles the comparison of the left operands with the keys of one hash table row. The keys are the subquery's
+    /// columns after the operators' casts.
     fn keys_test(&mut self, conditions: Vec<Call>, keys: &[HashedKey]) -> PgResult<Value> {
         let mut calls = Vec::with_capacity(conditions.len());
         for (mut call, key) in conditions.into_iter().zip(keys) {
@@ -311,7 +315,7 @@ impl Builder<'_> {
         Ok(keys)
     }
 
-    /// Whether the comparisons can be answered by a hash table: hashable, strict operators.
+    /// Whether a hash table can evaluate the comparisons, which requires hashable and strict operators.
     pub(crate) fn hashable_tests(&self, tests: &[SubLinkTest]) -> PgResult<bool> {
         for test in tests {
             let CallForm::Operator { oid, .. } = test.call.form else { return Ok(false) };
@@ -324,8 +328,8 @@ impl Builder<'_> {
     }
 }
 
-/// An EXISTS subquery only needs to know whether there is a row: its targets and order do not
-/// matter (`simplify_EXISTS_query`).
+/// Simplifies an EXISTS subquery by removing its targets and order, since only the existence of a row matters
+/// (`simplify_EXISTS_query`).
 pub(crate) fn simplify_exists(query: &mut Query) {
     let plain = query.command == CommandType::Select
         && query.set_operation.is_none()

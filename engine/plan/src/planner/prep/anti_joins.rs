@@ -1,6 +1,6 @@
-//! `a LEFT JOIN b ON a.x = b.y WHERE b.y IS NULL` is an anti join, which stops at a row's first match.
+//! Converts `a LEFT JOIN b ON a.x = b.y WHERE b.y IS NULL` to an anti join, which stops at a row's first match.
 //!
-//! It moves no expression; the join's condition must reject NULL in that column.
+//! No expression is moved. The join's condition must reject NULL in the tested column.
 
 use super::pullup::each_qual;
 use crate::join::JoinType;
@@ -9,7 +9,7 @@ use crate::planner::level::{JoinTree, LevelPlanner};
 use redoubt_analyze::query::{Expr, Var};
 
 impl LevelPlanner<'_, '_> {
-    /// `mentions` counts the references to each relation.
+    /// Converts left joins to anti joins where possible. `mentions` counts the references to each relation.
     pub(crate) fn find_anti_joins(&self, tree: &mut JoinTree, mentions: &mut [usize]) {
         match tree {
             JoinTree::Rel(_) => {}

@@ -1,5 +1,5 @@
-//! `(a AND b) OR (a AND c)` is `a AND (b OR c)`: what all arms of an OR ask for can be asked first, and join tables or
-//! search an index (`canonicalize_qual` in PostgreSQL's prepqual.c).
+//! Rewrites `(a AND b) OR (a AND c)` as `a AND (b OR c)`. A condition that all arms of an OR share can then be tested
+//! first, and be used for a join or an index search (`canonicalize_qual` in PostgreSQL's prepqual.c).
 //!
 //! As in PostgreSQL, such a condition may be volatile or able to fail.
 
@@ -7,7 +7,7 @@ use crate::equal::same;
 use crate::planner::conditions::clause::conjuncts;
 use redoubt_analyze::query::Expr;
 
-/// Splits a condition into its conjuncts, those that all arms of its ORs have in common among them.
+/// Splits a condition into its conjuncts, after factoring out the conditions that all arms of an OR share.
 pub(crate) fn canonical_conjuncts(condition: Expr, into: &mut Vec<Expr>) {
     conjuncts(canonical(condition), into);
 }
@@ -20,7 +20,7 @@ fn canonical(expr: Expr) -> Expr {
     }
 }
 
-/// An OR of these arms, with what they have in common in front.
+/// Builds the OR of these arms, with their common conjuncts factored out in front.
 fn factor(args: Vec<Expr>) -> Expr {
     let mut arms: Vec<Vec<Expr>> = args.into_iter().map(arm).collect();
     // The shortest arm has the fewest candidates.
@@ -35,14 +35,15 @@ fn factor(args: Vec<Expr>) -> Expr {
         }
     }
     arms.iter_mut().for_each(|arm| arm.retain(|condition| !contains(&common, condition)));
-    // An arm that asks for nothing more makes the others superfluous.
+    // An arm with no remaining conditions is always true, which makes the OR redundant.
     if arms.iter().all(|arm| !arm.is_empty()) {
         common.push(Expr::Or(arms.into_iter().map(joined).collect()));
     }
     joined(common)
 }
 
-/// The conjuncts of an arm. Not [`conjuncts`], which drops a constant: an arm that is always true must stay.
+/// Returns the conjuncts of an arm. Unlike [`conjuncts`], it keeps constants, because an arm that is always true must
+/// remain.
 fn arm(expr: Expr) -> Vec<Expr> {
     match expr {
         Expr::And(args) => args.into_iter().flat_map(arm).collect(),
@@ -64,7 +65,7 @@ mod tests {
     use redoubt_analyze::query::ColumnType;
     use redoubt_functions::types;
 
-    /// A column of its own for each letter; `&` binds tighter than `|`.
+    /// Parses a condition in which each letter is a separate operand, and `&` binds tighter than `|`.
     fn parse(text: &str) -> Expr {
         let arms: Vec<Expr> = text
             .split('|')

@@ -1,6 +1,8 @@
-//! FROM items of one known row become `(SELECT values)`, which is pulled up: conditions then see the values.
+//! Converts FROM items with one known row to `(SELECT values)`, which is then pulled up, so that conditions see the
+//! values.
 //!
-//! The values must not be volatile, nor hold an aggregate of an outer query, which counts the levels up to that.
+//! The values must not be volatile. They must not contain an aggregate of an outer query either, because its
+//! `levels_up` would become wrong.
 
 use super::pullup::{has_level_up, lone_value};
 use crate::builder::Builder;
@@ -15,7 +17,7 @@ use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::types;
 
 impl Builder<'_> {
-    /// The query must have been folded.
+    /// Converts the single-row FROM items of a query to subqueries. The query must already be folded.
     pub(super) fn make_constants_subqueries(&self, query: &mut Query) {
         let takes_values = query.command == CommandType::Select && self.allows(Rewrite::ValuesPullup);
         for entry in &mut query.rtable {
@@ -32,11 +34,12 @@ impl Builder<'_> {
         }
     }
 
-    /// Folds the targets that pulling up has left without columns. One that fails stays, for there may be no row.
+    /// Folds the targets that have no columns left after pull-up. A target that fails to fold is kept, because the
+    /// query may return no row.
     pub(super) fn fold_pulled_up_targets(&self, query: &mut Query) -> PgResult<()> {
-        // A grouping finds its keys by their form.
+        // Skip grouped queries, because a grouping matches its keys by their structure.
         for entry in query.target_list.iter_mut().filter(|_| !query.has_aggs) {
-            // A set decides the number of rows, even where its values do not count.
+            // A set-returning call determines the number of rows, even if its values are unused.
             if !returns_set(&entry.expr)
                 && !visit::any(&entry.expr, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_)))
             {
@@ -56,7 +59,7 @@ pub(crate) fn has_lone_values(query: &mut Query) -> bool {
     any_level(query, |level| level.command == CommandType::Select && level.rtable.iter().any(is_lone))
 }
 
-/// Of a function that was folded to a constant, or of VALUES.
+/// Returns the only row of a VALUES list, or of a function that was folded to a constant.
 fn only_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]> {
     let row = match (&entry.kind, lone_value(entry)) {
         (RteKind::Values(rows), _) if takes_values && rows.len() == 1 => &rows[0][..],
@@ -70,7 +73,8 @@ fn only_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]> {
     (fits && !row.iter().any(stays)).then_some(row)
 }
 
-/// A user's function may be dear. VALUES calls it once; pulled up, it would be called for each row and each use.
+/// Whether a value calls a user-defined function, which may be expensive. VALUES calls it once, but after pull-up it
+/// would be called for each row and each use.
 fn calls_routine(value: &Expr) -> bool {
     visit::any(value, &mut |node, _| visit::own_calls(node).any(|call| !call.properties.is_native))
 }

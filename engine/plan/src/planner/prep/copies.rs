@@ -1,18 +1,20 @@
-//! A limit on rewrites that put a subquery's expressions in the places of its columns.
+//! Limits the rewrites that replace a subquery's columns by their expressions.
 //!
-//! A column that is used twice doubles its expression, and a chain of such subqueries doubles it at every step. A rewrite asks here
-//! first, and leaves the subquery alone if the copies would be too large. The subquery then computes each column once per row.
+//! A column that is used twice duplicates its expression, and a chain of such subqueries doubles it at every step. A
+//! rewrite checks here first, and leaves the subquery unchanged if the copies would be too large. The subquery then
+//! computes each column once per row.
 
 use redoubt_analyze::query::{AttributeKind, Expr, TargetEntry};
 use redoubt_analyze::visit;
 
-/// The nodes that the copies of one column may add. Few queries reach this without doubling, so plans stay as in PostgreSQL.
+/// The maximum number of nodes that the copies of one column may add. Few queries reach this without repeated doubling,
+/// so plans stay as in PostgreSQL.
 pub(crate) const MAX_ADDED_NODES: usize = 25_000;
-/// The same for a long chain of VALUES that name the steps of a calculation. With the higher limit, each row would compute the
-/// first steps thousands of times.
+/// The lower limit for a long chain of VALUES that name the steps of a calculation. With the higher limit, each row
+/// would compute the first steps thousands of times.
 pub(crate) const MAX_ADDED_NODES_IN_LONG_CHAIN: usize = 500;
-/// A statement with more VALUES than this counts as such a chain. Shorter ones are pulled up as far as possible, since a subquery that
-/// stays also computes the values that a CASE would skip, and those may fail.
+/// A statement with more VALUES than this counts as a long chain. Shorter chains are pulled up as far as possible,
+/// because a remaining subquery also computes values that a CASE would skip, and those may fail.
 pub(crate) const MAX_VALUES_IN_SHORT_CHAIN: usize = 16;
 
 /// The number of nodes of an expression, with those of its subqueries.
@@ -37,7 +39,8 @@ impl ColumnUses {
         ColumnUses { range, columns: Vec::new(), whole_rows: 0 }
     }
 
-    /// Counts the node if it refers to a column. Returns true, so that a walk over an expression goes on.
+    /// Counts the node if it refers to a column of the subquery. Always returns true, so that an expression walk
+    /// continues.
     pub(crate) fn count(&mut self, node: &Expr) -> bool {
         match node {
             Expr::Var(var) if var.rt == self.range => match var.kind() {
@@ -68,7 +71,7 @@ pub(crate) fn columns_of(targets: &[TargetEntry]) -> impl Iterator<Item = &Expr>
     targets.iter().filter(|entry| !entry.junk).map(|entry| &entry.expr)
 }
 
-/// Whether an expression over `range` would grow too large with these targets in the places of its columns.
+/// Whether an expression over `range` would grow too large if its columns were replaced by these targets.
 pub(crate) fn would_grow_too_large(expr: &Expr, range: usize, targets: &[TargetEntry]) -> bool {
     let mut uses = ColumnUses::new(range);
     visit::visit(expr, 0, &mut |node, _| uses.count(node));

@@ -1,9 +1,8 @@
-//! Calls of built-in functions in language SQL, replaced by what their bodies compute.
+//! Inlines calls of built-in SQL-language functions.
 //!
-//! A body without FROM becomes an expression, as PostgreSQL's `inline_function` has it
-//! (src/backend/optimizer/util/clauses.c). One with FROM becomes a scalar subquery, where
-//! PostgreSQL would call its executor for each row: the result is the same, and the planner sees
-//! through it.
+//! A body without FROM becomes an expression, as in PostgreSQL's `inline_function`
+//! (src/backend/optimizer/util/clauses.c). A body with FROM becomes a scalar subquery, whereas PostgreSQL would call
+//! its executor for each row. The result is the same, and the planner can optimize the subquery.
 //!
 //! A volatile argument must still be computed exactly once.
 
@@ -16,7 +15,8 @@ use redoubt_analyze::visit::{self, put_argument};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
-/// Expanding a call can copy its arguments. Calls that are nested deeper than this would multiply the copies, so the outer ones stay.
+/// Inlining a call can copy its arguments. Deeper nesting than this would multiply the copies, so the outer calls are
+/// not inlined.
 const MAX_NESTED_CALLS: usize = 6;
 
 /// Expands every call in a statement, before anything else is done to it.
@@ -29,7 +29,7 @@ pub(crate) fn expand_sql_calls(query: &mut Query, ctx: &PlannerContext<'_>) -> P
             && !call.returns_set
         {
             match expand(call, ctx) {
-                // The walk goes on into what has come in the call's place.
+                // The walk continues into the replacement.
                 Ok(Some(expanded)) => *node = expanded,
                 Ok(None) => {}
                 Err(error) => failure = Some(error),
@@ -50,7 +50,7 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
     }
     let needs_guard =
         body.strict && !(simple && is_strict_in(&body.query.target_list[0].expr, call.args.len()));
-    // A call that returns a set may stand neither in a CASE nor in another query.
+    // A set-returning call must not be moved into a CASE or another query.
     if (needs_guard || !simple) && call.args.iter().any(inspect::returns_set) {
         return Ok(None);
     }
@@ -66,7 +66,7 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
         value
     } else {
         let mut query = body.query;
-        // A function's value is the first row's, whereas a subquery may have no second one.
+        // A function returns its first row, whereas a scalar subquery fails if there is a second one.
         if query.limit_count.is_none() {
             let ty = ColumnType { type_oid: redoubt_functions::types::INT8, typmod: -1, collation: 0 };
             query.limit_count = Some(Expr::Const { value: Datum::Int8(1), ty });
@@ -82,14 +82,14 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
         }))
     };
     let mut value = value.labelled(call.ty);
-    // The function itself reports what is wrong with constants, and says where.
+    // If folding fails for constant arguments, keep the call, so that the function reports the error with its context.
     if simple && call.properties.is_immutable() && fails_at_once(call, &mut value, ctx)? {
         return Ok(None);
     }
     Ok(Some(if needs_guard { guarded(value, call) } else { value }))
 }
 
-/// Whether so many calls that may be expanded stand inside one another.
+/// Whether at least `depth` inlinable calls are nested inside one another.
 fn has_nested_calls(expr: &Expr, depth: usize) -> bool {
     let mut found = depth == 0;
     visit::visit(expr, 0, &mut |node, _| match node {
@@ -116,8 +116,9 @@ fn parameter_uses(call: &Call, body: &SqlBody) -> Vec<usize> {
     uses
 }
 
-/// An argument that is volatile must be evaluated once; one with a subquery, or inside of one, is left
-/// where it is unless that is certain to mean the same.
+/// Whether the arguments can be substituted into the body. A volatile argument must be evaluated exactly once. An
+/// argument that contains a subquery, or would end up inside one, is moved only if its meaning certainly stays the
+/// same.
 fn arguments_may_move(call: &Call, body: &SqlBody, simple: bool) -> bool {
     call.args.iter().zip(parameter_uses(call, body)).all(|(arg, uses)| {
         let volatile = properties::is_volatile(arg);
@@ -138,7 +139,7 @@ fn is_strict_in(value: &Expr, params: usize) -> bool {
     })
 }
 
-/// `CASE WHEN any argument is null THEN NULL ELSE value END`.
+/// Wraps a value in `CASE WHEN any argument is null THEN NULL ELSE value END`.
 fn guarded(value: Expr, call: &Call) -> Expr {
     let tests: Vec<Expr> = call
         .args

@@ -1,10 +1,9 @@
-//! Constant folding: calls of immutable functions on constants are made while planning, and
-//! conditions that are decided disappear.
+//! Constant folding: evaluates immutable functions on constants at planning time, and removes conditions whose result
+//! is known.
 //!
-//! After `eval_const_expressions` in PostgreSQL's src/backend/optimizer/util/clauses.c, with its
-//! rules on what is evaluated early: in a CASE, conditions are folded in order, branches behind a
-//! constant-true condition or under a constant-false one are dropped unseen, and an error in a
-//! branch that remains is raised now.
+//! This follows `eval_const_expressions` in PostgreSQL's src/backend/optimizer/util/clauses.c, including its rules for
+//! early evaluation. In a CASE, conditions are folded in order. Branches after a constant-true condition or under a
+//! constant-false one are dropped without being evaluated, and an error in a remaining branch is raised immediately.
 
 pub(crate) mod booleans;
 pub(crate) mod rows;
@@ -77,21 +76,21 @@ impl Builder<'_> {
     /// Folds an expression in place.
     ///
     /// # Errors
-    /// Those of the calls that are made.
+    /// Fails if an evaluated function fails.
     pub(crate) fn fold(&self, expr: &mut Expr) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
         let collation = expr.ty().collation;
         self.fold_sql_value(expr)?;
         self.fold_node(expr)?;
-        // The part that gave the collation may be gone.
+        // The subexpression that determined the collation may have been removed.
         if expr.ty().collation != collation {
             *expr = std::mem::replace(expr, bool_const(false)).under(collation);
         }
         Ok(())
     }
 
-    /// Gives the key of an index or a partitioned table the form that it has in a query. One that fails, or of which no
-    /// expression is left, stays as it is.
+    /// Folds an index or partition key expression, so that it matches the same expression in a query. The key is left
+    /// unchanged if folding fails or reduces it to a column or constant.
     pub(crate) fn fold_key(&self, key: &mut Expr) -> PgResult<()> {
         let mut folded = key.clone();
         if unless_transient(self.fold(&mut folded))?.is_ok()
@@ -102,7 +101,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// A table's indexes, with their expressions in that form.
+    /// Returns a table's indexes, with their key expressions folded by `fold_key`.
     pub(crate) fn folded_indexes(&self, relid: redoubt_functions::Oid) -> PgResult<Vec<Arc<IndexFacts>>> {
         let mut indexes = self.ctx.catalog.indexes(relid)?;
         for index in
@@ -139,7 +138,7 @@ impl Builder<'_> {
                 }
                 _ => None,
             },
-            // The analyzer labels constants without looking at them.
+            // The analyzer relabels constants without converting their datums.
             Expr::Const { value, ty } if matches!(value, Datum::Int4(_) | Datum::Oid(_)) => {
                 Some(Expr::Const { value: crate::relabel::relabel(value.clone(), ty.type_oid), ty: *ty })
             }
@@ -191,7 +190,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Folds a condition of WHERE or ON, where NULL is as good as false. NOT moves inward.
+    /// Folds a condition of WHERE or ON, where NULL is equivalent to false. NOT is pushed inward.
     pub(crate) fn fold_condition(&self, condition: &mut Expr) -> PgResult<()> {
         self.fold(condition)?;
         let has_split = self.split_rows(condition)?;
@@ -201,7 +200,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Says whether anything changed.
+    /// Simplifies a condition, and returns whether anything changed.
     fn simplify_condition(&self, condition: &mut Expr) -> PgResult<bool> {
         if let Expr::Or(arms) = condition
             && let Some(list) = self.as_list(arms)?
@@ -226,7 +225,7 @@ impl Builder<'_> {
         Ok(true)
     }
 
-    /// A long `x = 1 OR x = 2 OR ...` as `x = ANY (...)`, which is hashed.
+    /// Rewrites a long `x = 1 OR x = 2 OR ...` as `x = ANY (...)`, which is hashed.
     fn as_list(&self, arms: &[Expr]) -> PgResult<Option<Expr>> {
         const MIN_ARMS: usize = 16;
         let Some((first, operator)) =
@@ -254,13 +253,14 @@ impl Builder<'_> {
         }))
     }
 
-    /// The opposite of a condition, if it can be said without NOT in front.
+    /// Returns the negation of a condition, if it can be expressed without a leading NOT.
     fn negated(&self, condition: &Expr) -> PgResult<Option<Expr>> {
         let each = |args: &[Expr]| args.iter().map(|arg| Expr::Not(Box::new(arg.clone()))).collect();
         Ok(match (condition, crate::planner::conditions::clause::operator_of(condition)) {
             (Expr::And(args), _) => Some(Expr::Or(each(args))),
             (Expr::Or(args), _) => Some(Expr::And(each(args))),
-            // The privilege to call a user's negator has not been checked.
+            // Only built-in operators qualify, because the privilege to call a user-defined negator has not been
+            // checked.
             (_, Some((call, operator))) if call.function.is_some() => {
                 let negator = self.ctx.catalog.operator(operator)?.map_or(0, |facts| facts.negator);
                 let (left, right) = (call.args[0].clone(), call.args[1].clone());
@@ -270,7 +270,7 @@ impl Builder<'_> {
         })
     }
 
-    /// Whether a constant can take this type without the conversion that a user's base type may need.
+    /// Whether a constant can be relabelled to this type without the conversion that a user-defined base type may need.
     fn is_plain_label(&self, type_oid: redoubt_functions::Oid) -> PgResult<bool> {
         Ok(builtin_type(type_oid).is_some()
             || self.ctx.env.type_info(type_oid)?.is_some_and(|info| info.typtype == 'd'))
@@ -289,7 +289,7 @@ impl Builder<'_> {
             .and_then(|equal| crate::planner::inspect::constant_bool(&equal).flatten()))
     }
 
-    /// `constant op ANY|ALL (constant)`.
+    /// Folds `constant op ANY|ALL (constant)`.
     fn fold_list(&self, call: &Call, any: bool) -> PgResult<Option<Expr>> {
         if is_null_const(&call.args[1]) {
             return Ok(Some(Expr::Const { value: Datum::Null, ty: BOOL_TYPE }));
@@ -367,7 +367,7 @@ impl Builder<'_> {
         Ok(Some(Expr::Const { value, ty: call.ty }))
     }
 
-    /// A cast by way of text whose two halves are immutable.
+    /// Folds an I/O conversion cast whose output and input functions are both immutable.
     fn fold_via_text(&self, arg: &Expr, ty: ColumnType) -> PgResult<Option<Expr>> {
         let Expr::Const { value, ty: from } = arg else { return Ok(None) };
         if value.is_null() {
@@ -463,7 +463,8 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// AND and OR: nested ones are flattened, decided arguments dropped, a deciding one ends it.
+    /// Folds AND and OR. Nested ones are flattened, neutral constants are dropped, and a deciding constant replaces the
+    /// whole expression.
     fn fold_connective(&self, expr: &mut Expr) -> PgResult<()> {
         let and = matches!(expr, Expr::And(_));
         let (Expr::And(args) | Expr::Or(args)) = expr else { unreachable!("only called on AND and OR") };
@@ -515,9 +516,9 @@ fn is_null_const(expr: &Expr) -> bool {
     matches!(expr, Expr::Const { value: Datum::Null, .. })
 }
 
-/// `value op ANY|ALL (array)` of which one side is NULL.
+/// Folds `value op ANY|ALL (array)` if one side is NULL.
 fn fold_null_list(call: &Call) -> Option<Expr> {
-    // An empty array decides, whatever the other side is.
+    // An empty array determines the result even if the other side is NULL.
     let has_elements = matches!(&call.args[1], Expr::Const { value: Datum::Array(array), .. }
         if !array.elems.is_empty());
     let is_null = is_null_const(&call.args[1]) || has_elements && is_null_const(&call.args[0]);
@@ -554,8 +555,8 @@ fn fold_array(elements: &[Expr], element_type: redoubt_functions::Oid, ty: Colum
     Some(Expr::Const { value: Datum::Array(Arc::new(array)), ty })
 }
 
-/// Whether a bad cast of a constant between such types fails the statement even if no row comes to it. PostgreSQL
-/// does that for more types, with which released statements would stop working.
+/// Whether an invalid constant cast between such types fails the statement even if no row evaluates it. PostgreSQL does
+/// this for more types, but that would break statements that work in earlier releases.
 fn fails_early(type_oid: redoubt_functions::Oid) -> bool {
     type_oid == types::UUID
         || builtin_type(type_oid).is_some_and(|info| matches!(info.category, 'B' | 'N' | 'S'))

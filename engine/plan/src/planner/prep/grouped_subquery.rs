@@ -1,7 +1,8 @@
-//! A subquery that only equalities link with the outer row is computed for all keys at once, and joined, if it has one
-//! answer for each: it aggregates, is asked whether it has a row, or finds its row by a unique key.
+//! Decorrelates subqueries by computing them for all keys at once and joining the result.
 //!
-//! That computes groups which nobody asks for, so nothing in the subquery may be volatile or able to fail.
+//! This applies if only equalities link the subquery to the outer row, and it has one result per key: it aggregates, is
+//! an EXISTS, or finds its row by a unique key. The rewrite also computes groups that no outer row needs, so nothing in
+//! the subquery may be volatile or able to fail.
 
 use crate::builder::{Builder, column_var};
 use crate::facts::IndexColumn;
@@ -20,31 +21,31 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_version::is_built_in;
 
-/// Strategy numbers.
+/// B-tree strategy numbers.
 const LESS: u8 = 1;
 const EQUAL: u8 = 3;
 
-/// A subquery taken apart.
+/// A subquery that has been rewritten to return one row per key.
 struct Grouped {
-    /// Its columns are the keys, then what the value is made of.
+    /// The rewritten query. Its columns are the keys, followed by the inputs of the value.
     query: Query,
-    /// For each key: its equality with an outer column, and which argument the key is.
+    /// For each key, its equality with an outer column, and the index of the argument that is the key.
     links: Vec<(Call, usize)>,
     value: Value,
 }
 
-/// What a subquery gives for a key.
+/// How the subquery's result for one key is obtained.
 enum Value {
-    /// An expression over aggregates, each of which is a column.
+    /// An expression over aggregates, each of which is an output column.
     Aggregates(Expr),
     /// Whether there is a row.
     Exists,
-    /// The last column.
+    /// The last output column, of the only row with that key.
     Unique,
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Joins the subqueries in conditions and in the select list.
+    /// Converts the subqueries in conditions and in the select list to joins.
     pub(crate) fn join_grouped_subqueries(&mut self, tree: &mut JoinTree) -> PgResult<()> {
         let query = &self.query;
         if query.command != CommandType::Select || !query.row_marks.is_empty() {
@@ -94,7 +95,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Replaces the subqueries of an expression over `tree` by columns of what is joined to it.
+    /// Replaces the subqueries in an expression over `tree` by columns of grouped subqueries that are joined to it.
     fn join_in(&mut self, expr: &mut Expr, tree: &mut JoinTree, known: &mut Vec<Joined>) -> PgResult<()> {
         let mut done = Ok(());
         visit::rewrite(expr, 0, &mut |node, _| {
@@ -145,10 +146,11 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// A subquery, and what stands for it.
+/// A subquery that was converted to a join, and the expression that replaces it.
 type Joined = (SubLink, Expr);
 
-/// The targets that a query groups by, unless another place could repeat a subquery of theirs: that has to stay equal.
+/// Returns the targets that a query groups by. The list is empty if another expression could repeat one of their
+/// subqueries, because the two must stay equal.
 fn keys_with_own_subqueries(query: &Query) -> Vec<usize> {
     let keys: Vec<_> = query.group_by.iter().map(|key| key.target).collect();
     let others = query.target_list.iter().enumerate().filter(|(at, _)| !keys.contains(at));
@@ -194,7 +196,8 @@ impl Builder<'_> {
         Ok(Some(Grouped { query, links, value }))
     }
 
-    /// Takes the equalities with outer columns out of a query without targets, and has it deliver their own sides.
+    /// Removes the equalities with outer columns from a query without targets. Their inner operands become its output
+    /// columns and grouping keys.
     fn group_by_links(&self, query: &mut Query, outer: &RelSet) -> PgResult<Vec<(Call, usize)>> {
         let (mut conditions, mut rest, mut links) = (Vec::new(), Vec::new(), Vec::new());
         query.jointree.quals.take().into_iter().for_each(|all| conjuncts(all, &mut conditions));
@@ -212,7 +215,8 @@ impl Builder<'_> {
         Ok(links)
     }
 
-    /// Adds what a subquery's target needs to the columns of its keys.
+    /// Appends the columns that a subquery's target needs after its key columns, and returns how its result is
+    /// obtained.
     fn value_of(&self, target: Option<Expr>, query: &mut Query) -> PgResult<Option<Value>> {
         let Some(target) = target else { return Ok((!query.has_aggs).then_some(Value::Exists)) };
         if !query.has_aggs {
@@ -263,7 +267,8 @@ impl Builder<'_> {
         Ok(is_covered && catalog.inheritance_tree(relid)?.is_none())
     }
 
-    /// An equality of an own column with an outer one: which side is the own, and how to group by it as that target.
+    /// If a condition equates an inner column with an outer one, returns the call, the index of the inner operand, and
+    /// the grouping key for it as target number `target`.
     fn key_of<'e>(
         &self,
         condition: &'e Expr,

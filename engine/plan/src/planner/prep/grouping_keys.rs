@@ -1,8 +1,8 @@
-//! References to the keys of grouping sets.
+//! Protects the references to the keys of grouping sets from folding.
 //!
-//! A key is NULL in the sets without it, so the expressions above the grouping must read it from there. Folding would hide
-//! it: `NOT a IS NULL` becomes `a IS NOT NULL`, and `coalesce(a)` becomes `a`. So each use of a key first becomes a
-//! reference, which the grouping replaces by its output column.
+//! A key is NULL in the sets that lack it, so the expressions above the grouping must read it from the grouping's
+//! output. Folding could hide the key: `NOT a IS NULL` becomes `a IS NOT NULL`, and `coalesce(a)` becomes `a`. Each use
+//! of a key is therefore first replaced by a reference, which the grouping later replaces by its output column.
 
 use crate::planner::collation::collated_call;
 use redoubt_analyze::properties::Volatility;
@@ -15,7 +15,7 @@ use redoubt_version::Behavior;
 
 const NAME: &str = "grouping key";
 
-/// Replaces the keys in the target list and in HAVING. Those in subqueries stay expressions.
+/// Replaces the keys in the target list and in HAVING by references. Keys inside subqueries are left as they are.
 pub(crate) fn refer_to_keys(query: &mut Query) {
     if query.grouping_sets.is_none() || !Behavior::OpaqueGroupingKeys.is_on() {
         return;
@@ -41,7 +41,7 @@ fn replace_keys(expr: &mut Expr, keys: &[Expr]) {
     }
 }
 
-/// The place in GROUP BY that a call refers to, if it is a reference.
+/// Returns the index in GROUP BY that a call refers to, if the call is a key reference.
 pub(crate) fn referenced_key(call: &Call) -> Option<usize> {
     match call.args[..] {
         [Expr::Const { value: Datum::Int4(key), .. }] if call.proc_oid == 0 && &*call.name == NAME => {
@@ -51,7 +51,7 @@ pub(crate) fn referenced_key(call: &Call) -> Option<usize> {
     }
 }
 
-/// A call that is not immutable, and so is never folded.
+/// Builds a key reference. It is a call that is not immutable, and so is never folded.
 fn reference(key: usize, ty: ColumnType) -> Expr {
     let unresolved: ScalarFn = |_, _| Err(PgError::internal("a grouping key is read below its grouping"));
     let integer = ColumnType { type_oid: types::INT4, typmod: -1, collation: 0 };

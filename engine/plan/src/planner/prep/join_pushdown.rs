@@ -1,6 +1,8 @@
-//! When a join's condition may be tested inside a subquery. As written it meets only the rows that the subquery delivers.
-//! Inside it also meets those that are filtered out or superseded, so it must not be able to fail, and must respect the
-//! equality by which the subquery takes rows together.
+//! Decides when a join condition may be tested inside a subquery.
+//!
+//! As written, the condition sees only the rows that the subquery returns. Inside, it also sees rows that are later
+//! filtered out or superseded. It must therefore not be able to fail, and must respect the equality by which the
+//! subquery groups rows.
 
 use super::pullup::{from_ranges, is_plain};
 use super::pushdown::{Pushed, Source, is_plain_union_all, over_targets, push_down};
@@ -21,19 +23,21 @@ use redoubt_version::is_built_in;
 /// A condition that joins a subquery with other relations.
 pub(crate) struct JoinCondition<'a> {
     pub expr: &'a Expr,
-    /// A join could hash or merge by it.
+    /// Whether a hash or merge join could use the condition as a key.
     pub is_equality: bool,
 }
 
-/// A copy of the subquery at `range` that tests some of these conditions; nothing if none may enter.
+/// Returns a copy of the subquery at `range` with some of these conditions pushed into it, or `None` if none can be
+/// pushed.
 pub(crate) fn with_joins<'a>(
     builder: &Builder<'_>,
     written: &Query,
     range: usize,
     joins: impl IntoIterator<Item = JoinCondition<'a>>,
 ) -> PgResult<Option<Query>> {
-    // What a condition computes from the outer row may fail too, for a row without a partner. A hash join would compute
-    // the side of an equality for such a row as well, and a search in a plain subquery the value that it looks for.
+    // The part of a condition that is computed from the outer row may also fail, for a row without a match. That is
+    // acceptable for an equality, whose operand a hash join would compute for such a row too, and for the search value
+    // in a plain subquery.
     let is_simple = is_plain_union_all(written)
         || is_plain(written) && written.distinct.is_none() && written.sort.is_empty();
     let (mut query, mut has_moved) = (written.clone(), false);
@@ -49,7 +53,7 @@ pub(crate) fn with_joins<'a>(
 }
 
 impl Builder<'_> {
-    /// For a condition over `range`, which stands for the query.
+    /// Whether a join condition over `range` may be tested inside `query`, which is the subquery at `range`.
     pub(super) fn may_test_inside(&self, query: &Query, range: usize, condition: &Expr) -> PgResult<bool> {
         if let Some(operation) = &query.set_operation {
             let mut columns = Vec::new();
@@ -71,7 +75,7 @@ impl Builder<'_> {
             }
             return Ok(true);
         }
-        // A call on a constant column is made at once, whether or not the query has rows.
+        // A call on a constant column is evaluated immediately, whether or not the query has rows.
         let from = from_ranges(query);
         let is_constant = |node: &Expr| {
             matches!(node, Expr::Var(var) if var.rt == range)
@@ -94,7 +98,7 @@ impl Builder<'_> {
         Ok(!self.can_fail_on(&condition, &from)?)
     }
 
-    /// Whether a condition has one answer for all values of a key that these operator families take for equal.
+    /// Whether a condition has the same result for all key values that these operator families consider equal.
     fn keeps_groups_whole(&self, condition: &Expr, key: &Expr, families: &[Oid]) -> bool {
         let compares_alike = |call: &Call| {
             self.families_of(call).is_ok_and(|own| own.iter().any(|family| families.contains(family)))
@@ -111,7 +115,8 @@ impl Builder<'_> {
         }
     }
 
-    /// Whether some row of these relations may make an expression fail. What an index holds has been computed for all rows.
+    /// Whether an expression may fail for some row of these relations. An indexed expression is safe, because it has
+    /// been computed for all rows.
     pub(crate) fn can_fail_on(&self, expr: &Expr, relations: &RelSet) -> PgResult<bool> {
         let mut found = Ok(false);
         visit::visit(expr, 0, &mut |node, _| {
@@ -129,7 +134,8 @@ impl Builder<'_> {
         found
     }
 
-    /// Whether a node is a comparison, or a test that an index of its operand answers. Those take any stored value.
+    /// Whether a node is a comparison, or a test that an index on its operand supports. Such operators accept any
+    /// stored value.
     fn is_search(&self, node: &Expr) -> PgResult<bool> {
         let (Expr::Call(call) | Expr::ScalarArrayOp { call, .. }) = node else { return Ok(false) };
         if !call.properties.is_native || call.args.len() < 2 {
@@ -149,7 +155,8 @@ impl Builder<'_> {
         Ok(is_search)
     }
 
-    /// Whether an expression over one table is a fitting column of an index with all rows, in each of its partitions.
+    /// Whether an expression over one table is a key column of a non-partial index that satisfies `fits`, in each of
+    /// the table's partitions.
     fn is_indexed(&self, expr: &Expr, fits: &dyn Fn(&IndexColumn) -> PgResult<bool>) -> PgResult<bool> {
         let mut ranges = RelSet::new();
         inspect::each_var(expr, &mut |var| {
@@ -184,7 +191,7 @@ impl Builder<'_> {
     }
 }
 
-/// Whether a condition tests the columns of these relations as they are, and computes nothing from them first.
+/// Whether a condition tests the columns of these relations directly, without computing anything from them first.
 fn tests_bare_columns(condition: &Expr, of: &RelSet) -> bool {
     let is_bare = |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::mentions(arg, of);
     match condition {

@@ -10,7 +10,8 @@ use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
-/// People write the array to get an index scan, so a smaller one stays.
+/// The minimum estimated row count for this rewrite. Users write the array form to get an index scan, so a smaller
+/// array is kept.
 const MIN_ROWS: f64 = 500_000.0;
 
 impl Builder<'_> {
@@ -33,14 +34,14 @@ impl Builder<'_> {
     }
 }
 
-/// The comparison as ANY of a subquery, if the array comes from a query that reads only tables.
+/// Converts the comparison to an ANY subquery, if the array comes from a query that reads only tables.
 fn as_subquery(call: &Call) -> Option<SubLink> {
     let [left, Expr::SubLink(array)] = &call.args[..] else { return None };
     let query = &array.query;
     let column = query.target_list.iter().find(|entry| !entry.junk)?.expr.ty();
     let is_table =
         |entry: &RangeTblEntry| matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'm' | 'p', .. });
-    // The array of a column of arrays has their elements.
+    // ARRAY() over a column of arrays is excluded, because ANY then compares with the inner elements.
     let is_simple = array.kind == SubLinkKind::Array
         && column.type_oid != array.ty.type_oid
         && query.ctes.is_empty()

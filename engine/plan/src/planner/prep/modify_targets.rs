@@ -1,4 +1,4 @@
-//! What INSERT, UPDATE and DELETE need of every row: a value for each column that is written, and where the row is.
+//! Completes the target list of INSERT, UPDATE and DELETE with a value for each written column, and the row's location.
 
 use crate::builder::Builder;
 use crate::facts::column_type;
@@ -44,7 +44,7 @@ impl Builder<'_> {
                 query.jointree.items.insert(0, FromItem::Rte(target.range));
             }
             query.target_list.push(junk(system_var(target.range, -1)));
-            // An index alone does not say where rows are.
+            // Mark ctid as referenced, which rules out an index-only scan.
             self.used.entry(target.range).or_default().insert(-1);
         }
         if let Some(conflict) = &mut query.on_conflict {

@@ -1,6 +1,7 @@
-//! Less work on the nullable side of left joins: constants reach it, and it goes if nothing depends on it.
+//! Reduces the work on the nullable side of left joins: constants are propagated to it, and it is removed if nothing
+//! depends on it.
 //!
-//! Neither the conditions nor a subquery that goes may be volatile.
+//! Neither the conditions nor a removed subquery may be volatile.
 
 use crate::facts::Rewrite;
 use crate::join::JoinType;
@@ -21,7 +22,8 @@ use std::rc::Rc;
 const EQUAL: u8 = 3;
 
 impl LevelPlanner<'_, '_> {
-    /// In `a LEFT JOIN b ON a.x = b.y WHERE a.x = 5` only rows with `b.y = 5` can match.
+    /// Propagates constants to the nullable side. In `a LEFT JOIN b ON a.x = b.y WHERE a.x = 5`, only rows with `b.y =
+    /// 5` can match.
     pub(crate) fn carry_constants(&mut self) -> PgResult<()> {
         if self.special.is_empty() {
             return Ok(());
@@ -36,7 +38,8 @@ impl LevelPlanner<'_, '_> {
     fn carry_constant(&mut self, clause: &Clause) -> PgResult<()> {
         let (Some(equality), Some((call, _))) = (&clause.equality, clause.operator()) else { return Ok(()) };
         let (left, right) = (strip_relabel(&call.args[0]), strip_relabel(&call.args[1]));
-        // Other expressions may have a value where a lower join has made their columns NULL.
+        // Only plain columns qualify. Other expressions may be non-NULL after a lower join has set their columns to
+        // NULL.
         if !call.strict || !matches!((left, right), (Expr::Var(_), Expr::Var(_))) {
             return Ok(());
         }
@@ -70,7 +73,7 @@ impl LevelPlanner<'_, '_> {
         for column in columns.into_iter().filter(|member| matches!(member.expr, Expr::Var(_))) {
             self.restrict_to(column, &constant, equality.families[0], call.input_collation)?;
         }
-        // All rows that are left satisfy it.
+        // All remaining rows satisfy the join clause.
         clause.selectivity.set(1.0);
         Ok(())
     }
@@ -91,7 +94,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Removes left joins that neither add rows nor deliver a column, as views have many of.
+    /// Removes the left joins that neither add rows nor supply a column, which are common in views.
     pub(crate) fn remove_useless_joins(&self, tree: &mut JoinTree) -> PgResult<()> {
         if self.builder.rechecks || !self.query.row_marks.is_empty() || !has_left_join(tree) {
             return Ok(());
@@ -113,7 +116,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// `mentions` counts the references to each relation.
+    /// Removes the useless left joins of a subtree. `mentions` counts the references to each relation.
     fn remove_below(&self, tree: &mut JoinTree, mentions: &mut [usize]) -> PgResult<()> {
         match tree {
             JoinTree::Rel(_) => Ok(()),
@@ -144,7 +147,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Whether the conditions leave at most one row of the join of these tables: one after the other is found by a unique key.
+    /// Whether the conditions select at most one row from the join of these tables, because each in turn is found by a
+    /// unique key.
     fn matches_once(&self, mut open: RelSet, conditions: &[Expr]) -> PgResult<bool> {
         if conditions.iter().any(properties::is_volatile) {
             return Ok(false);
@@ -193,7 +197,8 @@ impl LevelPlanner<'_, '_> {
         Ok(false)
     }
 
-    /// The same of a subquery that has one row for each key of its DISTINCT or GROUP BY, and no effects.
+    /// Whether the conditions fix all keys of a subquery that has one row per key of its DISTINCT or GROUP BY, and no
+    /// side effects.
     fn has_group_given(
         &self,
         range: usize,
@@ -260,7 +265,7 @@ fn has_left_join(tree: &JoinTree) -> bool {
     }
 }
 
-/// Collects the conditions of a tree of inner joins; false if it has other joins.
+/// Collects the conditions of a tree of inner joins. Returns false if it has other joins.
 fn inner_conditions(tree: &JoinTree, into: &mut Vec<Expr>) -> bool {
     match tree {
         JoinTree::Rel(_) => true,

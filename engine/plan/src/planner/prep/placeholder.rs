@@ -1,8 +1,9 @@
 //! Placeholders: computed columns of a subquery that is pulled up below an outer join.
 //!
 //! Such a column must be NULL where the join finds no row, even if it is `1` or `coalesce(x, 0)`. One relation of the
-//! subquery, the *witness*, gets a *presence* column that is true in all its rows, and that outer joins make NULL like any
-//! other. An [`Expr::Placeholder`] has its value only where the presence is true.
+//! subquery, the *witness*, therefore gets a hidden *presence* column. It is true in all rows of that relation, and
+//! outer joins set it to NULL like any other column. An [`Expr::Placeholder`] has its value only where the presence
+//! column is true.
 //!
 //! The value is computed at each use, so it must not be volatile.
 
@@ -18,10 +19,11 @@ use redoubt_analyze::visit;
 use redoubt_functions::Datum;
 use std::collections::BTreeMap;
 
-/// A placeholder is computed wherever it is used, for each joined row. It may cost so many operators, which is less than
-/// a subquery or a call of a user's function does.
+/// The cost limit for a placeholder, in operator calls, because it is computed at each use for each joined row. A
+/// subquery or a user-defined function costs more than this.
 const MAX_OPERATORS: f64 = 50.0;
-/// Nested views that each read a column twice would double its copies at every level.
+/// The maximum number of copies of a column. Nested views that each read a column twice would double its copies at
+/// every level.
 const MAX_COPIES: usize = 16;
 
 /// The presence column of a relation.
@@ -29,17 +31,17 @@ pub(crate) fn presence(witness: usize) -> Expr {
     Expr::Var(Var::presence(witness))
 }
 
-/// A value that is NULL where the witness has no row.
+/// Builds a placeholder, which is NULL where an outer join has null-extended the relation `witness`.
 pub(crate) fn new(witness: usize, value: Expr) -> Expr {
     Expr::Placeholder { presence: Box::new(presence(witness)), value: Box::new(value) }
 }
 
-/// The value alone, if its witness has turned out to be always there.
+/// Returns the placeholder's plain value, if its presence has been folded to true.
 pub(super) fn folded(presence: &Expr, value: &Expr) -> Option<Expr> {
     matches!(presence, Expr::Const { value: Datum::Bool(true), .. }).then(|| value.clone())
 }
 
-/// A relation that has a part in every row of a query. Full joins have none.
+/// Returns a relation that contributes to every row of a query, to carry the presence column. A full join has none.
 pub(crate) fn witness_of(query: &Query) -> Option<usize> {
     fn of_item(item: &FromItem) -> Option<usize> {
         match item {
@@ -61,7 +63,7 @@ impl LevelPlanner<'_, '_> {
         !super::pullup::has_level_up(value) && self.expr_cost(value).is_ok_and(|cost| cost.total < max_cost)
     }
 
-    /// Notes the columns of a dissolved subquery's relations that now have too many copies.
+    /// Records the columns of a pulled-up subquery's relations that now have too many copies.
     pub(crate) fn count_copies(&mut self, tree: &mut JoinTree, of: &RelSet) {
         let mut copies = BTreeMap::<_, usize>::new();
         let mut count = |node: &Expr, _| {
@@ -78,8 +80,9 @@ impl LevelPlanner<'_, '_> {
         self.much_copied.extend(copies.into_keys());
     }
 
-    /// Replaces placeholders by their values wherever no outer join has been done that could lack the witness. Indexes and
-    /// estimates need that, and so does the witness's own scan, which sets its presence only after its conditions.
+    /// Replaces placeholders by their values wherever no outer join can have null-extended their presence relation yet.
+    /// Indexes and estimates need the plain value. So does that relation's own scan, which sets its presence column
+    /// only after testing its conditions.
     pub(crate) fn unwrap_placeholders(&mut self, tree: &mut JoinTree) {
         if self.witnesses.is_empty() {
             return;
@@ -91,7 +94,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Goes through the joins in the order in which they are written to be done, and takes what they null out of `present`.
+/// Unwraps the placeholders in a tree's conditions, visiting joins in their written order. Removes the relations that
+/// each join null-extends from `present`.
 fn unwrap_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
     let (quals, nulled) = match tree {
         JoinTree::Rel(_) => return,
@@ -103,7 +107,7 @@ fn unwrap_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
             unwrap_in_tree(left, present);
             unwrap_in_tree(right, present);
             match join {
-                // Its equalities must go on naming both sides.
+                // The equalities of a full join must keep referring to both sides.
                 JoinType::Full => (&mut quals[..0], left.relids().union(&right.relids())),
                 JoinType::Left | JoinType::Anti => (&mut quals[..], right.relids()),
                 _ => (&mut quals[..], RelSet::new()),
@@ -114,7 +118,7 @@ fn unwrap_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
     *present = present.difference(&nulled);
 }
 
-/// A visitor.
+/// A visitor that unwraps a placeholder whose presence relation is in `present`.
 fn unwrap(node: &mut Expr, present: &RelSet) -> bool {
     while let Expr::Placeholder { presence, value } = node
         && matches!(**presence, Expr::Var(witness) if present.contains(witness.rt))
@@ -125,7 +129,7 @@ fn unwrap(node: &mut Expr, present: &RelSet) -> bool {
 }
 
 impl Builder<'_> {
-    /// Makes the node that reads a witness set its presence.
+    /// Makes the node that scans a placeholder's presence relation set its presence column.
     pub(crate) fn mark_presence(&mut self, level: &Level, path: &Path, node: NodeId) {
         let passes_on =
             matches!(path.kind, PathKind::Material(_) | PathKind::Memoize { .. } | PathKind::Distinct { .. });

@@ -1,5 +1,5 @@
-//! The join tree as the planner wants it: right joins turned around, subqueries and EXISTS pulled
-//! up, outer joins reduced whose null-extended rows cannot survive.
+//! Normalizes the join tree: right joins become left joins, subqueries and EXISTS are pulled up, and outer joins are
+//! reduced if their null-extended rows would be rejected.
 
 use super::common_conjuncts::canonical_conjuncts;
 use crate::join::JoinType;
@@ -8,8 +8,8 @@ use crate::planner::level::JoinTree;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 
-/// HAVING without GROUP BY and aggregates: one row of constants if the condition holds, whatever FROM has, which
-/// is therefore not looked at (`create_degenerate_grouping_paths` in PostgreSQL's planner.c).
+/// Simplifies a query with HAVING but without GROUP BY or aggregates. It returns one row of constants if the condition
+/// holds, so its FROM list is dropped (`create_degenerate_grouping_paths` in PostgreSQL's planner.c).
 pub(crate) fn empty_having(query: &mut Query) {
     if query.having.is_none() || !query.group_by.is_empty() || query.grouping_sets.is_some() {
         return;
@@ -99,7 +99,7 @@ fn reduce(tree: &mut JoinTree, above: &mut Vec<Expr>) {
                     reduce(right, above);
                 }
                 JoinType::Left | JoinType::Anti => {
-                    // Its own condition says nothing about the preserved side's rows.
+                    // The join's own condition does not remove rows of its preserved side.
                     reduce(left, above);
                     let mut own = quals.clone();
                     reduce(right, &mut own);

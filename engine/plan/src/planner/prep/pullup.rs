@@ -1,11 +1,10 @@
-//! Simple subqueries in FROM dissolve into the query around them.
+//! Pulls up simple subqueries in FROM into the enclosing query.
 //!
-//! After `pull_up_subqueries` (PostgreSQL's
-//! src/backend/optimizer/prep/prepjointree.c). Since range-table numbers are statement-wide,
-//! moving an expression up changes nothing in it; only references to the dissolved subquery's
-//! columns are replaced.
+//! This follows `pull_up_subqueries` in PostgreSQL's src/backend/optimizer/prep/prepjointree.c. Range-table numbers are
+//! statement-wide, so an expression that moves up is unchanged. Only the references to the subquery's columns are
+//! replaced.
 //!
-//! Their columns must not be volatile. As in PostgreSQL, columns and conditions may be able to fail.
+//! Those columns must not be volatile. As in PostgreSQL, columns and conditions may be able to fail.
 
 use super::common_conjuncts::canonical_conjuncts;
 use super::copies::{self, ColumnUses};
@@ -26,25 +25,25 @@ use redoubt_error::PgResult;
 use std::sync::Arc;
 
 impl LevelPlanner<'_, '_> {
-    /// Pulls up what can be joined directly instead of being run as a subquery.
+    /// Pulls up the subqueries that can be joined directly instead of being run separately.
     pub(crate) fn pull_up(&mut self, tree: JoinTree) -> PgResult<JoinTree> {
         let tree = self.pull_up_sublinks(tree, &RelSet::new());
         self.builder.make_constants_subqueries(&mut self.query);
-        // The rest of the tree is kept where substitutions find it.
+        // Keep the whole tree in one place, so that substitutions reach all of it.
         let mut holder = tree;
         self.pull_up_subqueries(&mut holder)?;
-        // A subquery that stays locks its own rows.
+        // A subquery that is not pulled up locks its own rows.
         let ranges = &self.builder.ranges;
         self.query.row_marks.retain(|mark| matches!(ranges[mark.rt].kind, RangeKind::Relation { .. }));
         Ok(holder)
     }
 
-    /// The call of a function in FROM that returns no set.
+    /// Returns the call of a FROM item that is a single function that does not return a set.
     pub(crate) fn lone_value(&self, range: usize) -> Option<&Expr> {
         lone_value(&self.query.rtable[self.builder.local_index[range]])
     }
 
-    /// Makes a subquery a range-table entry of this level.
+    /// Adds a subquery as a range-table entry of this level.
     pub(crate) fn add_subquery(&mut self, query: Query, columns: &[ColumnType], alias: &str) -> usize {
         let range = self.builder.ranges.len();
         let names: Vec<std::sync::Arc<str>> =
@@ -74,7 +73,8 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn pull_up_subqueries(&mut self, tree: &mut JoinTree) -> PgResult<()> {
-        // An outer join that becomes an inner one frees its nullable side; what is pulled up may reduce further joins.
+        // Repeat, because reducing an outer join allows pull-ups on its nullable side, and those may allow further
+        // reductions.
         loop {
             super::prepare::reduce_outer_joins(tree);
             self.unwrap_placeholders(tree);
@@ -119,8 +119,8 @@ impl LevelPlanner<'_, '_> {
         uses.exceed(copies::columns_of(&query.target_list), limit)
     }
 
-    /// Finds `LEFT JOIN LATERAL (SELECT ... WHERE condition)` that is simple once the conditions on the left side are the
-    /// join's, and makes them so. The subquery must be dissolved next.
+    /// Finds a `LEFT JOIN LATERAL (SELECT ... WHERE condition)` that becomes simple when its conditions on the left
+    /// side move to the join, and moves them. The subquery must be pulled up next.
     fn join_by_lateral_conditions(&mut self, tree: &mut JoinTree, level: &RelSet) -> Option<usize> {
         match tree {
             JoinTree::Rel(_) => None,
@@ -187,7 +187,7 @@ impl LevelPlanner<'_, '_> {
         };
         for mut qual in std::mem::take(quals) {
             self.builder.fold_condition(&mut qual)?;
-            // The conditions behind a false one may rely on it, as in `n <> 0 AND 1 / n > x`.
+            // Drop the conditions after a false one, because they may rely on it, as in `n <> 0 AND 1 / n > x`.
             let is_last = inspect::never_holds(&qual);
             canonical_conjuncts(qual, quals);
             if is_last {
@@ -197,7 +197,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether an expression is a column of these relations, under casts that let NULL pass.
+    /// Whether an expression is a column of these relations, possibly under casts that preserve NULL.
     fn is_column_of(&self, expr: &Expr, from: &RelSet) -> bool {
         match expr {
             Expr::Var(var) => from.contains(var.rt),
@@ -209,9 +209,9 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// A subquery of the tree that may be pulled up. What is `fixed` is a side of a join other than an inner one:
-    /// it must not vanish, since its one row is what the other side's rows are joined to.
-    /// `within` is the lowest such join above.
+    /// Finds a subquery in the tree that may be pulled up. `fixed` says that the tree is a side of a join other than an
+    /// inner one. Such a side must not vanish, because the other side's rows are joined to its one row. `within` is the
+    /// lowest such join above.
     fn find_simple(
         &self,
         tree: &JoinTree,
@@ -219,7 +219,7 @@ impl LevelPlanner<'_, '_> {
         fixed: bool,
         within: Option<&JoinTree>,
     ) -> Option<usize> {
-        // Beside a table, a subquery without FROM is not what keeps its side in being.
+        // If the side also contains a table, it does not vanish when a subquery without FROM is pulled up.
         let is_table = |range: usize| matches!(self.builder.ranges[range].kind, RangeKind::Relation { .. });
         let fixed = fixed
             && !(matches!(tree, JoinTree::Join { join: JoinType::Inner, .. })
@@ -247,7 +247,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Whether a LATERAL subquery's columns come from outside of a join, whose conditions would then speak of that.
+    /// Whether a LATERAL subquery refers to relations outside a join. After pull-up, the join's conditions would refer
+    /// to them too.
     fn refers_beyond(&self, range: usize, join: &JoinTree) -> bool {
         let entry = &self.query.rtable[self.builder.local_index[range]];
         matches!(&entry.kind, RteKind::Subquery(query) if entry.lateral && !outer_ranges(query).is_subset_of(&join.relids()))
@@ -260,7 +261,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// PostgreSQL's `is_simple_subquery`.
+    /// Whether a subquery may be pulled up (PostgreSQL's `is_simple_subquery`).
     fn is_simple(&self, range: usize, nullable: bool) -> bool {
         let Some(entry) = self.query.rtable.get(self.builder.local_index[range]) else { return false };
         let RteKind::Subquery(query) = &entry.kind else { return false };
@@ -290,11 +291,12 @@ impl LevelPlanner<'_, '_> {
             })
     }
 
-    /// Whether expressions can stand for the columns of a subquery.
+    /// Whether the columns of a subquery can be replaced by their expressions.
     fn are_columns_replaceable(&self, range: usize, query: &Query, nullable: bool) -> bool {
         let (used, from) = (self.builder.used_columns(range), from_ranges(query));
         let has_sets = self.query.grouping_sets.is_some();
-        // A value that becomes NULL where it is no key of a grouping set has to be a column.
+        // With grouping sets the value must remain a column, because it becomes NULL in the sets that do not group by
+        // it.
         let may_compute = !has_sets
             && !self.much_copied.contains(&(range, 0))
             && (!nullable
@@ -310,7 +312,7 @@ impl LevelPlanner<'_, '_> {
             if !(nullable || has_sets) || !(used.contains(&attno) || used.contains(&0)) {
                 continue;
             }
-            // Two names of one column are two keys of grouping sets. PostgreSQL 15 takes them for one.
+            // Two aliases of one column are separate keys of grouping sets. PostgreSQL 15 treats them as one.
             if has_sets
                 && seen.contains(&&target.expr)
                 && redoubt_version::Behavior::OpaqueGroupingKeys.is_on()
@@ -350,7 +352,7 @@ impl LevelPlanner<'_, '_> {
         let inner = join_tree(std::mem::take(&mut query.jointree));
         self.adopt_ranges(&inner, &mut query);
         if lateral {
-            // What the subquery refers to, its FROM items refer to now.
+            // The subquery's lateral references now belong to its FROM items.
             for adopted in inner.relids().iter() {
                 self.query.rtable[self.builder.local_index[adopted]].lateral = true;
             }
@@ -401,8 +403,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Whether an outer join in the query, or something below it, speaks of the query around it: pulled up, that would decide
-/// about rows which the join keeps (`jointree_contains_lateral_outer_refs`).
+/// Whether an outer join in the query, or something below it, refers to the enclosing query. After pull-up, that
+/// reference would affect which rows the join keeps (`jointree_contains_lateral_outer_refs`).
 fn has_outer_condition(query: &Query) -> bool {
     let own = from_ranges(query);
     let has_lateral = query.rtable.iter().any(|entry| entry.lateral);
@@ -421,7 +423,7 @@ fn speaks_of_others(item: &FromItem, own: &RelSet, has_lateral: bool, below_oute
         || speaks_of_others(right, own, has_lateral, below_outer)
 }
 
-/// Nothing but FROM, WHERE and a target list (and what the caller looks at itself).
+/// Whether a query has only FROM, WHERE and a target list. The caller checks LIMIT, DISTINCT and ORDER BY itself.
 pub(crate) fn is_plain(query: &Query) -> bool {
     is_plain_but_for_locks(query) && query.row_marks.is_empty()
 }
@@ -438,8 +440,8 @@ fn is_plain_but_for_locks(query: &Query) -> bool {
         && query.limit_offset.is_none()
 }
 
-/// Whether the query reads a working table, or a stored WITH query that depends on an outer row: such a store
-/// is kept for as long as this query's own scan goes on.
+/// Whether the query reads a working table, or a materialized WITH query that depends on an outer row. Such a result is
+/// kept only while this query's own scan runs.
 pub(crate) fn reads_changing_store(query: &Query) -> bool {
     query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { self_reference: true, .. }))
         || reads_correlated_store(query)
@@ -462,7 +464,7 @@ fn reads_correlated_store(query: &Query) -> bool {
         )
 }
 
-/// Whether the expression holds an aggregate or GROUPING of the level above.
+/// Whether the expression contains an aggregate or GROUPING of an outer query level.
 pub(crate) fn has_level_up(expr: &Expr) -> bool {
     visit::any(expr, &mut |node, depth| match node {
         Expr::Aggregate(aggregate) => aggregate.levels_up > depth,
@@ -471,7 +473,7 @@ pub(crate) fn has_level_up(expr: &Expr) -> bool {
     })
 }
 
-/// Whether an outer join of the tree may put NULLs in the place of a relation's row.
+/// Whether an outer join of the tree may null-extend a relation.
 fn is_nullable(tree: &JoinTree, range: usize) -> bool {
     match tree {
         JoinTree::Rel(_) => false,
@@ -542,7 +544,7 @@ pub(super) fn lone_value(entry: &RangeTblEntry) -> Option<&Expr> {
     }
 }
 
-/// A range-table entry that the planner adds.
+/// Builds a range-table entry that the planner adds to a query.
 pub(crate) fn own_entry(
     kind: RteKind,
     alias: &str,

@@ -1,7 +1,8 @@
-//! Conditions on the columns of a subquery move into it, where they can use indexes and keep rows out of joins, groups
-//! and sorts. A condition moves only if dropping rows early cannot change the rows that stay.
+//! Pushes conditions on a subquery's columns into the subquery, where they can use indexes and keep rows out of joins,
+//! groups and sorts. A condition is pushed only if removing rows early cannot change the remaining rows.
 //!
-//! It must not be volatile. One of WHERE otherwise moves as in PostgreSQL; one of a join needs more (`join_pushdown.rs`).
+//! It must not be volatile. Otherwise a WHERE condition is pushed as in PostgreSQL, and a join condition has further
+//! requirements (`join_pushdown.rs`).
 
 use crate::builder::Builder;
 use crate::facts::Rewrite;
@@ -14,16 +15,16 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Oid, builtin_type, collation};
 use redoubt_version::Behavior;
 
-/// How much of a subquery tests a condition.
+/// How far a condition was pushed into a subquery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
     Nowhere,
-    /// Some branches of a UNION ALL do.
+    /// Only some branches of a UNION ALL test the condition.
     Partly,
     Wholly,
 }
 
-/// What a condition comes from.
+/// The origin of a condition that is pushed down.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
     /// A condition on the subquery alone.
@@ -32,7 +33,7 @@ pub(crate) enum Source {
     Join,
 }
 
-/// Copies a condition over `range` into the subquery that `range` stands for.
+/// Copies a condition over `range` into `query`, the subquery at that range-table entry.
 pub(crate) fn push_down(
     builder: &Builder<'_>,
     query: &mut Query,
@@ -42,7 +43,8 @@ pub(crate) fn push_down(
 ) -> PgResult<Pushed> {
     let mut columns = Vec::new();
     inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
-    // DataFusion does not run all that a subquery may end up in, and has no index to gain.
+    // DataFusion cannot run a subquery in every position that it could end up in, and has no index to benefit from the
+    // pushdown.
     let has_subquery = || visit::any(condition, &mut |node, _| matches!(node, Expr::SubLink(_)));
     let moves = builder.allows(Rewrite::SubqueryPushdown)
         && is_repeatable(condition)
@@ -105,7 +107,7 @@ fn types_of(query: &Query, columns: &[i16]) -> Vec<Option<Oid>> {
     columns.iter().map(type_of).collect()
 }
 
-/// Whether it takes equal rows together other than by GROUP BY, for which [`having_to_where`] decides.
+/// Whether a query combines equal rows other than by GROUP BY. For GROUP BY, [`having_to_where`] decides.
 fn merges_rows(query: &Query) -> bool {
     let in_leaves = || {
         query.rtable.iter().any(|entry| matches!(&entry.kind, RteKind::Subquery(leaf) if merges_rows(leaf)))
@@ -118,7 +120,7 @@ fn merges_rows(query: &Query) -> bool {
             .is_some_and(|operation| !crate::planner::path::cte::is_union_all(operation) || in_leaves())
 }
 
-/// Moves what HAVING asks of the keys alone to WHERE.
+/// Moves the HAVING conditions that refer only to grouping keys to WHERE.
 pub(crate) fn having_to_where(builder: &Builder<'_>, query: &mut Query) -> PgResult<()> {
     if query.group_by.is_empty() || query.grouping_sets.is_some() {
         return Ok(());
@@ -137,7 +139,7 @@ pub(crate) fn having_to_where(builder: &Builder<'_>, query: &mut Query) -> PgRes
     Ok(())
 }
 
-/// Whether a condition may tell apart values that a grouping by one of its columns takes for equal.
+/// Whether a condition may distinguish values that a grouping by one of its columns considers equal.
 fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> PgResult<bool> {
     let mut failure = None;
     let found = visit::any(condition, &mut |node, _| {
@@ -165,7 +167,7 @@ fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResu
     if families.is_empty() {
         return Ok(false);
     }
-    // These have the equality of the built-in string types.
+    // Pattern operator families have the same equality as the built-in string types.
     let is_pattern = families.iter().copied().all(collation::is_pattern_family);
     for (at, operand) in call.args.iter().enumerate() {
         if !visit::any(operand, &mut |part, _| matches!(part, Expr::Var(_))) {
@@ -186,7 +188,8 @@ fn has_other_equality(builder: &Builder<'_>, node: &Expr, call: &Call) -> PgResu
     Ok(false)
 }
 
-/// The base type of an operand before it was relabelled. PostgreSQL relabels `citext` as `text`, which here takes a call.
+/// Returns the base type of an operand before it was relabelled. PostgreSQL relabels `citext` as `text`, whereas here
+/// that cast is a function call.
 fn source_type(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
     match operand {
         Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => return source_type(builder, arg),
@@ -212,7 +215,7 @@ fn is_repeatable(expr: &Expr) -> bool {
         })
 }
 
-/// The place in the target list of an output column; none for the whole row.
+/// Returns the index of an output column in the target list, or `None` for the whole row.
 pub(crate) fn target_of(query: &Query, attno: i16) -> Option<usize> {
     let mut shown = (0..query.target_list.len()).filter(|at| !query.target_list[*at].junk);
     shown.nth(usize::try_from(attno - 1).ok()?)
@@ -237,7 +240,8 @@ fn accepts(query: &Query, columns: &[i16]) -> bool {
         })
 }
 
-/// Windows and DISTINCT ON look at a row's neighbours: only whole partitions may go.
+/// Whether a condition on this target can be pushed down. Windows and DISTINCT ON depend on neighbouring rows, so only
+/// whole partitions may be removed.
 fn accepts_target(query: &Query, target: usize) -> bool {
     let is_in = |keys: &[SortGroup]| keys.iter().any(|key| key.target == target);
     is_repeatable(&query.target_list[target].expr)
@@ -245,7 +249,8 @@ fn accepts_target(query: &Query, target: usize) -> bool {
         && !matches!(&query.distinct, Some(Distinct::On(keys)) if !is_in(keys))
 }
 
-/// A condition may tell apart values that EXCEPT takes for equal, such as 1.0 and 1.00.
+/// Whether a set operation contains EXCEPT. That prevents pushdown, because a condition may distinguish values that
+/// EXCEPT considers equal, such as 1.0 and 1.00.
 fn has_except(operation: &SetOperation) -> bool {
     match operation {
         SetOperation::Leaf(_) => false,
@@ -268,7 +273,7 @@ fn insert(query: &mut Query, range: usize, condition: &Expr) {
     add(if query.has_aggs { &mut query.having } else { &mut query.jointree.quals }, condition);
 }
 
-/// A condition over `range` as one over what the query computes for those columns.
+/// Rewrites a condition over `range` in terms of the query's target expressions.
 pub(super) fn over_targets(condition: &Expr, range: usize, query: &Query) -> Expr {
     let mut condition = condition.clone();
     inspect::replace_vars(&mut condition, &mut |var| {

@@ -1,4 +1,4 @@
-//! `x <@ '[1,5)'` is `x >= 1 AND x < 5`, which B-trees, partitions and estimates understand.
+//! Rewrites `x <@ '[1,5)'` as `x >= 1 AND x < 5`, which B-trees, partition pruning and estimates can use.
 //!
 //! If `x` is repeated, it must not be volatile.
 
@@ -17,11 +17,11 @@ const ELEM_CONTAINED_BY_RANGE: Oid = 3860;
 /// B-tree strategies for an inclusive and an exclusive bound.
 const ABOVE: [u8; 2] = [4, 5];
 const BELOW: [u8; 2] = [2, 1];
-/// A value that costs more operators is not computed twice.
+/// A value that costs more than this many operator calls is not computed twice.
 const MAX_OPERATORS: f64 = 10.0;
 
 impl Builder<'_> {
-    /// The comparisons that a call stands for, if it asks whether a constant range contains a value.
+    /// Returns the comparisons that are equivalent to a call, if it tests whether a constant range contains a value.
     pub(crate) fn range_as_bounds(&self, call: &Call) -> PgResult<Option<Expr>> {
         let ((RANGE_CONTAINS_ELEM, [Expr::Const { value: Datum::Range(range), .. }, value])
         | (ELEM_CONTAINED_BY_RANGE, [value, Expr::Const { value: Datum::Range(range), .. }])) =
@@ -64,7 +64,8 @@ impl Builder<'_> {
     }
 }
 
-/// Whether NULL is in a range is unknown, even if the range is empty or has no bounds.
+/// Whether a value is known not to be NULL. This matters because the containment of NULL is unknown even for an empty
+/// or unbounded range.
 fn is_never_null(value: &Expr) -> bool {
     use SqlValueFunction::{CurrentDate, CurrentTimestamp, LocalTimestamp};
     matches!(value, Expr::SqlValue { function: CurrentDate | CurrentTimestamp | LocalTimestamp, .. })

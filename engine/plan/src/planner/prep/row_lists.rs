@@ -13,10 +13,10 @@ use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use std::sync::Arc;
 
-/// Fewer arms are cheap, and their estimates are better.
+/// The minimum number of arms for this rewrite. A shorter OR is cheap, and has better estimates.
 const MIN_ARMS: usize = 64;
 
-/// Does it in all of a statement, before its range tables are numbered.
+/// Converts all long row lists of a statement to subqueries, before its range tables are renumbered.
 pub(crate) fn make_subqueries(statement: &mut Query) {
     visit::each_query(statement, 0, &mut |query, _| {
         if let Some(condition) = &mut query.jointree.quals {
@@ -39,7 +39,7 @@ fn convert(condition: &mut Expr, rtable: &[RangeTblEntry]) {
 
 fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
     let Expr::And(first) = &arms[0] else { return None };
-    // Constants choose partitions and go to foreign servers; a join would not.
+    // Only plain tables qualify. Constants can prune partitions and be sent to foreign servers, but a join cannot.
     let is_of_table = |expr: &Expr| {
         matches!(strip_relabel(expr), Expr::Var(var)
             if var.levels_up == 0 && matches!(rtable[var.rt].kind, RteKind::Relation { relkind: 'r' | 'm', .. }))
@@ -76,7 +76,7 @@ fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
     })
 }
 
-/// A constant or a parameter, perhaps widened.
+/// Whether an expression is a constant or a parameter, possibly under implicit casts.
 fn is_value(expr: &Expr) -> bool {
     match strip_relabel(expr) {
         Expr::Const { .. } | Expr::Param { .. } => true,

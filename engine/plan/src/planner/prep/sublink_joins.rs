@@ -1,6 +1,6 @@
-//! EXISTS and IN subqueries become semi and anti joins (PostgreSQL's `pull_up_sublinks`).
+//! Converts EXISTS and IN subqueries to semi and anti joins (PostgreSQL's `pull_up_sublinks`).
 //!
-//! What becomes the join's condition must not be volatile. As in PostgreSQL, it may be able to fail.
+//! The resulting join condition must not be volatile. As in PostgreSQL, it may be able to fail.
 
 use super::common_conjuncts::canonical_conjuncts;
 use super::prepare::join_tree;
@@ -16,7 +16,8 @@ use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 
 impl LevelPlanner<'_, '_> {
-    /// `beside` are the relations of this level outside of the tree that it may refer to laterally.
+    /// Converts the subqueries in a tree's conditions to joins. `lateral_rels` are the relations of this level outside
+    /// the tree that it may refer to laterally.
     pub(crate) fn pull_up_sublinks(&mut self, tree: JoinTree, beside: &RelSet) -> JoinTree {
         match tree {
             JoinTree::Rel(range) => JoinTree::Rel(range),
@@ -37,8 +38,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// A join other than an inner one. Those subqueries of its condition that concern the right side alone are joined there,
-    /// and in a semi join those of the left side too.
+    /// Builds a join other than an inner one. Subqueries in its condition that refer only to the right side are joined
+    /// on that side. For a semi join, the same applies to the left side.
     fn special_join_over(
         &mut self,
         join: JoinType,
@@ -72,7 +73,7 @@ impl LevelPlanner<'_, '_> {
         JoinTree::Join { join, left: Box::new(left), right: Box::new(right), quals }
     }
 
-    /// Puts conditions over a tree; those that are convertible subqueries become joins with it.
+    /// Attaches conditions to a tree, converting the suitable subqueries among them to joins with it.
     fn sublinks_over(&mut self, mut tree: JoinTree, quals: Vec<Expr>, beside: &RelSet) -> JoinTree {
         let available = tree.relids();
         let mut rest = Vec::new();
@@ -91,7 +92,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// The join that a condition amounts to, if it is a subquery that can be one.
+    /// Converts a condition to a join if it is a suitable subquery. Otherwise returns the condition as the error.
     fn sublink_join(
         &mut self,
         qual: Expr,
@@ -108,7 +109,7 @@ impl LevelPlanner<'_, '_> {
         };
         let converted = match link.kind {
             _ if !self.builder.allows(Rewrite::SublinkJoins) => None,
-            // The join is made inside the tree, where the rows of the others are not to be had.
+            // The join would be inside the tree, where the rows of these outside relations are not available.
             _ if outer_ranges(&link.query).overlaps(beside) => None,
             SubLinkKind::Exists => self.exists_join(link, available),
             SubLinkKind::Any if !negated => self.any_join(link, available),
@@ -120,9 +121,9 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// `x = ANY (SELECT ...)` over a subquery that does not depend on this level.
+    /// Converts `x = ANY (SELECT ...)` to a join, if the subquery does not depend on this level.
     fn any_join(&mut self, link: &SubLink, available: &RelSet) -> Option<(JoinTree, Vec<Expr>)> {
-        // A join's conditions must all hold; rows compare so only by `=`.
+        // A join's conditions are combined with AND, which matches a row comparison only for `=`.
         let is_conjunction = link.tests.len() == 1 || link.tests.iter().all(|test| symbol(&test.call) == "=");
         if !is_conjunction || outer_ranges(&link.query).overlaps(available) {
             return None;
@@ -151,7 +152,7 @@ impl LevelPlanner<'_, '_> {
         Some((JoinTree::Rel(range), quals))
     }
 
-    /// `EXISTS (SELECT ... FROM ... WHERE ...)` whose only link with this level is its WHERE.
+    /// Converts `EXISTS (SELECT ... FROM ... WHERE ...)` to a join, if only its WHERE refers to this level.
     fn exists_join(&mut self, link: &SubLink, available: &RelSet) -> Option<(JoinTree, Vec<Expr>)> {
         let mut query = link.query.clone();
         if !query.ctes.is_empty() || reads_changing_store(&query) {
@@ -162,7 +163,7 @@ impl LevelPlanner<'_, '_> {
             return None;
         }
         let condition = query.jointree.quals.take()?;
-        // The FROM list must stand on its own.
+        // The FROM list must not refer to this level.
         if query.jointree.items.is_empty() || outer_ranges(&query).overlaps(available) {
             return None;
         }

@@ -1,6 +1,7 @@
-//! The subquery of an EXISTS that only equalities link with the outer row, as that of `(outer values) IN (SELECT ...)`.
+//! Rewrites an EXISTS that only equalities link to the outer row as `(outer values) IN (SELECT ...)`.
 //!
-//! It must not be volatile. As in PostgreSQL it may be able to fail, though for few outer rows not in the common ways.
+//! The subquery must not be volatile. As in PostgreSQL it may be able to fail, except that for few outer rows it must
+//! not fail in one of the common ways.
 
 use super::pullup::{has_level_up, is_plain, reads_changing_store};
 use crate::builder::Builder;
@@ -14,10 +15,12 @@ use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
-/// For so many outer rows a scan each is bearable. For more, PostgreSQL hashes too, whatever the conditions are.
+/// Up to this many outer rows, one scan per row is acceptable. For more rows PostgreSQL also hashes, regardless of the
+/// conditions.
 const FEW_ROWS: f64 = 20.0;
 
-/// The query without the equalities that link it with the outer row, and those as the tests of an IN.
+/// Removes the equalities that link a query to the outer row. Returns the remaining query, and those equalities as the
+/// tests of an IN.
 pub(crate) fn uncorrelated(
     builder: &Builder<'_>,
     mut query: Query,
@@ -51,7 +54,7 @@ pub(crate) fn uncorrelated(
         tests.push(test);
     }
     query.jointree.quals = Some(Expr::And(rest));
-    // A plan for DataFusion must not fail where that for the row executor would have used an index.
+    // A plan for DataFusion must not fail where the row executor's plan would have used an index.
     let (is_for_few, is_columnar) = (outer_rows <= FEW_ROWS, builder.ctx.settings.groups_subqueries);
     let may_fail = (is_for_few || is_columnar)
         && visit::any_in_query(&query, &mut |node, depth| {
@@ -61,7 +64,7 @@ pub(crate) fn uncorrelated(
     Ok(is_hashable.then_some((query, tests)))
 }
 
-/// A comparison of an outer value with one of the subquery's own: as a test of IN, and that own value.
+/// If a condition compares an outer value with an inner one, returns it as a test of IN, together with the inner value.
 fn link_of(builder: &Builder<'_>, condition: &Expr, outer: &RelSet) -> PgResult<Option<(SubLinkTest, Expr)>> {
     let Some((call, operator)) = operator_of(condition) else { return Ok(None) };
     let is_own = |expr: &Expr| !inspect::mentions(expr, outer);
@@ -93,14 +96,14 @@ fn link_of(builder: &Builder<'_>, condition: &Expr, outer: &RelSet) -> PgResult<
     )
 }
 
-/// Whether a node parses, expands or divides by a column. That commonly works only for the rows that the outer row is
-/// linked with, and hashing would try it on all.
+/// Whether a node parses, expands or divides by a column. That often succeeds only for the rows that match the outer
+/// row, whereas hashing would evaluate it for all rows.
 fn may_rely_on_link(node: &Expr, _depth: usize) -> bool {
     match node {
         Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != redoubt_functions::types::TEXT && has_column(arg),
         Expr::Call(call) if call.returns_set => has_column(node),
         Expr::Call(call) => {
-            // A user's operator may be a division, too.
+            // A user-defined operator may also be a division.
             let may_divide = call.properties.failure == Failure::Division
                 || !call.properties.is_native && matches!(call.form, CallForm::Operator { .. });
             may_divide && call.args.last().is_some_and(has_column)
@@ -109,7 +112,7 @@ fn may_rely_on_link(node: &Expr, _depth: usize) -> bool {
     }
 }
 
-/// The same of a cast from `jsonb`.
+/// Whether a node casts a `jsonb` column, which may likewise fail for rows that do not match the outer row.
 fn casts_document(node: &Expr) -> bool {
     matches!(node, Expr::Call(call) if call.form == CallForm::ExplicitCast && call.arg_types == [redoubt_functions::types::JSONB])
         && has_column(node)

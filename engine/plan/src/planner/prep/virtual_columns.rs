@@ -1,4 +1,5 @@
-//! Virtual columns give way to their expressions before anything is planned, so no scan of either executor knows of them.
+//! Replaces virtual generated columns by their expressions before planning, so that no scan of either executor sees
+//! them.
 
 use crate::facts::PlannerContext;
 use crate::planner::inspect;
@@ -37,7 +38,7 @@ fn expand_level(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
 
 fn expand_entry(query: &mut Query, rt: usize, relid: Oid, columns: &VirtualColumns) {
     let is_excluded = matches!(query.rtable[rt].kind, RteKind::Excluded);
-    // MERGE reads its target only where that has a row.
+    // MERGE reads its target's columns only when a target row exists.
     let may_lack_row = query.rtable[rt].is_old_or_new()
         || query.result_relation != Some(rt)
             && query.jointree.items.iter().any(|item| is_nullable(item, rt, false));
@@ -55,7 +56,8 @@ fn expand_entry(query: &mut Query, rt: usize, relid: Oid, columns: &VirtualColum
         if has_sets || may_lack_row && !inspect::yields_null(&value, &|_| true) {
             value = if_present(rt, depth, value);
         }
-        // A key of grouping sets must equal no other expression. The stored NULL makes it this column's alone.
+        // A key of grouping sets must not equal any other expression. Referring to the column's stored NULL makes this
+        // one unique.
         if let (true, Expr::Case { otherwise, .. }) = (has_sets, &mut value) {
             **otherwise = Expr::Var(var);
         }
@@ -64,7 +66,7 @@ fn expand_entry(query: &mut Query, rt: usize, relid: Oid, columns: &VirtualColum
     });
 }
 
-/// Whether an outer join may put NULLs in the place of an entry's row.
+/// Whether an outer join may null-extend a range-table entry.
 fn is_nullable(item: &FromItem, rt: usize, from_above: bool) -> bool {
     match item {
         FromItem::Rte(own) => *own == rt && from_above,

@@ -1,5 +1,5 @@
-//! How the values of a key compare. The operator says so, not the expression: a `varchar` that is compared with a
-//! `char(n)` ignores trailing blanks, and one that is compared with a `text` does not.
+//! Decides how key values are compared. This depends on the operator, not on the expression: a `varchar` ignores
+//! trailing spaces when it is compared with a `char(n)`, but not when it is compared with a `text`.
 
 use crate::builder::Builder;
 use crate::node::KeyEquality;
@@ -15,12 +15,12 @@ pub(crate) const LESS: u8 = 1;
 pub(crate) const EQUAL: u8 = 3;
 
 impl Builder<'_> {
-    /// What makes a call of this operator an equality to hash, merge or reason by. Without it, the call must be made for
-    /// every pair of values.
+    /// Returns the equality information that allows hashing, merging or deduction with this operator call. If it is
+    /// `None`, the operator must be called for every pair of values.
     pub(crate) fn resolve_equality(&self, call: &Call, operator: Oid) -> PgResult<Option<Equality>> {
         let catalog = self.ctx.catalog;
         let Some(facts) = catalog.operator(operator)? else { return Ok(None) };
-        // A user's function need not agree with how keys of its type are hashed and sorted.
+        // A user-defined function need not agree with how keys of its type are hashed and sorted.
         if !facts.can_merge && !facts.can_hash || !call.properties.is_native {
             return Ok(None);
         }
@@ -37,12 +37,12 @@ impl Builder<'_> {
         Ok(Some(Equality { operator, left_type, right_type, families, hashable: facts.can_hash }))
     }
 
-    /// The type by which an operator that is declared for one type compares an operand of the `actual` one.
+    /// Returns the type by which an operator declared for `declared` compares an operand of type `actual`.
     pub(crate) fn compared_type(&self, declared: Oid, actual: Oid) -> PgResult<Oid> {
         self.base_type(if is_polymorphic(declared) { actual } else { declared })
     }
 
-    /// The expression, cast to the operator's type if its own would compare otherwise.
+    /// Casts an expression to the operator's declared type, if its own type would compare differently.
     pub(crate) fn key_operand(&self, expr: Expr, declared: Oid) -> PgResult<Expr> {
         let (own, catalog) = (expr.ty(), self.ctx.catalog);
         if own.type_oid == declared
@@ -56,7 +56,8 @@ impl Builder<'_> {
         Ok(Expr::Relabel { arg: Box::new(expr), ty, explicit: false })
     }
 
-    /// How hashed values of two types compare: by the operator's type, or by its function if it has two types.
+    /// Returns the comparison for hash keys of two types. It uses the operator's type, or the operator's function if
+    /// the two types differ.
     pub(crate) fn key_equality(
         &mut self,
         operator: Oid,
@@ -80,7 +81,7 @@ impl Builder<'_> {
         })
     }
 
-    /// A built-in operator, ready to be called with two keys.
+    /// Returns the function and call site of a built-in operator that compares two keys.
     pub(crate) fn key_test(
         &mut self,
         operator: Oid,

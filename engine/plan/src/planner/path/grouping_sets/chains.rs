@@ -7,15 +7,16 @@ use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Sets that each begin one list of keys.
+/// A chain of grouping sets, each of which is a prefix of one list of keys.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Chain {
     pub keys: Vec<usize>,
-    /// Sets by number and how many of the keys they use, most keys first.
+    /// The sets, as (set number, number of leading keys), longest first.
     pub sets: Vec<(usize, usize)>,
 }
 
-/// The chains of the `chosen` sets. The first has the empty ones. A lone chain follows the `wanted` keys as far as it can.
+/// Divides the `chosen` sets into chains. The first chain gets the empty sets. A single chain follows the order of the
+/// `wanted` keys as far as possible.
 pub(super) fn chains(sets: &[Vec<usize>], mut chosen: Vec<usize>, wanted: &[usize]) -> PgResult<Vec<Chain>> {
     chosen.sort_by_key(|set| sets[*set].len());
     let (empty, chosen) = chosen.split_at(chosen.partition_point(|set| sets[*set].is_empty()));
@@ -36,7 +37,7 @@ pub(super) fn chains(sets: &[Vec<usize>], mut chosen: Vec<usize>, wanted: &[usiz
     Ok(lists.iter().map(|list| chain_of(sets, list, wanted)).collect())
 }
 
-/// `list` begins with its smallest set.
+/// Builds the chain of the sets in `list`, which begins with the smallest.
 fn chain_of(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> Chain {
     let mut chain = Chain::default();
     for &set in list {
@@ -51,20 +52,21 @@ fn chain_of(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> Chain {
     chain
 }
 
-/// Each set's neighbours in its chain.
+/// A matching that links each set to its neighbours in its chain.
 struct Matching {
     subset: Vec<Option<usize>>,
     superset: Vec<Option<usize>>,
-    /// The sets that have a superset.
+    /// The sets that are already matched with a superset.
     taken: RelSet,
-    /// What the searches that failed have reached. No later search could get further through those sets.
+    /// The sets reached by failed searches. No later search can succeed through them.
     dead_ends: RelSet,
-    /// From where the last search that reached a set came.
+    /// For each set, the set from which the last search reached it.
     wanted_by: Vec<usize>,
 }
 
 impl Matching {
-    /// Of sets that ascend by size. There are thousands at most, so their numbers are kept in bitmaps, and no two are compared.
+    /// Computes the matching of sets that are sorted by ascending size. There are at most thousands, so their numbers
+    /// are kept in bitmaps and no pairwise comparison is needed.
     fn of(sets: &[RelSet]) -> PgResult<Matching> {
         let mut matching = Matching {
             subset: vec![None; sets.len()],
@@ -79,7 +81,7 @@ impl Matching {
         for (at, set) in sets.iter().enumerate() {
             interrupts::check()?;
             let with_other_keys = with_key.iter().filter(|(key, _)| !set.contains(**key));
-            // A set that is there again follows its last copy.
+            // A duplicate set is chained to its previous copy.
             subsets.push(match last_copies.insert(set, at) {
                 Some(copy) => RelSet::single(copy),
                 None => with_other_keys.fold(earlier.clone(), |rest, (_, others)| rest.difference(others)),
@@ -91,7 +93,7 @@ impl Matching {
         Ok(matching)
     }
 
-    /// Finds `start` a subset, if need be by moving other sets to others of theirs. The search is breadth first.
+    /// Matches `start` with a subset by a breadth-first search for an augmenting path, which may rematch other sets.
     fn augment(&mut self, start: usize, subsets: &[RelSet]) {
         let mut reached = self.dead_ends.clone();
         let mut queue = VecDeque::from([start]);
@@ -111,7 +113,8 @@ impl Matching {
         self.dead_ends = reached;
     }
 
-    /// Gives a free subset to the set that wants it, that set's former subset to the next, and so on.
+    /// Applies an augmenting path: matches the free subset with the set that reached it, that set's former subset with
+    /// the next, and so on.
     fn take(&mut self, free: usize) {
         self.taken.insert(free);
         let mut next = Some(free);

@@ -14,19 +14,19 @@ use std::sync::Arc;
 /// The hints whose tables are all in this level.
 #[derive(Default)]
 pub(crate) struct JoinHints {
-    /// By the tables of the join.
+    /// The join method hints, keyed by the tables of the join.
     methods: FxHashMap<RelSet, Arc<Hint>>,
     caches: FxHashMap<RelSet, Arc<Hint>>,
     order: Option<JoinOrder>,
     rows: Vec<RowsRule>,
 }
 
-/// What `Leading` asks for.
+/// The join order that a `Leading` hint requests.
 struct JoinOrder {
     hint: Arc<Hint>,
     joins: Vec<[RelSet; 2]>,
     is_directed: bool,
-    /// The tables of those joins that can be made only the other way round.
+    /// The table sets of the joins that are only possible with their sides swapped.
     reversed: Vec<RelSet>,
 }
 
@@ -34,17 +34,17 @@ struct RowsRule {
     hint: Arc<Hint>,
     tables: RelSet,
     correction: Correction,
-    /// By how much it has changed the estimate of its own join.
+    /// The factor by which the hint changed the estimate of its own join.
     factor: Option<f64>,
 }
 
-/// The ways to join one pair of inputs that are free of a penalty.
+/// The join methods that have no cost penalty for one pair of inputs.
 #[derive(Clone, Copy)]
 pub(crate) struct JoinMethods {
     pub nested_loop: bool,
     pub hash: bool,
     pub merge: bool,
-    /// What a hint says of a cache over the inner side.
+    /// Whether a hint forces or forbids Memoize on the inner side.
     pub memoize: Option<bool>,
 }
 
@@ -60,7 +60,7 @@ impl JoinMethods {
 }
 
 impl JoinOrder {
-    /// Whether it asks for this join with the sides exchanged.
+    /// Whether the hint requests this join with its sides swapped.
     fn forbids(&self, outer: &RelSet, inner: &RelSet) -> bool {
         self.is_directed
             && self.joins.iter().any(|[first, second]| first == inner && second == outer)
@@ -88,7 +88,8 @@ impl JoinHints {
         allowed
     }
 
-    /// The estimate for a new join of two sets. A larger join gets the correction of one inside it once, in whatever order it is made.
+    /// Applies `Rows` hints to the estimate for a new join of two sets. A larger join gets the correction of a join
+    /// inside it exactly once, regardless of the join order.
     #[cold]
     pub(crate) fn corrected_rows(&mut self, left: &RelSet, right: &RelSet, estimate: f64) -> f64 {
         let (joined, mut rows) = (left.union(right), estimate);
@@ -106,7 +107,7 @@ impl JoinHints {
         corrected
     }
 
-    /// Drops the methods and directions that the best path goes against. Says whether there were any.
+    /// Drops the hinted methods and directions that the best path does not follow. Returns whether there were any.
     fn drop_unfollowed(&mut self, best: &Path) -> bool {
         let mut has_dropped = false;
         for (method, join) in joins_in(best) {
@@ -127,7 +128,7 @@ impl JoinHints {
         has_dropped
     }
 
-    /// Notes which hints a path follows.
+    /// Marks the hints that a path follows as used.
     fn note_uses(&self, best: &Path) {
         let joins = joins_in(best);
         for (method, join) in &joins {
@@ -179,14 +180,15 @@ fn joins_in(top: &Path) -> Vec<(Methods, &JoinPath)> {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// What settings and hints allow for a pair of inputs.
+    /// Returns the join methods that settings and hints allow for a pair of inputs.
     #[inline]
     pub(crate) fn join_methods(&self, outer: &RelSet, inner: &RelSet) -> JoinMethods {
         let enabled = JoinMethods::of(self.builder.ctx.settings);
         self.join_hints.as_ref().map_or(enabled, |hints| hints.restrict(enabled, outer, inner))
     }
 
-    /// Whether `Leading` names tables of this level. It may then join any of them, whatever the collapse limits say.
+    /// Whether a `Leading` hint names tables of this level. It may then join any of them, regardless of the collapse
+    /// limits.
     pub(crate) fn has_hinted_order(&self) -> bool {
         self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active()).any(|hint| {
             matches!(&hint.kind, HintKind::Leading { tables, .. } if self.named_ranges(hint, tables).is_some())
@@ -207,12 +209,14 @@ impl LevelPlanner<'_, '_> {
                 hints.note_uses(&best);
                 return Ok(set);
             }
-            // With the penalty on all paths, their costs have not told the joins above it apart.
+            // All paths of a join had the penalty, which masked the cost differences of the joins above it. Search
+            // again.
             (self.join_rels, self.remote_rels, self.partitioned) = before.clone();
         }
     }
 
-    /// Joins that are legal one by one can leave no way to join the rest. The search then begins again without `Leading`.
+    /// Runs the join search with the `Leading` hint. Joins that are individually legal can leave no way to join the
+    /// rest, and the search then restarts without the hint.
     fn join_in_order(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
         let before = (self.join_rels.clone(), self.remote_rels.clone(), self.partitioned.clone());
         if let Ok(set) = unless_transient(self.join_list(items))?
@@ -225,7 +229,8 @@ impl LevelPlanner<'_, '_> {
         self.join_list(items)
     }
 
-    /// Makes those joins of `Leading` that are possible among these sets, and puts each in the place of its sides.
+    /// Builds the joins of a `Leading` hint that are possible among these sets, and replaces the two sides of each by
+    /// their join.
     #[cold]
     pub(crate) fn make_leading_joins(&mut self, sets: &mut Vec<RelSet>) -> PgResult<()> {
         let order = self.join_hints.as_ref().and_then(|hints| hints.order.as_ref());
@@ -234,7 +239,7 @@ impl LevelPlanner<'_, '_> {
             if !sets.contains(&left) || !sets.contains(&right) {
                 continue;
             }
-            // Nothing else can be joined first, so paths that need other relations' rows are worth keeping.
+            // No other relation can be joined first, so paths parameterized by other relations are worth keeping.
             self.searched = left.union(&right);
             let mut made = Vec::new();
             self.try_join(&left, &right, &mut made)?;
@@ -282,7 +287,7 @@ impl LevelPlanner<'_, '_> {
         found
     }
 
-    /// The relation of this level for each name; nothing unless each name has one of its own.
+    /// Resolves each name to a relation of this level. Returns `None` if a name is missing, ambiguous or repeated.
     fn named_ranges(&self, hint: &Hint, names: &[String]) -> Option<Vec<usize>> {
         let mut ranges = Vec::new();
         for name in names {

@@ -1,4 +1,4 @@
-//! Hints for the scans of a table. Those for a partitioned or inherited table hold for all tables of its tree.
+//! Applies scan hints. A hint for a partitioned table or an inheritance parent applies to all its member tables.
 
 use crate::facts::IndexFacts;
 use crate::hints::{Hint, HintKind, IndexNames, Methods};
@@ -13,7 +13,7 @@ use redoubt_functions::extension::regex_is_match;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// What a scan hint allows for one table.
+/// The scan methods and indexes that a hint allows for one table.
 #[derive(Debug)]
 pub(crate) struct ScanRule {
     hint: Arc<Hint>,
@@ -23,7 +23,8 @@ pub(crate) struct ScanRule {
 }
 
 impl BaseRel {
-    /// Whether a way to scan it is free of a penalty. `is_enabled` is the session's setting for that way.
+    /// Whether a scan method has no cost penalty for this relation. `is_enabled` is the session's setting for that
+    /// method.
     #[inline]
     pub(crate) fn allows(&self, method: Methods, is_enabled: bool) -> bool {
         self.scan_rule
@@ -31,21 +32,21 @@ impl BaseRel {
             .map_or(is_enabled, |rule| rule.methods.allows(rule.is_forced, method, is_enabled))
     }
 
-    /// Whether hints let an index be scanned. One that is not still counts for estimates and as a proof of uniqueness.
+    /// Whether hints allow scanning an index. A forbidden index is still used for estimates and to prove uniqueness.
     #[inline]
     pub(crate) fn may_scan(&self, index: &IndexFacts) -> bool {
         !self.disabled_indexes.contains(&index.oid)
             && self.scan_rule.as_ref().is_none_or(|rule| rule.indexes.contains(&index.oid))
     }
 
-    /// Whether a hint leaves bitmaps as the only way into its indexes.
+    /// Whether a hint allows the relation's indexes to be used only through bitmap scans.
     pub(crate) fn is_hinted_to_bitmaps(&self) -> bool {
         self.scan_rule.as_ref().is_some_and(|rule| {
             rule.methods.contains(Methods::BITMAP_SCAN) && !rule.methods.contains(Methods::INDEX_SCAN)
         })
     }
 
-    /// Whether one of these scans follows its hint, which then counts as used.
+    /// Returns whether one of these scans follows the relation's hint, and if so marks the hint as used.
     pub(crate) fn note_hinted_scans(&self, paths: &[Rc<Path>]) -> bool {
         let Some(rule) = &self.scan_rule else { return false };
         let is_followed = paths.iter().any(|path| path.startup < DISABLE_COST);
@@ -57,7 +58,7 @@ impl BaseRel {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// The ways to scan a relation in a statement with hints.
+    /// Returns the scan paths of a relation in a statement with hints.
     #[cold]
     pub(crate) fn hinted_scan_paths(
         &mut self,
@@ -70,13 +71,13 @@ impl LevelPlanner<'_, '_> {
         if base.scan_rule.is_none() || base.note_hinted_scans(&paths) {
             return Ok(paths);
         }
-        // The scans of a tree's table under other relations' rows are not among these paths.
+        // The parameterized scans of an inheritance child are not among these paths.
         if let Some(parent) = self.builder.ranges[range].parent
             && self.has_enabled_driven_scan(parent, range)?
         {
             return Ok(paths);
         }
-        // With the penalty on all paths, their costs would no longer tell them apart.
+        // All paths have the penalty, which masks their cost differences. Plan again without the hint.
         self.bases.get_mut(&range).expect("registered").scan_rule = None;
         self.scan_paths(range, clauses)
     }
@@ -114,7 +115,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// The indexes of a table that a hint names; nothing if it has a malformed pattern.
+    /// Returns the indexes of a table that a hint names, or `None` if it has a malformed pattern.
     fn named_indexes(&self, range: usize, hint: &Hint, wanted: &IndexNames) -> PgResult<Option<Vec<Oid>>> {
         let mut found = Vec::new();
         for index in &self.bases[&range].indexes {
@@ -138,7 +139,8 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(found))
     }
 
-    /// The name of an index, and those of the indexes that it stands for in a partition or a child table.
+    /// Returns the name of an index and, for a partition or child table, the names of the corresponding indexes of its
+    /// ancestors.
     fn index_names(&self, range: usize, index: &IndexFacts) -> PgResult<Vec<Arc<str>>> {
         let (catalog, mut names) = (self.builder.ctx.catalog, vec![index.name.clone()]);
         let Some(columns) = self.builder.inherited.get(&range) else { return Ok(names) };

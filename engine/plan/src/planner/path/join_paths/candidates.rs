@@ -1,15 +1,16 @@
-//! The paths of a join while more are tried. Nearly all candidates lose, so they are compared before they are built.
+//! The path list of a join during the search. Nearly all candidates are rejected, so they are compared before they are
+//! built.
 
 use super::*;
 
-/// The paths that no other one beats, by ascending total cost.
+/// The paths that no other path dominates, by ascending total cost.
 pub(super) struct Candidates {
     pub paths: Vec<Rc<Path>>,
     pub startup_counts: bool,
 }
 
 impl Candidates {
-    /// Whether every path loses that has these properties and at least these costs.
+    /// Whether every path with these properties and at least these costs would be rejected.
     pub(super) fn rules_out(&self, least: &PathSummary<'_>) -> bool {
         let order = if least.outer.is_empty() { least.order } else { &[] };
         let mut cheaper = self.paths.iter().take_while(|old| least.total > old.total * path::FUZZ);
@@ -22,7 +23,7 @@ impl Candidates {
         })
     }
 
-    /// Adds a path of the pair's join, unless that would change nothing.
+    /// Builds and adds a join path, unless an existing path dominates it.
     pub(super) fn offer(&mut self, pair: &Pair<'_>, new: &PathSummary<'_>, kind: impl FnOnce() -> PathKind) {
         let mut outcomes =
             self.paths.iter().map(|old| path::match_paths(new, &old.summary(), self.startup_counts));

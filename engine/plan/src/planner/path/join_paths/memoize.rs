@@ -1,31 +1,34 @@
-//! A cache over the inner side of a nested loop, where the outer rows repeat the values that it depends on.
+//! Memoize paths, which cache the inner side of a nested loop when the outer rows repeat its parameter values.
 //!
-//! Nothing on that side may be volatile. Keys are compared by their bytes, so equal values need not give equal rows.
+//! Nothing on the inner side may be volatile. Keys are compared by their bytes, so values that are merely equal need
+//! not give the same rows.
 
 use super::*;
 use crate::planner::inspect;
 use crate::planner::path::finish;
 use redoubt_analyze::properties;
 
-/// The number of distinct keys is a guess, so a cache has to promise a clear gain.
+/// The highest expected miss ratio for which a cache is used. The number of distinct keys is only an estimate, so the
+/// gain must be clear.
 const MAX_MISS_RATIO: f64 = 0.5;
-/// What a cached row or key takes besides its values.
+/// The overhead of a cached row or key, in addition to its values.
 const ENTRY_BYTES: f64 = 64.0;
 
-/// What a cache over one inner path is keyed by.
+/// The keys of a cache over one inner path.
 #[derive(Default)]
 pub(super) struct CacheKeys {
-    /// None if the path cannot be cached.
+    /// The key expressions. Empty if the path cannot be cached.
     exprs: Vec<Expr>,
-    /// Their distinct values among any number of outer rows.
+    /// The number of distinct keys, not limited by the number of outer rows.
     distinct: f64,
-    /// What the result for one value takes; 0 if the results need not fit in the cache.
+    /// The size of the result for one key, or 0 if the results need not fit in the cache.
     result_bytes: f64,
     first_row_only: bool,
 }
 
 impl LevelPlanner<'_, '_> {
-    /// The inner path under a cache, at the cost of an average scan. `keys` remembers them for the pair's other outer paths.
+    /// Returns the inner path under a Memoize node, with the cost of an average scan. `keys` caches the keys for the
+    /// pair's other outer paths.
     pub(super) fn memoized(
         &self,
         pair: &Pair<'_>,
@@ -75,7 +78,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(CacheKeys::default());
         };
         let (base, tested) = (&self.bases[&range], tested_inside(inner));
-        // Only complete results are kept, and these joins leave a scan at some row.
+        // Only complete results are cached, and these joins stop the inner scan early.
         let stops_early = matches!(pair.join, JoinType::Semi | JoinType::Anti)
             || pair.single_match && !without(&pair.clauses, &tested).is_empty();
         if stops_early

@@ -1,4 +1,4 @@
-//! Merge joins: which orders to bring the inputs into, and what that costs.
+//! Merge join paths: the choice of sort orders for the inputs, and their costs.
 
 use super::*;
 use crate::planner::conditions::equivalence::key::{EQUAL, LESS, have_one_order};
@@ -8,8 +8,9 @@ use redoubt_version::is_built_in;
 use smallvec::SmallVec;
 
 impl LevelPlanner<'_, '_> {
-    /// An outer join's equalities are in no class. Where a merge of ordered scans has no good rival, each side gets one, for which
-    /// the indexes keep their order: for the first rows of a full join, which has no nested loop, and if hash joins are off.
+    /// Creates a class for each side of an outer join's equalities, which belong to no class, so that index scans keep
+    /// their order for a merge. This is done only where no good alternative exists: for the first rows of a full join,
+    /// which has no nested loop, and if hash joins are disabled.
     pub(crate) fn add_outer_join_keys(&mut self) -> PgResult<()> {
         let may_hash = self.builder.ctx.settings.enable_hashjoin;
         let merged = self
@@ -30,7 +31,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Merge joins of the cheapest inputs, sorted as far as they are not.
+    /// Adds merge joins of the cheapest inputs, with sorts where needed.
     pub(super) fn merge_with_sorts(&mut self, pair: &Pair<'_>, found: &mut Candidates) -> PgResult<()> {
         let mergeable: Vec<Rc<Clause>> = pair
             .clauses
@@ -41,10 +42,10 @@ impl LevelPlanner<'_, '_> {
             })
             .cloned()
             .collect();
-        // A right or full join must find its matches by the keys alone, and by what is the same for all rows.
+        // A right or full merge join can test only its keys, and conditions that are constant for all rows.
         let rest = without(&pair.clauses, &mergeable);
         let constant = rest.iter().all(|clause| clause.relids.is_empty());
-        // A full join without keys matches all with all: only this join can find who matched nobody.
+        // A full join without keys compares all pairs of rows. Only a merge join can then find the unmatched ones.
         let everything = pair.join == JoinType::Full && mergeable.is_empty();
         if mergeable.is_empty() && !everything
             || matches!(pair.join, JoinType::Right | JoinType::Full) && !constant
@@ -94,7 +95,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// The order that a mergeable clause asks of both inputs.
+    /// Returns the sort key that a mergeable clause requires of both inputs.
     fn merge_key(&mut self, pair: &Pair<'_>, clause: &Rc<Clause>) -> PgResult<Option<PathKey>> {
         let Some((left, right)) = clause.sides() else { return Ok(None) };
         let Some(equality) = &clause.equality else { return Ok(None) };
@@ -118,8 +119,9 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(PathKey { class, family, descending, nulls_first }))
     }
 
-    /// Whether keys of two types can be merged by calling the family's operators. Those that read the time zone are not
-    /// monotonic where clocks skip an hour, so that only a full join, which has no other way, uses them.
+    /// Whether keys of two different types can be merged by calling the family's operators. Operators that depend on
+    /// the time zone are not monotonic at daylight saving transitions, so only a full join, which has no alternative,
+    /// uses them.
     fn merges_by_operators(
         &self,
         pair: &Pair<'_>,
@@ -232,7 +234,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// The merge keys, in the order that the rows are in, as far as it goes.
+/// Returns the merge keys that match a prefix of `order`, in that order.
 fn keys_in_order(keys: &[(PathKey, Rc<Clause>)], order: &[PathKey]) -> Vec<(PathKey, Rc<Clause>)> {
     let mut result = Vec::new();
     for have in order {

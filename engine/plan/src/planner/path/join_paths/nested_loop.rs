@@ -1,4 +1,4 @@
-//! Nested loops: each outer path with each inner one.
+//! Nested loop paths, which combine each outer path with each inner path.
 
 use super::memoize::CacheKeys;
 use super::*;
@@ -6,7 +6,7 @@ use super::*;
 /// Below this many rows a nested loop looks cheaper than a hash join.
 const FEW_ROWS: f64 = 5.0;
 
-/// An inner path, with what is the same under all outer paths. That is computed when it is first needed.
+/// An inner path, with lazily computed data that is the same for all outer paths.
 struct InnerSide<'p> {
     path: &'p Rc<Path>,
     /// The pair's clauses that the path does not test itself.
@@ -30,8 +30,8 @@ impl LevelPlanner<'_, '_> {
         for outer in pair.outer_paths.iter().filter(|outer| !outer.outer.overlaps(pair.inner)) {
             for side in &mut sides {
                 let inner = side.path;
-                // A single row is what every underestimate ends as. Hashing or keeping the inner side costs next to
-                // nothing if the estimate is right, and saves a quadratic join if it is not.
+                // Every underestimate ends up as a single row. Hashing or materializing the inner side costs almost
+                // nothing if the estimate is right, and avoids a quadratic join if it is wrong.
                 let is_risky = outer.outer.is_empty()
                     && inner.outer.is_empty()
                     && (self.is_doubtful(outer)
@@ -51,8 +51,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether a join that needs the rows of further relations is of any use. Mostly those can as well be joined first,
-    /// and keeping every such path makes planning take many times as long.
+    /// Whether a join path that is parameterized by further relations is worth keeping. Those relations can usually be
+    /// joined first instead, and keeping every such path makes planning many times slower.
     fn is_worth_keeping(&self, pair: &Pair<'_>, inner: &Path, needed: &RelSet) -> bool {
         if needed.is_empty() {
             return true;
@@ -70,7 +70,7 @@ impl LevelPlanner<'_, '_> {
         !needed.overlaps(&self.searched) || self.special.iter().any(comes_later)
     }
 
-    /// Whether few rows are expected of something whose estimate is a product of guesses.
+    /// Whether a path is estimated at few rows, by an unreliable estimate such as that of a join or subquery.
     fn is_doubtful(&self, path: &Path) -> bool {
         path.rows < FEW_ROWS
             && !self.is_table(path)
@@ -91,7 +91,7 @@ impl LevelPlanner<'_, '_> {
         }
         let rows = if needed.is_empty() { pair.rows } else { self.rows_under(pair, outer, plain)? };
         let settings = self.builder.ctx.settings;
-        // Whatever the inner side is, and with a cache too, each outer row after the first costs this much.
+        // Each outer row after the first costs at least this much, for any inner side and even with a cache.
         let per_row = settings.cpu_tuple_cost.min(cost::rescan_cost(settings, plain).startup);
         let least = PathSummary {
             startup: outer.startup,
@@ -121,7 +121,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Rows of a join whose inputs are narrowed by outer relations.
+    /// Estimates the rows of a join whose inputs are parameterized.
     fn rows_under(&self, pair: &Pair<'_>, outer: &Path, inner: &Path) -> PgResult<f64> {
         let rows = (outer.rows, inner.rows);
         let tested = tested_inside(inner);
@@ -136,7 +136,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Whether reading the path again costs no more than reading kept rows.
+/// Whether a path stores its rows, so that a rescan costs no more than reading them.
 fn keeps_rows(path: &Path) -> bool {
     matches!(
         path.kind,

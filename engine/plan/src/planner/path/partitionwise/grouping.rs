@@ -1,4 +1,4 @@
-//! GROUP BY a partition key: each group is within one part.
+//! Partitionwise grouping. When GROUP BY includes a partition key, each group lies within one part.
 
 use super::*;
 use crate::planner::estimate::cost::clamp_rows;
@@ -8,7 +8,7 @@ use redoubt_analyze::query::SortGroup;
 use redoubt_analyze::visit;
 
 impl LevelPlanner<'_, '_> {
-    /// The paths of each part of the joined rows; none unless the parts can be grouped alone.
+    /// Returns the paths of each part of the joined rows, or an empty list if the parts cannot be grouped separately.
     pub(crate) fn parts_to_group(
         &self,
         group_by: &[SortGroup],
@@ -41,7 +41,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Vec::new())
     }
 
-    /// Adds to the ways to group all rows at once those that group each of these parts.
+    /// Adds paths that group each part separately to the paths that group all rows at once.
     pub(crate) fn add_partitionwise_grouping(
         &mut self,
         parts: Vec<Vec<Rc<Path>>>,

@@ -1,4 +1,4 @@
-//! Joins by partition keys. Parts whose bounds meet, also by way of others, make one part of the join.
+//! Partitionwise joins. Parts whose bounds overlap, directly or through other parts, form one part of the join.
 
 use super::*;
 use crate::join::JoinType;
@@ -75,14 +75,14 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Lets parts stand for their relations, or the relations for themselves again.
+    /// Swaps parts in for their whole relations in `join_rels`. A second call swaps them back.
     fn swap_rels(&mut self, sets: [&RelSet; 3], rels: &mut [JoinRel; 3]) {
         for (set, rel) in sets.into_iter().zip(rels) {
             std::mem::swap(self.join_rels.get_mut(set).expect("made before its parts"), rel);
         }
     }
 
-    /// Some parts of a relation as one.
+    /// Combines some parts of a relation into one.
     fn rel_of_parts(&mut self, of: &Partitioned, numbers: &[usize]) -> PgResult<JoinRel> {
         let parts = Vec::from_iter(numbers.iter().map(|at| &of.parts[*at]));
         if let [only] = parts[..] {
@@ -97,7 +97,8 @@ impl LevelPlanner<'_, '_> {
         Ok(JoinRel { rows, width: parts[0].rel.width, paths: paths.into_iter().map(Rc::new).collect() })
     }
 
-    /// The pairs of a left and a right part whose rows may match; none unless the join equates two keys.
+    /// Returns the pairs of a left and a right part whose rows may match. The list is empty unless the join equates two
+    /// partition keys.
     fn meeting_parts(
         &self,
         sides: [&Partitioned; 2],
@@ -123,7 +124,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Vec::new())
     }
 
-    /// Whether two keys are of one kind, and these clauses make all their columns equal.
+    /// Whether two partition keys are compatible, and these clauses equate all their columns.
     fn are_equated(&self, left: &Key, right: &Key, clauses: &[Rc<Clause>]) -> PgResult<bool> {
         let kind = |column: &PartitionColumn| (column.family, column.order().type_oid, column.collation);
         let (one, other) = (&left.facts.key, &right.facts.key);
@@ -144,8 +145,9 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Groups so many left and right parts that those of each pair are together. A part without a partner is left out, unless the
-/// join preserves its rows. Then it goes with a neighbour: a join sets only those columns to NULL that its other side scans.
+/// Groups the left and right parts so that the two parts of each pair are in the same group. A part without a partner
+/// is left out, unless the join preserves its rows. It then joins a neighbouring group, because a join sets to NULL
+/// only the columns that its other side scans.
 fn groups_of(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Vec<Group> {
     let mut partners = counts.map(|count| vec![Vec::new(); count]);
     for &(left, right) in pairs {
@@ -179,7 +181,7 @@ fn groups_of(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Ve
     groups
 }
 
-/// The keys of the sides whose columns a join delivers, with its own parts.
+/// Returns the partition keys of the sides that the join outputs, mapped to the join's own parts.
 fn keys_of_join(sides: [&Partitioned; 2], groups: &[Group], join: JoinType) -> Vec<Key> {
     let delivered = if matches!(join, JoinType::Semi | JoinType::Anti) { 1 } else { 2 };
     let mut keys = Vec::new();

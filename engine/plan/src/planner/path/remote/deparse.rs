@@ -1,4 +1,4 @@
-//! Writes an expression as SQL for a remote server, if it means the same there (decision 93).
+//! Deparses an expression as SQL for a remote server, if it has the same meaning there (decision 93).
 
 use super::sql::Sql;
 use crate::builder::Builder;
@@ -17,9 +17,9 @@ pub(super) const CORE_OIDS: std::ops::Range<Oid> = 1..10_000;
 /// Deeper expressions stay local, so that their parentheses cannot exhaust the remote parser's stack.
 const MAX_DEPTH: usize = 100;
 
-/// The reason why an expression was not written.
+/// The reason why an expression was not deparsed.
 pub(crate) enum NotSent {
-    /// It has to be computed locally.
+    /// The expression must be evaluated locally.
     Local,
     Failed(PgError),
 }
@@ -32,7 +32,7 @@ impl From<PgError> for NotSent {
 
 pub(crate) type Sent<T = Sql> = Result<T, NotSent>;
 
-/// Turns what has to stay local into `None`.
+/// Converts [`NotShippable::Local`] to `None`, and passes real errors on.
 pub(crate) fn if_sent<T>(result: Sent<T>) -> PgResult<Option<T>> {
     match result {
         Ok(sent) => Ok(Some(sent)),
@@ -45,19 +45,20 @@ pub(crate) fn require(condition: bool) -> Sent<()> {
     if condition { Ok(()) } else { Err(NotSent::Local) }
 }
 
-/// The place in a remote query that an expression is written for.
+/// Deparses expressions for one position in a remote query.
 #[derive(Clone, Copy)]
 pub(crate) struct Deparser<'d> {
     pub builder: &'d Builder<'d>,
     /// The tables of the remote query.
     pub tables: &'d RelSet,
-    /// The ranges of the query level that have no row yet when the scan starts.
+    /// The range-table entries of the query level that have no current row when the scan starts.
     pub locals: &'d RelSet,
-    /// Whether columns of other ranges may be sent as values.
+    /// Whether columns of other range-table entries may be sent as values.
     pub sends_outer_columns: bool,
     /// Whether the query may skip the expression, so that computing it in advance could raise a needless error.
     pub is_conditional: bool,
-    /// Whether text may reach the result. It must then be what a scan fetches: `t` for a remote boolean, where a cast gives `true`.
+    /// Whether a value's text form may appear in the result. It must then equal the text that a scan fetches, such as
+    /// `t` for a remote boolean, where a cast gives `true`.
     pub returns_text: bool,
     pub depth: usize,
 }
@@ -168,7 +169,8 @@ impl Deparser<'_> {
         Deparser { is_conditional: true, ..self }
     }
 
-    /// Writes a value whose order matters. Two servers need not agree on the order of a language, but they do on that of "C".
+    /// Deparses a value whose sort order matters. Two servers may disagree on the order of a linguistic collation, but
+    /// not on that of "C".
     fn ordered(self, expr: &Expr, collation: Oid) -> Sent {
         // The strings inside `jsonb` compare by the database's collation.
         require(!matches!(expr.ty().type_oid, types::JSONB | types::JSONB_ARRAY))?;
@@ -227,13 +229,14 @@ impl Deparser<'_> {
         args.iter().map(argument).collect()
     }
 
-    /// Returns an operator's name between blanks.
+    /// Returns an operator's name with a space on each side.
     fn operator(self, call: &Call) -> Sent<String> {
         let CallForm::Operator { oid, .. } = call.form else { return Err(NotSent::Local) };
         Ok(format!(" {} ", self.builder.ctx.catalog.operator(oid)?.ok_or(NotSent::Local)?.name))
     }
 
-    /// Casts are written as calls too, because an explicit cast would truncate a string that an assignment refuses.
+    /// Deparses a function call. Casts are written as calls too, because an explicit cast would truncate a string that
+    /// an assignment rejects.
     fn function(self, call: &Call) -> Sent {
         let mut args = self.arguments(call)?;
         if let Some(last) = args.last_mut().filter(|_| call.variadic) {

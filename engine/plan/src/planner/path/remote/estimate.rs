@@ -1,4 +1,4 @@
-//! What a remote query costs.
+//! Cost estimates for remote queries.
 
 use super::RemotePath;
 use super::deparse::{cast_to, if_sent};
@@ -10,7 +10,7 @@ use crate::planner::relset::RelSet;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult, code};
 
-/// The rows and the costs of a query on the remote server, without their transfer.
+/// The row count and costs of a query on the remote server, excluding the transfer of the rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct RemoteWork {
     pub rows: f64,
@@ -36,7 +36,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Asks the remote server to explain a scan or a join, if `use_remote_estimate` is on.
+    /// Runs EXPLAIN for a scan or a join on the remote server, if `use_remote_estimate` is on.
     pub(super) fn remote_estimate(&self, remote: &RemotePath) -> PgResult<Option<RemoteWork>> {
         if !remote.options.uses_remote_estimate {
             return Ok(None);
@@ -48,7 +48,7 @@ impl LevelPlanner<'_, '_> {
                 values.push((value.clone(), ty.type_oid));
                 texts.push(std::mem::take(&mut text));
             } else {
-                // A planner takes the result of a subquery for an unknown value.
+                // The remote planner treats the result of a subquery as an unknown value.
                 text +=
                     &format!("(SELECT NULL{})", if_sent(cast_to(expr.ty().type_oid))?.unwrap_or_default());
             }
@@ -62,7 +62,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Reads the numbers in the first line of a plan.
+/// Parses the costs and row count in the first line of EXPLAIN's output.
 fn parse_estimate(line: &str) -> Option<RemoteWork> {
     let number = |text: &str| text.parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0);
     let (startup, rest) = line.rsplit_once("(cost=")?.1.split_once("..")?;

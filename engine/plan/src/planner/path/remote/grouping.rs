@@ -43,7 +43,7 @@ impl LevelPlanner<'_, '_> {
             sent: Vec::new(),
             ..input.clone()
         };
-        // The conditions stay together, because one may keep another from failing.
+        // The conditions are sent together or not at all, because one may prevent another from failing.
         match if_sent(deparser.all(&spec.having))? {
             Some(conditions) => grouped.having = conditions,
             None => grouped.local_having = spec.having.clone(),

@@ -40,7 +40,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Row marks, placeholders, system columns and whole rows each need a scan of their own table.
+    /// Whether the query needs only ordinary columns of these tables. Row marks, placeholders, system columns and whole
+    /// rows each need a separate scan of their table.
     fn needs_only_columns_of(&self, tables: &RelSet) -> bool {
         let columns = Vec::from_iter(tables.iter().flat_map(|range| self.builder.used_columns(range)));
         self.query.row_marks.is_empty()
@@ -86,7 +87,7 @@ impl LevelPlanner<'_, '_> {
                 None => return Err(NotSent::Local),
             }
         }
-        // A local condition may be what keeps a remote one from failing.
+        // A local condition may be needed to prevent a remote one from failing.
         require(!may_fail || remote.filter.is_empty())?;
         require(has_key || join != JoinType::Full)?;
         if on.is_empty() {

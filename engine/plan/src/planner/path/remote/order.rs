@@ -63,7 +63,7 @@ impl LevelPlanner<'_, '_> {
         Ok(if_sent(moved)?.unwrap_or(limit))
     }
 
-    /// Replaces the remote query of a path, below any local steps that pass on each of its rows.
+    /// Applies `extend` to the remote query of a path. The query may be below local steps that do not remove any rows.
     fn extend_remote(
         &self,
         path: &Rc<Path>,

@@ -2,7 +2,7 @@
 
 use redoubt_analyze::query::Expr;
 
-/// A statement or a part of one. Users' values are never in its text.
+/// A statement or a fragment of one. User-supplied values are never part of its text.
 #[derive(Clone, Debug)]
 pub(crate) struct Sql {
     /// The text before, between and after the values.
@@ -15,7 +15,7 @@ impl Sql {
         Sql { texts: vec![text.into()], values: Vec::new() }
     }
 
-    /// A literal without a type.
+    /// Returns a fragment that consists of one value, which is sent as an untyped literal.
     pub(crate) fn value(expr: &Expr) -> Sql {
         Sql { texts: vec![String::new(); 2], values: vec![expr.clone()] }
     }

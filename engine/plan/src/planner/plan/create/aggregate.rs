@@ -19,14 +19,14 @@ impl Builder<'_> {
             PathKind::Distinct { sub, keys } => {
                 let child = self.create(level, sub)?;
                 let keys = self.group_keys(child, keys)?;
-                // The input is used up before the first group comes out: its slots are free.
+                // The input is exhausted before the first group is returned, so its slots can be reused.
                 let key_outs = keys.iter().map(|key| key.slot).collect();
                 Ok(self.node(NodeKind::Aggregate(Aggregation {
                     child,
                     strategy: AggStrategy::Hashed,
                     keys,
                     key_outs,
-                    // Filled in by `Aggregation::carry`.
+                    // Filled in by `Aggregation::carry_columns`.
                     carried: Vec::new(),
                     calls: Vec::new(),
                     sets: None,
@@ -64,7 +64,8 @@ impl Builder<'_> {
             let out = next(self);
             let mut call = self.aggregate_call(call, out)?;
             if spec.sets.is_some() && shows_each_evaluation(&call.expr) {
-                // Each set takes the row in for itself, perhaps later and from a file.
+                // Compute the inputs once, in the child. Each grouping set consumes the row separately, possibly later
+                // and from a spill file.
                 self.node_mut(child).project.append(take_input_program(&mut call));
             }
             calls.push(call);
@@ -78,7 +79,7 @@ impl Builder<'_> {
             }
         };
         if spec.sets.is_none() {
-            // Without grouping sets every key is grouped by.
+            // Without grouping sets every key is grouped by, so GROUPING() is always 0.
             for _ in &spec.groupings {
                 let slot = next(self);
                 self.frame[slot.index()] = Datum::Int4(0);
@@ -181,7 +182,8 @@ impl Builder<'_> {
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for aggregate {name}")))
     }
 
-    /// DISTINCT needs its input sorted by all arguments, after the keys asked for.
+    /// Extends the sort order of a DISTINCT aggregate to all its arguments, after its ORDER BY keys. Returns the
+    /// equality of each argument.
     fn distinct_order(
         &self,
         args: &[Expr],
@@ -251,7 +253,7 @@ impl Builder<'_> {
         })
     }
 
-    /// A polymorphic state type made actual.
+    /// Resolves a polymorphic state type to the actual type.
     fn state_type(&self, facts: &AggregateFacts, result: Oid, arg_types: &[Oid]) -> PgResult<Oid> {
         let first = arg_types.first().copied().unwrap_or(result);
         Ok(match facts.transition_type {
@@ -345,7 +347,8 @@ impl Builder<'_> {
         }))
     }
 
-    /// An aggregate used as a window function. `moves` says that rows leave the frame at its start.
+    /// Compiles an aggregate that is used as a window function. `moves` says that the start of the frame moves, so that
+    /// rows leave it.
     pub(super) fn window_aggregate(
         &mut self,
         call: &WindowFunc,
@@ -369,7 +372,7 @@ impl Builder<'_> {
             position: call.position,
         };
         let facts = self.aggregate_facts(call.proc_oid, &call.name)?;
-        // The arguments are computed a second time when a row leaves.
+        // The arguments are computed again when a row leaves the frame.
         let repeatable = !call.args.iter().chain(&call.filter).any(properties::is_volatile);
         let Some(moving) = facts.moving.as_ref().filter(|_| moves && repeatable) else {
             return self.aggregate_call_by(&facts, &aggregate, out);
@@ -386,14 +389,15 @@ impl Builder<'_> {
     }
 }
 
-/// Whether anybody could tell how often an aggregate's inputs are computed. DataFusion, in which each grouping set reads the
-/// rows anew, runs no such call.
+/// Whether the number of evaluations of an aggregate's inputs is observable. DataFusion, which rereads the rows for
+/// each grouping set, never runs such a call.
 fn shows_each_evaluation(call: &Expr) -> bool {
     properties::is_volatile(call)
         || visit::any(call, &mut |node, _| visit::own_calls(node).any(|call| !call.properties.is_native))
 }
 
-/// Takes out of a call the steps that compute its FILTER and, for a row that passes it, its arguments and sort keys.
+/// Removes and returns the steps of a call that compute its FILTER and, for rows that pass it, its arguments and sort
+/// keys.
 fn take_input_program(call: &mut AggCall) -> Program {
     let arguments = std::mem::take(&mut call.program);
     let Some(filter) = &mut call.filter else { return arguments };

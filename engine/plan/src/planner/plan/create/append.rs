@@ -1,4 +1,4 @@
-//! Append nodes: inputs whose rows are put together.
+//! Creates Append and Merge Append nodes.
 
 use crate::builder::{Builder, ChildColumns};
 use crate::node::{MergeAppend, NodeId, NodeKind};
@@ -13,11 +13,11 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// The columns that something reads, by range-table entry: attribute numbers and slots, ascending.
+/// The referenced columns of each range-table entry, as (attribute number, slot) in ascending order.
 pub(super) type ColumnsByRange = HashMap<usize, Vec<(i16, Slot)>>;
 
 impl Builder<'_> {
-    /// All rows of each input in turn. One alone stands for itself.
+    /// Creates an Append node. If a FROM item has a single member table, its scan is returned without one.
     pub(super) fn create_append(
         &mut self,
         level: &Level,
@@ -39,7 +39,7 @@ impl Builder<'_> {
         Ok(self.node(NodeKind::Append { children, range: item, pruning }))
     }
 
-    /// The scans of an item's tables, and how to choose among them.
+    /// Creates the scans of a FROM item's member tables, and the run-time pruning among them.
     fn create_members(
         &mut self,
         level: &Level,
@@ -52,7 +52,7 @@ impl Builder<'_> {
         Ok((children, pruning))
     }
 
-    /// Sorted inputs merged by these keys over the item that they belong to.
+    /// Creates a Merge Append node. `keys` refer to the parent FROM item.
     pub(super) fn create_merge_append(
         &mut self,
         level: &Level,
@@ -92,8 +92,8 @@ impl Builder<'_> {
         })))
     }
 
-    /// The rows of an inheritance tree are computed with by a node of its own, as PostgreSQL has it. The number stays
-    /// that of the upper node.
+    /// Inserts a Result node to compute expressions over the rows of an inheritance tree, as PostgreSQL does. The new
+    /// upper node keeps the number `id`.
     pub(super) fn compute_above_tree(&mut self, id: NodeId) {
         let node = &self.nodes[id.index()];
         let item = match &node.kind {
@@ -101,7 +101,7 @@ impl Builder<'_> {
             NodeKind::MergeAppend(node) => Some(node.range),
             _ => None,
         };
-        // A partitioned table's scans compute for themselves.
+        // The scans of a partitioned table compute such expressions themselves.
         let is_tree = item.is_some_and(|item| !self.is_partitioned(item)) || self.alone.contains(&id);
         if !is_tree || !node.project.steps.is_empty() {
             return;
@@ -115,13 +115,14 @@ impl Builder<'_> {
     }
 }
 
-/// How a table's whole row is delivered as one of the tree's item, if something reads that.
+/// Returns the conversion of a member table's whole row to the parent's row type, if the whole row is referenced.
 pub(super) fn item_row(inherited: &ChildColumns, columns: &ColumnsByRange) -> Option<Arc<ItemRow>> {
     let read = columns.get(&inherited.parent)?.iter().any(|(attno, _)| *attno == 0);
     read.then(|| Arc::new(ItemRow { desc: inherited.desc.clone(), attnos: inherited.attnos.clone().into() }))
 }
 
-/// The columns that a table of a tree delivers: the item's, under its own numbers, and what is read of itself.
+/// Returns the columns that a member table's scan produces: the parent's referenced columns under the member's
+/// attribute numbers, and its own referenced columns.
 pub(super) fn member_columns(
     inherited: &ChildColumns,
     range: usize,

@@ -1,4 +1,4 @@
-//! `min` and `max` as init plans, whose values a Result delivers.
+//! Creates the init plans for `min` and `max`, and the Result node that returns their values.
 
 use crate::builder::Builder;
 use crate::node::{Estimate, NodeId, NodeKind};
@@ -31,7 +31,7 @@ impl Builder<'_> {
         let values = self.node(NodeKind::Result { child: None, once: None });
         self.node_mut(values).project = Program { steps: steps.into() };
         let Some(having) = self.filter(&spec.having)? else { return Ok(values) };
-        // A node tests its filter before it computes anything.
+        // HAVING needs a second node, because a node tests its filter before its projection.
         let total: f64 = firsts.iter().map(|first| first.total).sum();
         self.node_mut(values).estimate =
             Estimate { startup: total, total, rows: 1.0, width: firsts[0].width };
@@ -40,7 +40,8 @@ impl Builder<'_> {
         Ok(filtered)
     }
 
-    /// The init plan for a value of a path's only row. It runs again when an outer column that it reads changes.
+    /// Creates the init plan that returns a value from a path's only row. It runs again when an outer column that it
+    /// reads changes.
     fn first_value(&mut self, level: &Level, first: &Path, value: &Expr) -> PgResult<SubPlanId> {
         let (root, slot) = (self.create(level, first)?, self.new_slot());
         self.project_row(root, vec![(value.clone(), slot)])?;

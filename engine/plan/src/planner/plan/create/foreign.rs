@@ -51,7 +51,8 @@ impl Builder<'_> {
         Ok(id)
     }
 
-    /// Adds LIMIT 1 if the node passes on each row of a remote query. Within a savepoint, all rows would be fetched otherwise.
+    /// Adds LIMIT 1 to the remote query if the node has no local filter. Within a savepoint, all rows would otherwise
+    /// be fetched.
     pub(crate) fn limit_remote_scan_to_one_row(&mut self, id: NodeId) {
         let node = self.node_mut(id);
         if node.filter.is_none()
@@ -89,7 +90,7 @@ impl Builder<'_> {
         (0..desc.len()).filter(|index| !desc.attrs[*index].dropped).collect()
     }
 
-    /// Begins each remote query with SELECT and the columns that the finished plan reads.
+    /// Prepends SELECT and the columns that the finished plan reads to each remote query.
     pub(super) fn fill_select_lists(&mut self, by_range: &ColumnsByRange) {
         let mut nodes = std::mem::take(&mut self.nodes);
         for node in &mut nodes {

@@ -52,7 +52,7 @@ impl Builder<'_> {
         }
         let mut recheck = self.recheck(conditions)?;
         if !index.is_ordered() && conditions.iter().all(|condition| condition.derived) {
-            // The filter tests what they follow from.
+            // No recheck is needed, because the filter tests the conditions that these were derived from.
             recheck.program = Filter::default().program;
         }
         let scan = self.scan_of(*range)?;
@@ -74,7 +74,7 @@ impl Builder<'_> {
         Ok(id)
     }
 
-    /// Rows of a bitmap.
+    /// Creates a bitmap heap scan node.
     pub(super) fn create_bitmap_scan(
         &mut self,
         range: usize,
@@ -152,9 +152,10 @@ impl Builder<'_> {
             .collect()
     }
 
-    /// Its columns are filled in with the plan's liveness.
+    /// Returns an `ExactSearch` if the index keys alone decide the conditions. Its columns are filled in by the
+    /// liveness pass.
     fn exact_search(&self, index: &IndexFacts, conditions: &[IndexClause]) -> Option<ExactSearch> {
-        // Rows of the catalogs may be changed in place.
+        // Built-in indexes are excluded, because catalog rows may be updated in place.
         let is_exact = index.is_ordered()
             && !is_built_in(index.oid)
             && conditions.iter().all(|own| is_decided_by_key(&index.columns[own.column], own));
@@ -170,17 +171,17 @@ impl Builder<'_> {
         is_exact.then(|| ExactSearch { columns: Box::default(), is_verified })
     }
 
-    /// The conditions as a filter over the row, for rows found by a lossy or changed entry.
+    /// Compiles the index conditions as a filter on the row, for rows found through a lossy or outdated entry.
     pub(super) fn recheck(&mut self, conditions: &[IndexClause]) -> PgResult<Filter> {
         let exprs: Vec<_> = conditions.iter().map(|condition| condition.clause.expr.clone()).collect();
         Ok(self.filter(&exprs)?.unwrap_or_default())
     }
 }
 
-/// Whether comparing keys' bytes, as the condition's test says, gives the answer that its clause does.
+/// Whether comparing the encoded keys gives the same result as evaluating the clause.
 fn is_decided_by_key(column: &IndexColumn, condition: &IndexClause) -> bool {
     let is_own_operator = match &condition.clause.expr {
-        // Its bound is inclusive, and says nothing of NULLs in later fields.
+        // The index bound of a row comparison is inclusive, and ignores NULLs in later fields.
         Expr::RowCompare { .. } => false,
         Expr::Call(call) => is_built_in(call.proc_oid),
         Expr::ScalarArrayOp { call, .. } => is_built_in(call.proc_oid),

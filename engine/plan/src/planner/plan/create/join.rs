@@ -37,7 +37,7 @@ impl Builder<'_> {
         }
         let mut inner = self.create(level, &join.inner)?;
         self.expression_loops = loops;
-        // VALUES is computed at each scan, but every outer row has to meet the same rows.
+        // VALUES is evaluated at each scan, but every outer row must see the same rows.
         if let PathKind::Values { range, .. } = join.inner.kind
             && join.inner.outer.is_empty()
             && let RteKind::Values(rows) = &level.rtable[self.local_index[range]].kind
@@ -72,7 +72,7 @@ impl Builder<'_> {
             let declared = equality.types(left_is_outer);
             let outer_type = self.compared_type(declared[0], outer_expr.ty().type_oid)?;
             let inner_type = self.compared_type(declared[1], inner_expr.ty().type_oid)?;
-            // The operator takes its operands as they were written; the outer one comes first here.
+            // The outer operand comes first here, so use the commutator if the clause was written the other way round.
             let operator = match left_is_outer || declared[0] == declared[1] {
                 true => equality.operator,
                 false => self.ctx.catalog.operator(equality.operator)?.map_or(0, |facts| facts.commutator),
@@ -192,7 +192,7 @@ impl Builder<'_> {
         Ok(id)
     }
 
-    /// As [`MergeKey::operators`].
+    /// Returns the comparison functions for [`MergeKey::operators`].
     fn merge_operators(
         &mut self,
         clause: &Clause,

@@ -50,7 +50,7 @@ impl Builder<'_> {
                 }
                 let scan = self.scan_of(*range)?;
                 let mut exprs: Vec<Expr> = conditions.iter().map(|clause| clause.expr.clone()).collect();
-                // A class's equality has no sides of its own.
+                // An equality from an equivalence class has no fixed operand order.
                 if let Expr::Call(equality) = &mut exprs[0]
                     && !redoubt_version::Behavior::RevisedExplain.is_on()
                     && conditions[0].pushed_down
@@ -97,7 +97,7 @@ impl Builder<'_> {
         }
     }
 
-    /// The description of a table scan; its columns are filled in when all are known.
+    /// Returns the description of a table scan. Its columns are filled in later, when all are known.
     pub(super) fn scan_of(&self, range: usize) -> PgResult<ScanColumns> {
         match self.ranges[range].kind {
             RangeKind::Relation { relid, .. } => Ok(ScanColumns { range, relid, ..Default::default() }),
@@ -136,7 +136,7 @@ impl Builder<'_> {
         Ok(above)
     }
 
-    /// Makes the whole row of something that is no table, if anything refers to it.
+    /// Adds a projection that builds the whole row of a FROM item other than a table, if it is referenced.
     fn whole_row(&mut self, node: NodeId, range: usize) -> PgResult<()> {
         if !self.used.get(&range).is_some_and(|used| used.contains(&0)) {
             return Ok(());
@@ -156,8 +156,8 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Gives a subquery's columns their slots: a plain column of the subquery shares its slot,
-    /// anything else is computed on the subquery's top node. A volatile one is computed for its effects even if nobody reads it.
+    /// Assigns slots to a subquery's columns. A plain column of the subquery shares its slot, and anything else is
+    /// computed by the subquery's top node. A volatile column is computed for its side effects even if it is not read.
     fn subquery_columns(
         &mut self,
         child: NodeId,
@@ -238,7 +238,7 @@ impl Builder<'_> {
         Ok(self.node(NodeKind::ValuesScan(ValuesScan { range, rows: scan_rows, columns: columns.into() })))
     }
 
-    /// The columns of a range that are read: index from 0 and slot.
+    /// Returns the referenced columns of a range-table entry, as (index from 0, slot).
     fn wanted_columns(&mut self, range: usize) -> Vec<(usize, Slot)> {
         let used = self.used_columns(range);
         let all = used.contains(&0);
@@ -294,11 +294,11 @@ impl Builder<'_> {
                 other => ScanCall::Scalar(self.compile(other)?),
             };
             if returned == types::RECORD && self.call_sites.len() > first_site {
-                // The call itself comes after those of its arguments.
+                // The last call site is that of the call itself, since its arguments were compiled first.
                 let desc = described(names, &function.columns);
                 self.call_sites.last_mut().expect("a call was compiled").result_desc = Some(desc);
             }
-            // Users' functions may return whatever rows they like; built-in ones are known.
+            // User-defined functions may return rows of any type, whereas those of built-in functions are known.
             let unknown = matches!(call, ScanCall::Scalar(_))
                 || matches!(&function.call, Expr::Call(call) if !is_built_in(call.proc_oid));
             let expected = match unknown && returned == types::RECORD {
@@ -356,7 +356,7 @@ impl Builder<'_> {
         })
     }
 
-    /// Fills in which columns the table scans deliver, once every expression is compiled.
+    /// Fills in the output columns of the table scans, after all expressions have been compiled.
     pub(crate) fn fill_scans(&mut self) {
         let mut by_range = ColumnsByRange::new();
         for (&(range, attno), &slot) in &self.columns {
@@ -430,7 +430,7 @@ fn only_joins(path: &Path) -> bool {
     )
 }
 
-/// The row that a function in FROM is expected to return.
+/// Builds the descriptor of the row that a function in FROM is expected to return.
 fn described(names: &[Arc<str>], columns: &[ColumnType]) -> TupleDesc {
     let attr = |(name, column): (&Arc<str>, &ColumnType)| Attribute {
         collation: column.collation,

@@ -1,8 +1,8 @@
-//! When the kept result of a subquery or WITH query is computed again.
+//! Decides when the cached result of a subquery or WITH query must be recomputed.
 //!
 //! A slot that a subtree reads from outside has a supplier: a nested loop, a recursive union, or the node that calls a
-//! correlated subquery. The supplier resets what depends on the slot. A rescan resets nothing, because one result may have
-//! several readers, which start at different times.
+//! correlated subquery. The supplier resets the results that depend on the slot. A rescan resets nothing, because one
+//! result may have several readers that start at different times.
 
 use super::{Effect, children};
 use crate::node::{NodeKind, Plan};
@@ -11,7 +11,7 @@ use crate::slot::SlotSet;
 use crate::subplan::{Dependents, SubPlanId, SubPlanKind};
 use redoubt_analyze::query::CommandType;
 
-/// Fills in `subplans`, `is_kept` and `dependents`.
+/// Fills in `subplans`, `caches_result` and `dependents`.
 pub(super) fn annotate(plan: &mut Plan, effects: &[Option<Effect>]) {
     if plan.subplans.is_empty() && plan.ctes.is_empty() {
         return;
@@ -42,16 +42,17 @@ pub(super) fn annotate(plan: &mut Plan, effects: &[Option<Effect>]) {
     }
 }
 
-/// For each subquery that a node calls: the slots that it reads and that no supplier above its callers answers for.
+/// Returns, for each subplan that a node calls, the slots that it reads and that no supplier above its callers
+/// provides.
 fn arguments(plan: &Plan) -> Vec<Option<SlotSet>> {
     let mut arguments: Vec<Option<SlotSet>> = vec![None; plan.subplans.len()];
     let mut first_suppliers = vec![None; plan.subplans.len()];
-    // Nodes, each with its nearest supplier or else its root, and with the slots that are supplied to it.
+    // The nodes to visit, each with its nearest supplier (or its root if there is none) and the slots supplied to it.
     let mut pending = vec![(plan.root, plan.root, SlotSet::new())];
     let roots = plan.subplans.iter().map(|subplan| subplan.root);
     pending.extend(roots.map(|root| (root, root, plan.nodes[root.index()].external.clone())));
     for cte in plan.ctes.iter().flatten() {
-        // One that changes data stands at the top, where nothing is supplied.
+        // A data-modifying WITH query is at the top level, where no slots are supplied.
         let is_nested = cte.command == CommandType::Select;
         pending.push((cte.root, cte.root, if is_nested { cte.external.clone() } else { SlotSet::new() }));
     }
@@ -79,7 +80,8 @@ fn arguments(plan: &Plan) -> Vec<Option<SlotSet>> {
     arguments
 }
 
-/// The subqueries on the left side of IN and the like. They see the row of the node that asks for the comparison.
+/// Returns the subplans in the left operand of IN and similar comparisons. They read the row of the node that evaluates
+/// the comparison.
 fn left_calls(kind: &SubPlanKind) -> impl Iterator<Item = SubPlanId> {
     let steps = match kind {
         SubPlanKind::Quantified { left, .. }

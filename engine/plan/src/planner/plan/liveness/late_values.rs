@@ -1,5 +1,5 @@
-//! Long values are read only for the rows that a scan's filter and a LIMIT leave. Until then a slot says where its value is.
-//! Those that are only tested for NULL are never read.
+//! Defers reading TOASTed values until a row has passed its scan's filter and any LIMIT. Until then the slot holds only
+//! the value's location. Values that are only tested for NULL are never read.
 
 use super::Pass;
 use crate::facts::Rewrite;
@@ -8,9 +8,9 @@ use crate::slot::{Slot, SlotSet};
 use redoubt_functions::builtin_type;
 
 impl Pass<'_> {
-    /// Fills in `late` of scans and `completes` of nodes.
+    /// Fills in `deferred` of scans and `deferred_fetches` of nodes.
     pub(super) fn postpone_long_values(&mut self) {
-        // A row that is checked again after a concurrent update does not come from its scan.
+        // A row that is rechecked after a concurrent update does not come from its scan.
         if !self.plan.read_only || !self.plan.settings.rewrites.contains(Rewrite::LateValues) {
             return;
         }
@@ -32,7 +32,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Makes the columns late for good of which nothing is asked but whether they are NULL.
+    /// Defers permanently the columns that are only tested for NULL.
     fn leave_null_tested(&mut self) {
         let mut unread = SlotSet::new();
         for scan in self.plan.nodes.iter_mut().filter_map(|node| node.kind.table_scan_mut()) {
@@ -55,7 +55,7 @@ impl Pass<'_> {
             unread.subtract(&phases.delivering.reads);
         }
         self.skips_null_tests = false;
-        // What the top node of a query or subquery delivers is read outside of all nodes.
+        // The output of the top node of a query or subquery is read outside of any node.
         let plan = &mut *self.plan;
         let subqueries = plan.subplans.iter().map(|subplan| subplan.root);
         for root in subqueries.chain(plan.ctes.iter().flatten().map(|cte| cte.root)).chain([plan.root]) {
@@ -68,7 +68,7 @@ impl Pass<'_> {
     }
 }
 
-/// Makes the columns late that a subtree only carries, and that are not late yet. Returns their slots.
+/// Defers the columns that a subtree passes through without reading and that are not deferred yet. Returns their slots.
 fn postpone(plan: &mut Plan, id: NodeId, read: &SlotSet, is_sorted: bool) -> Vec<Slot> {
     let kind = &mut plan.nodes[id.index()].kind;
     if let Some(scan) = kind.table_scan_mut().filter(|scan| scan.whole_row.is_none()) {
@@ -79,7 +79,8 @@ fn postpone(plan: &mut Plan, id: NodeId, read: &SlotSet, is_sorted: bool) -> Vec
     }
     let is_sorted = is_sorted || matches!(kind, NodeKind::Sort { .. });
     let inputs = match kind {
-        // A value is read again for each row that a join makes of it. That pays only if a sort would read them all.
+        // A deferred value is fetched again for each row that a join produces from it. That is worthwhile only if a
+        // sort would otherwise read them all.
         NodeKind::NestedLoop(_) | NodeKind::HashJoin(_) | NodeKind::MergeJoin(_) if !is_sorted => Vec::new(),
         NodeKind::Sort { .. }
         | NodeKind::NestedLoop(_)

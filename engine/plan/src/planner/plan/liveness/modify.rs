@@ -1,4 +1,5 @@
-//! What a ModifyTable reads and writes, and which columns an UPDATE only carries from one version of a row to the next.
+//! The slots that a ModifyTable node reads and writes, and the columns that an UPDATE only copies to the new row
+//! version.
 
 use super::{Effect, Pass};
 use crate::modify::{ModifyTable, Router, RouterPlace};
@@ -40,9 +41,9 @@ impl Pass<'_> {
         self.row_expressions(node, effect);
     }
 
-    /// All that one table computes for a row.
+    /// Adds the effects of all expressions that one target table evaluates for a row.
     fn row_expressions(&mut self, node: &ModifyTable, effect: &mut Effect) {
-        // Every field is named: an expression that is missed here would meet unread values.
+        // Every field is listed, because an expression that is missed here would see values that were not fetched.
         #[rustfmt::skip]
         let ModifyTable {
             ctid, assigned, rules, generated, required, condition, partition, checks, view_checks, policy_checks, indexes,

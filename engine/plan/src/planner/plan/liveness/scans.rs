@@ -1,5 +1,5 @@
-//! What scans need not read: most columns of rows that fail the filter, columns that only a recheck wants,
-//! and index entries behind a LIMIT.
+//! Finds data that scans need not read: most columns of rows that fail the filter, columns needed only for a recheck,
+//! and index entries beyond a LIMIT.
 
 use super::{Effect, Pass};
 use crate::facts::Rewrite;
@@ -7,11 +7,12 @@ use crate::node::{MergeAppend, NodeId, NodeKind, Plan};
 use crate::scan::{ScanColumns, SplitColumns};
 use redoubt_functions::{builtin_type, io};
 
-/// So many values of a fixed length cost more than to walk a row again. One of another type does too.
+/// Decoding this many fixed-length values costs more than a second pass over the row. So does a single variable-length
+/// value.
 const WORTH_SPLITTING: usize = 4;
 
 impl Pass<'_> {
-    /// Fills in `split`, `columns` of exact searches, and `wanted_entries`.
+    /// Fills in `split`, the `columns` of exact searches, and `expected_entries`.
     pub(super) fn trim_scans(&mut self) {
         for at in 0..self.plan.nodes.len() {
             self.split_columns(at);
@@ -29,7 +30,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Fills in `only_sent` of the scan whose rows are the result's.
+    /// Fills in `output_only` of the scan that produces the result rows.
     pub(super) fn find_only_sent(&mut self) {
         let plan = &mut *self.plan;
         if !plan.read_only || !plan.settings.rewrites.contains(Rewrite::LateValues) {
@@ -102,7 +103,7 @@ impl Pass<'_> {
 }
 
 impl Plan {
-    /// The scan that reads each row of the result from its table right before that row is delivered.
+    /// Returns the scan that reads each result row from its table immediately before that row is returned.
     #[inline]
     fn result_scan(&self) -> Option<(NodeId, &ScanColumns)> {
         let mut id = self.root;
@@ -119,14 +120,15 @@ impl Plan {
         }
     }
 
-    /// Whether some columns of the result are [only sent](ScanColumns::only_sent), also after nodes have been added.
+    /// Whether some result columns are [output-only](ScanColumns::output_only). This stays correct after nodes have
+    /// been added.
     #[inline]
     pub fn has_only_sent(&self) -> bool {
         self.result_scan().is_some_and(|(_, scan)| !scan.only_sent.is_empty())
     }
 }
 
-/// Only this part of a node's rows will be read.
+/// Records in the index scans below a node that only this fraction of its rows will be read.
 fn expect_fraction(plan: &mut Plan, id: NodeId, fraction: f64) {
     let inputs = match &mut plan.nodes[id.index()].kind {
         NodeKind::IndexScan(scan) => {

@@ -1,6 +1,7 @@
-//! `redoubt.verify_plans`: every node of a finished plan is supplied with the columns, row marks and order it needs.
+//! The plan verifier (`redoubt.verify_plans`). It checks that every node of a finished plan gets the columns, row marks
+//! and order that it needs.
 //!
-//! A slot that nobody supplies still holds NULL or some earlier row's value, so such a plan would run without an error.
+//! A slot that nothing supplies still holds NULL or an earlier row's value, so such a plan would run without an error.
 
 mod order;
 #[cfg(test)]
@@ -14,11 +15,11 @@ use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 
-/// A node's effect in its two phases.
+/// A node's slot effects, split into its two phases.
 pub(super) struct Phases {
-    /// While it makes a row of its inputs' rows.
+    /// The effects of producing a row from the rows of its inputs.
     pub making: Effect,
-    /// Its filter and projection.
+    /// The effects of its filter and projection.
     pub delivering: Effect,
 }
 
@@ -35,7 +36,7 @@ impl Pass<'_> {
         let phases = Vec::from_iter((0..self.plan.nodes.len()).map(|at| self.phases(at)));
         let plan = &*self.plan;
         let mut variable = SlotSet::new();
-        // Nobody writes the columns of relations without rows: they are NULL from the start.
+        // The columns of empty relations are never written, and keep their initial NULL.
         if !plan.nodes.iter().any(|node| is_empty(&node.kind)) {
             variable.extend(
                 plan.column_slots.values().copied().filter(|slot| plan.frame[slot.index()].is_null()),
@@ -46,7 +47,7 @@ impl Pass<'_> {
         let verifier = Verifier { plan, phases, subtrees: &self.subtree, variable };
         let visible = Vec::from_iter((0..plan.columns.len()).map(|at| plan.first_column.plus(at)));
         verifier.query(plan.root, &SlotSet::new(), &visible)?;
-        // What these read from outside is among the needs of the nodes that use them.
+        // The slots that subplans read from outside are checked at the nodes that call them.
         for subplan in &plan.subplans {
             verifier.query(subplan.root, &subplan.external, &subplan.columns)?;
         }
@@ -77,7 +78,7 @@ impl Verifier<'_> {
         self.require(root, columns.iter().copied(), &self.supplied(root, outer)?)
     }
 
-    /// The slots that hold the current row's values when a node has delivered it, given those from outside.
+    /// Returns the slots that hold valid values once a node has returned a row, given the slots supplied from outside.
     fn supplied(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
         let (node, Phases { making, delivering }) = (&self.plan.nodes[id.index()], &self.phases[id.index()]);
         let mut slots = self.inputs(id, outer)?;
@@ -101,7 +102,7 @@ impl Verifier<'_> {
         Ok(slots)
     }
 
-    /// What a node's inputs supply it with.
+    /// Returns the slots that a node's inputs supply to it.
     fn inputs(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
         let kind = &self.plan.nodes[id.index()].kind;
         match kind {
@@ -140,7 +141,7 @@ impl Verifier<'_> {
         }
     }
 
-    /// What is left of a node's row after it was held back.
+    /// Returns the slots of a node's row that remain valid after the row is buffered.
     fn kept(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
         let mut slots = self.supplied(id, outer)?;
         let mut dropped = self.subtrees[id.index()].as_ref().expect("computed").writes.clone();
@@ -149,7 +150,7 @@ impl Verifier<'_> {
         Ok(slots)
     }
 
-    /// A recheck must reach only marked scans, through nodes that treat each row by itself.
+    /// Checks that a recheck reaches only marked scans, through nodes that process each row independently.
     fn marks(&self, id: NodeId, recheck: &Recheck) -> PgResult<()> {
         let kind = &self.plan.nodes[id.index()].kind;
         match kind {
@@ -187,7 +188,7 @@ impl Verifier<'_> {
     }
 }
 
-/// Whether a node stands for relations that are known to have no rows.
+/// Whether a node replaces relations that are known to have no rows.
 fn is_empty(kind: &NodeKind) -> bool {
     let is_false = |expr: &Expr| matches!(expr, Expr::Const { value: Datum::Bool(false), .. });
     matches!(kind, NodeKind::Result { child: None, once: Some(once) } if once.exprs.iter().any(is_false))

@@ -1,6 +1,8 @@
-//! `b = true` is tested as `b`, and `b = false` as `NOT b`. The operand is still computed once, so it may be anything.
+//! Simplifies `b = true` to `b`, and `b = false` to `NOT b`. The operand is still computed once, so it may be any
+//! expression.
 //!
-//! This is done last, when a filter is made. Until then the equality tells that `b` is constant, to joins and to orders.
+//! This is done last, when a filter is compiled. Until then, joins and sort orders use the equality to infer that `b`
+//! is constant.
 
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::query::Expr;

@@ -1,7 +1,8 @@
-//! Row constructors: one of constants becomes a constant, and one that is only looked into is never built.
+//! Folds row constructors. A row of constants becomes a constant, and a row whose fields are only selected or tested
+//! for NULL is never built.
 //!
-//! A row that is taken apart must not be volatile, nor hold a set, an aggregate or a window function. It must not be a key of
-//! grouping sets either: such a key becomes NULL, and its columns do not.
+//! A row that is split into its fields must not be volatile, nor contain a set-returning call, an aggregate or a window
+//! function. It must not be a key of grouping sets either, because such a key becomes NULL while its columns do not.
 
 use crate::builder::Builder;
 use crate::facts::Rewrite;
@@ -29,7 +30,7 @@ impl Builder<'_> {
         Ok(Some(Expr::Const { value: Datum::Record(Arc::new(record)), ty }))
     }
 
-    /// Takes apart the rows in the target list and in HAVING.
+    /// Applies `split_rows` to the target list and HAVING.
     pub(crate) fn split_output_rows(&self, query: &mut Query) -> PgResult<()> {
         if query.grouping_sets.is_none() {
             for expr in query.target_list.iter_mut().map(|entry| &mut entry.expr).chain(&mut query.having) {
@@ -39,7 +40,8 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Replaces a row's field by its column, and a row's null test by those of its fields. Says whether anything changed.
+    /// Replaces a field selection from a row constructor by that field, and a NULL test of a row by tests of its
+    /// fields. Returns whether anything changed.
     pub(super) fn split_rows(&self, expr: &mut Expr) -> PgResult<bool> {
         let mut changed = Ok(false);
         visit::rewrite(expr, 0, &mut |node, depth| {
@@ -100,7 +102,7 @@ pub(crate) fn has_constant_row(query: &Query) -> bool {
     })
 }
 
-/// A field of a constant row.
+/// Folds the selection of a field from a constant row.
 pub(super) fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
     let Expr::Const { value: Datum::Record(record), .. } = row else { return None };
     record.field_of_type(at, (ty.type_oid, ty.typmod)).map(|value| Expr::Const { value: value.clone(), ty })

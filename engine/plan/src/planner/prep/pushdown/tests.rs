@@ -1,4 +1,4 @@
-//! Which conditions enter which subqueries.
+//! Tests of which conditions are pushed into which subqueries.
 
 use super::{Pushed, Source, push_down};
 use crate::planner::fixture::with_query;

@@ -1,8 +1,8 @@
-//! Nodes that rely on sorted input get it.
+//! Verifies that nodes which rely on sorted input receive it.
 //!
-//! Orders are derived from the nodes alone, not from the paths that they were made of. The planner may sort by an equal
-//! column, and leaves out keys that are constant. So slots that the plan equates or copies form one class, and a class
-//! that may be constant or holds a computed value is left out of both orders.
+//! Orders are derived from the nodes alone, not from the paths that they were created from. The planner may sort by an
+//! equal column, and omits constant keys. Slots that the plan equates or copies therefore form one class, and a class
+//! that may be constant or holds a computed value is omitted from both orders.
 
 use super::{children, invalid, is_empty};
 use crate::aggregate::{AggStrategy, Aggregation};
@@ -17,14 +17,14 @@ use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use std::collections::HashMap;
 
-/// A slot, whether it descends, and whether NULLs come first.
+/// A sort key, as (slot, descending, NULLs first).
 type Key = (Slot, bool, bool);
 
-/// What a node relies on.
+/// The order that a node requires of one input.
 struct Need {
     input: NodeId,
     keys: Vec<Key>,
-    /// Equal rows only have to be adjacent.
+    /// Whether equal rows only have to be adjacent, in any order.
     is_grouping: bool,
 }
 
@@ -32,8 +32,8 @@ pub(super) fn verify(plan: &Plan) -> PgResult<()> {
     let needs = Vec::from_iter(
         plan.nodes.iter().flat_map(|node| needs(&node.kind).into_iter().map(move |need| (node, need))),
     );
-    // Scans and joins that cannot have a row are not in the plan, nor are the equalities that they would have tested.
-    // The equalities and the order of a remote query are only in its text.
+    // Provably empty scans and joins are not in the plan, nor are the equalities that they would have tested. The
+    // equalities and the order of a remote query appear only in its text.
     let is_opaque = |kind: &NodeKind| is_empty(kind) || matches!(kind, NodeKind::ForeignScan(_));
     if needs.is_empty() || plan.nodes.iter().any(|node| is_opaque(&node.kind)) {
         return Ok(());
@@ -115,7 +115,7 @@ fn needs(kind: &NodeKind) -> Vec<Need> {
     }
 }
 
-/// The order of a node's rows; nothing where it has at most one row, or an order that slots cannot express.
+/// Returns the order of a node's rows, or `None` if it has at most one row or an order that slots cannot express.
 fn order_of(plan: &Plan, id: NodeId) -> Option<Vec<Key>> {
     let kind = &plan.nodes[id.index()].kind;
     match kind {
@@ -163,11 +163,11 @@ fn index_order(scan: &IndexScan) -> Option<Vec<Key>> {
 /// Slots that may hold equal values, as a union-find forest.
 struct Classes {
     parents: Vec<Slot>,
-    /// By range-table entry and attribute number, those of inheritance trees' tables included.
+    /// The slot of each column, by range-table entry and attribute number, including those of inheritance children.
     columns: HashMap<(usize, i16), Slot>,
     /// Slots that are read from a source or copied, as opposed to computed.
     plain: SlotSet,
-    /// Slots that a condition may fix to one value.
+    /// Slots that a condition may restrict to one value.
     constant: SlotSet,
 }
 
@@ -182,7 +182,7 @@ impl Classes {
         for node in &plan.nodes {
             classes.add_node(&node.kind);
             node.filter.iter().for_each(|filter| classes.add_conditions(&filter.exprs));
-            // HAVING may equate the results of aggregates, which it does not name by their slots.
+            // HAVING may equate the results of aggregates, and does not refer to them by their slots.
             if matches!(node.kind, NodeKind::Aggregate(_)) && node.filter.is_some() {
                 classes.constant.extend(node.live.iter().copied());
             }
@@ -224,7 +224,8 @@ impl Classes {
         }
     }
 
-    /// The conditions that a partial index implies are not in the plan.
+    /// Adds the columns and conditions of a scan. All columns of a partial index scan may be constant, because the
+    /// conditions that its predicate implies are not in the plan.
     fn add_scan(&mut self, scan: &ScanColumns, conditions: &[Expr], is_partial: bool) {
         for &(attno, slot) in &scan.columns {
             self.columns.insert((scan.range, attno), slot);
@@ -239,7 +240,7 @@ impl Classes {
             if let Expr::Call(call) = condition
                 && let (CallForm::Operator { symbol, .. }, [left, right]) = (&call.form, &call.args[..])
             {
-                // A boolean has so few values that an inequality can fix it.
+                // An inequality can restrict a boolean to a single value.
                 if matches!(&**symbol, "<" | "<=" | "<>" | ">=" | ">")
                     && left.ty().type_oid != redoubt_functions::types::BOOL
                 {
@@ -260,7 +261,7 @@ impl Classes {
     fn slot_of(&self, expr: &Expr) -> Option<Slot> {
         match expr {
             Expr::Var(var) => self.columns.get(&(var.rt, var.attno)).copied(),
-            // An integer as an `oid` is a computed value.
+            // An integer cast to `oid` is a computed value.
             Expr::Relabel { arg, ty, .. } if conversion(arg.ty().type_oid, ty.type_oid).is_none() => {
                 self.slot_of(arg)
             }
@@ -287,7 +288,7 @@ impl Classes {
         slot
     }
 
-    /// An order by classes, without those that are repeated, computed, constant, or given by the `outer` row.
+    /// Maps an order to classes, omitting those that are repeated, computed, constant, or supplied by the `outer` row.
     fn deciding(&self, order: &[Key], outer: &SlotSet) -> Vec<Key> {
         let is_left_out = |slot: &Slot| {
             !self.plain.contains(*slot) || self.constant.contains(*slot) || outer.contains(*slot)

@@ -1,4 +1,4 @@
-//! Plans with planted faults.
+//! Tests of the verifier on plans with injected faults.
 
 use crate::aggregate::{AggStrategy, Aggregation};
 use crate::modify::{LockRows, MarkedRow, Recheck, SourceMark};
@@ -13,7 +13,7 @@ const KEY: Slot = Slot(0);
 const MARK: Slot = Slot(1);
 const OTHER: Slot = Slot(2);
 
-/// What the verifier says to a chain of nodes over a scan, which is node 0.
+/// Returns the verifier's result for a chain of nodes over a scan, which is node 0.
 fn verdict(above: Vec<NodeKind>) -> String {
     let scan = NodeKind::ValuesScan(ValuesScan {
         range: 0,
