@@ -1,4 +1,4 @@
-//! `aws_s3`: COPY with an S3 object in the client's place (`docs/s3.md`).
+//! The `aws_s3` extension: COPY that reads or writes an S3 object instead of the client connection (`docs/s3.md`).
 
 mod object;
 mod transfer;
@@ -23,14 +23,14 @@ use transfer::{Download, Upload};
 const PIECE_BYTES: u64 = 64 << 10;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// `aws_s3.table_import_from_s3`.
+/// Implements `aws_s3.table_import_from_s3`.
 pub fn import(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Datum> {
     let [table, columns, options, bucket, path, region, key_id, secret, token] = flattened(args);
     let table = required(table, "table_name")?;
     let relation = env.scope.relation(io::input(types::REGCLASS, -1, table, env)?.as_oid()?)?;
     let name = env.catalog.quote_in_schema(Some(relation.namespace), &relation.name)?;
     let columns = columns.map(|list| format!("({list})")).unwrap_or_default();
-    // Each argument is parsed apart, and gives only its own part of the statement.
+    // Each argument is parsed separately, so that it can only supply its own part of the statement.
     let target = parse_copy(&format!("COPY {name} {columns} FROM STDIN"), "column_list")?;
     let text = format!("COPY {name} FROM STDIN {}", options.unwrap_or_default());
     let statement = Copy { source: target.source, ..parse_copy(&text, "options")? };
@@ -55,7 +55,7 @@ pub fn import(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Datum> {
     )))
 }
 
-/// `aws_s3.query_export_to_s3`: the numbers of rows, files and bytes.
+/// Implements `aws_s3.query_export_to_s3`. Returns the numbers of rows, files and bytes uploaded.
 pub fn export(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Vec<Datum>> {
     let [query, bucket, path, region, options, kms_key] = flattened(args);
     let query = required(query, "query")?;
@@ -76,13 +76,14 @@ pub fn export(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<Vec<Datum>> {
     let sink = move |data: &[u8]| shared.borrow_mut().write(data);
     let rows =
         run(env.tx, &statement, query, Captured { copy_sink: Some(Box::new(sink)), ..Captured::default() })?;
-    // The query may have met a commit that is not durable yet.
+    // The query may have seen a commit that is not durable yet.
     env.tx.txn().wait_for_observed()?;
     let bytes = upload.borrow_mut().finish()?;
     Ok([rows, 1, bytes as i64].map(Datum::Int8).into())
 }
 
-/// The arguments, with the fields of a record in its place. NULL, an empty text and a missing argument are the same.
+/// Returns the arguments as strings, with each record replaced by its fields. NULL, a blank string and a missing
+/// argument all become `None`.
 fn flattened<const N: usize>(args: &[Datum]) -> [Option<&str>; N] {
     let mut values = args.iter().flat_map(|value| match value {
         Datum::Record(record) => &record.fields[..],
@@ -120,7 +121,7 @@ fn parse_copy(text: &str, argument: &str) -> PgResult<Copy> {
     Err(malformed(argument))
 }
 
-/// Gives the number of rows.
+/// Runs a COPY statement and returns the number of rows copied.
 fn run(tx: Transaction<'_>, statement: &Copy, text: &str, mut client: Captured) -> PgResult<i64> {
     tx.txn().advance_command()?;
     let frame =

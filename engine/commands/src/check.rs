@@ -1,8 +1,10 @@
-//! The work of `redoubt ctl check`: a table's pages, indexes and constraints are compared with its rows, beside writers.
+//! Implements `redoubt ctl check`, which verifies a table's pages, indexes and constraints against its rows without
+//! blocking writers.
 //!
-//! Each [`Subject`] takes a transaction of its own. It locks what it reads, and then takes one snapshot for rows and
-//! catalogs alike. A row that this snapshot sees has had its index entries since before its commit, and keeps them and its
-//! place while the snapshot is held. So nothing that others do meanwhile can look like damage.
+//! Each [`CheckTarget`] is checked in its own transaction. The check locks the relations it reads, and then takes one
+//! snapshot for both rows and catalogs. A row visible to this snapshot had its index entries before it was committed,
+//! and keeps them and its TID while the snapshot is held. Concurrent activity therefore cannot be mistaken for
+//! corruption.
 
 mod conflicts;
 mod entries;
@@ -22,28 +24,28 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::sync::Arc;
 
-/// How many rows a finding names.
+/// The number of example rows listed in a finding.
 const EXAMPLES: usize = 3;
-/// How many rows one repair takes at most. It lists them.
+/// The maximum number of rows that one repair statement covers. The statement lists each of them.
 const MAX_REPAIRED_ROWS: usize = 10_000;
 
-/// A table that is to be checked.
+/// A table to be checked.
 pub struct Table {
     /// `pg_class.oid`.
     pub oid: Oid,
-    /// Quoted, with its schema.
+    /// The quoted, schema-qualified name.
     pub name: String,
-    /// All databases have it in common.
+    /// Whether the table is a shared catalog, common to all databases.
     pub is_shared: bool,
-    /// About how many pages its check reads.
+    /// The estimated number of pages that checking the table reads.
     pub cost_pages: u64,
 }
 
-/// One thing to check of a table.
+/// One item of a table to check, such as its pages, an index or a constraint.
 pub struct Subject {
-    /// What it is, in words: `index`, `foreign key`.
+    /// The kind of item, for display: `index`, `foreign key`.
     pub kind: &'static str,
-    /// Quoted; empty if a table has only one of the kind.
+    /// The quoted name; empty if a table has only one item of this kind.
     pub name: String,
     task: Task,
 }
@@ -59,27 +61,28 @@ enum Task {
     Skip(&'static str),
 }
 
-/// What is to be said of a subject that was not found sound.
+/// A problem or caveat to report about a checked item.
 pub enum Finding {
-    /// It contradicts the rows.
+    /// The item is inconsistent with the table's rows.
     Damaged {
-        /// How.
+        /// A description of the inconsistency.
         problem: String,
-        /// The SQL that mends it, if any does.
+        /// SQL that repairs the damage, if there is any.
         repair: Option<String>,
     },
-    /// It should have been checked, and this is why it was not.
+    /// The item should have been checked but could not be, for the given reason.
     Unchecked(String),
-    /// It promises nothing, for this reason.
+    /// The item guarantees nothing that could be checked, for the given reason.
     Skipped(&'static str),
-    /// It was checked, but queries do not use it, for this reason.
+    /// The item was checked, but queries do not use it, for the given reason.
     Unused(&'static str),
 }
 
-/// The named tables with their partitions and children, or else all tables of the database, in the order of OIDs.
+/// Returns the named tables with their partitions and children, or all tables of the database if none is named, in OID
+/// order.
 ///
 /// # Errors
-/// `42P01`, `42809` for a name that is no table's.
+/// `42P01` or `42809` if a name does not refer to a table.
 pub fn tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<Table>> {
     let scope = StatementScope::latest(tx)?;
     let (catalog, mut oids, mut tables) = (scope.catalog(), Vec::new(), Vec::new());
@@ -99,7 +102,7 @@ pub fn tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<Table>> {
                 oid: class.oid,
                 name: catalog.quote_in_schema(Some(class.relnamespace), &class.relname)?,
                 is_shared: class.relisshared,
-                // What is wrong with the table is reported in its turn.
+                // Errors are ignored here: they are reported when the table is checked.
                 cost_pages: 1 + cost_pages(&scope, class.oid).unwrap_or(0),
             });
         }
@@ -108,10 +111,10 @@ pub fn tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<Table>> {
     Ok(tables)
 }
 
-/// What there is to check of one of the `chosen` [`tables`].
+/// Returns the items to check for `table`. `chosen` is the result of [`list_tables`].
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if the catalogs cannot be read.
 pub fn subjects(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResult<Vec<Subject>> {
     let scope = StatementScope::latest(tx)?;
     let whole = |kind, task| Subject { kind, name: String::new(), task };
@@ -146,10 +149,10 @@ pub fn subjects(tx: Transaction<'_>, table: Oid, chosen: &[Table]) -> PgResult<V
     Ok(all)
 }
 
-/// Checks a subject, in a transaction that has done nothing else. `progress` is told the share that is done.
+/// Checks one item. The transaction must not have done anything else. `progress` is called with the fraction completed.
 ///
 /// # Errors
-/// What has kept it from being checked to its end. What was found until then is in `findings`.
+/// Returns the error that stopped the check. Anything found before it is in `findings`.
 pub fn check(
     tx: Transaction<'_>,
     (table, subject): (Oid, &Subject),
@@ -169,11 +172,13 @@ pub fn check(
         return foreign_key::check(&scope, &table, key, findings);
     }
     tx.as_owner_of(table.oid, || {
-        // The database's owner must not choose which functions another owner's expressions call.
+        // Fix the search path: the database's owner must not be able to choose which functions another owner's
+        // expressions call.
         tx.settings.set("search_path", Some("pg_catalog, pg_temp"), true, tx.setting_level(), true)?;
         let scope = StatementScope::latest(tx)?;
         let heap = scope.heap_of(&scope.open_relation(table.oid, LockMode::AccessShare)?)?;
-        // A constraint that was validated after the snapshot need not hold for its rows.
+        // Reload the table, because a constraint validated after the snapshot need not hold for the rows that the
+        // snapshot sees.
         let table = scope.relation(table.oid)?;
         let rows = Rows { scope: &scope, table: &table, heap, progress };
         match subject.task {
@@ -201,8 +206,9 @@ fn constraint(kind: &'static str, row: &PgConstraint, task: Task) -> Subject {
     Subject { kind, name: quote_identifier(&row.conname), task }
 }
 
-/// A scope that was taken with all that a task reads locked; nothing if the table is gone. No lock is held while another
-/// is waited for, so that a check never makes a migration the victim of a deadlock.
+/// Locks all relations that `task` reads and returns a scope taken under those locks, or `None` if the table was
+/// dropped. Never waits for a lock while holding another, so that a check cannot make a migration the victim of a
+/// deadlock.
 fn lock(tx: Transaction<'_>, table: Oid, task: Task) -> PgResult<Option<StatementScope<'_>>> {
     let (mode, mut held) = (LockMode::AccessShare, Vec::new());
     loop {
@@ -234,7 +240,7 @@ fn lock(tx: Transaction<'_>, table: Oid, task: Task) -> PgResult<Option<Statemen
     }
 }
 
-/// A locked table as the scope's snapshot sees it.
+/// The rows of a locked table that are visible to the scope's snapshot.
 struct Rows<'a> {
     scope: &'a StatementScope<'a>,
     table: &'a Relation,
@@ -243,7 +249,8 @@ struct Rows<'a> {
 }
 
 impl Rows<'_> {
-    /// Visits each row with its root, where index entries point, in the order of roots.
+    /// Calls `visit` for each row, in order of root TID (the start of the row's HOT chain, which index entries point
+    /// to).
     fn each(&self, mut visit: impl FnMut(Tid, TupleRef<'_>) -> PgResult<()>) -> PgResult<()> {
         let (tx, blocks) = (self.scope.tx, f64::from(self.heap.nblocks()));
         self.heap.visit_roots(&self.scope.snapshot, &mut |root, tuple| {
@@ -253,7 +260,7 @@ impl Rows<'_> {
         })
     }
 
-    /// `what: 2, at ctid (0,1), (0,7)`; nothing if there are none.
+    /// Formats a fault as `what: 2, at ctid (0,1), (0,7)`. Returns `None` if no row has the fault.
     fn describe(&self, what: &str, tally: &Tally) -> PgResult<Option<String>> {
         let (mut buf, mut places) = (FetchBuf::default(), Vec::new());
         for root in tally.first.iter().take(EXAMPLES) {
@@ -264,7 +271,7 @@ impl Rows<'_> {
     }
 }
 
-/// How many rows have one fault, and the roots of the first.
+/// The number of rows that have a particular fault, and the root TIDs of the first of them.
 #[derive(Default)]
 struct Tally {
     count: u64,

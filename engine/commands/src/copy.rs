@@ -1,5 +1,4 @@
-//! COPY: rows from and to the client or a file of the server, in PostgreSQL's three forms
-//! (documentation, "COPY").
+//! COPY to and from the client or a server file, in text, CSV or binary format (PostgreSQL documentation, "COPY").
 
 mod ahead;
 mod binary;
@@ -33,13 +32,13 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 use to::copy_to;
 
-/// Runs COPY and gives its command tag.
+/// Runs COPY and returns its command tag.
 ///
 /// # Errors
-/// PostgreSQL's; `0A000` for PROGRAM and for encodings other than UTF8.
+/// The same as in PostgreSQL, and `0A000` for PROGRAM and for encodings other than UTF8.
 pub fn copy(tx: Transaction<'_>, copy: &Copy, client: &mut dyn Client) -> PgResult<String> {
     tx.ensure_transaction()?;
-    // It may take long, and waits for the client.
+    // COPY may run for a long time and waits for the client.
     let rows = redoubt_buffer::blocking(|| {
         let options = CopyOptions::read(&copy.options, copy.is_from)?;
         match &copy.source {
@@ -52,22 +51,21 @@ pub fn copy(tx: Transaction<'_>, copy: &Copy, client: &mut dyn Client) -> PgResu
     Ok(format!("COPY {rows}"))
 }
 
-/// Fails as [`copy`] would for the statement's options.
+/// Validates the statement's options, with the same errors as [`copy`].
 pub(crate) fn check_options(copy: &Copy) -> PgResult<()> {
     CopyOptions::read(&copy.options, copy.is_from).map(drop)
 }
 
-/// The table copied.
+/// The table being copied.
 struct Target {
     relation: Arc<Relation>,
     schema: Arc<str>,
-    /// The columns copied, by position in the table.
+    /// The positions in the table of the columns being copied.
     columns: Vec<usize>,
 }
 
 impl Target {
-    /// Finds a table by name, locks it, and finds its columns (all that are not generated, if none
-    /// is named).
+    /// Looks up and locks a table and resolves its column list. An empty list means all columns that are not generated.
     fn find(
         scope: &StatementScope<'_>,
         name: &ObjectName,
@@ -121,7 +119,7 @@ impl Target {
         }
     }
 
-    /// The table as a statement names it, whatever the search path.
+    /// Returns the table's schema-qualified name, for use in a statement under any search path.
     fn range_name(&self) -> RelationName {
         let parts = vec![named(&self.schema), named(&self.relation.name)];
         RelationName { name: ObjectName { parts }, inherit: false, alias: None }
@@ -186,12 +184,12 @@ fn wrong_kind(message: String) -> PgError {
     PgError::new(code::WRONG_OBJECT_TYPE, message)
 }
 
-/// A name that nobody has written.
+/// Makes an identifier that has no position in the statement's text.
 fn named(name: &Arc<str>) -> Ident {
     Ident { name: name.clone(), pos: 0 }
 }
 
-/// What the operating system says, as C's strerror words it.
+/// Returns the operating system's error message, as C's `strerror` would.
 fn os_error(error: &std::io::Error) -> String {
     let text = error.to_string();
     match text.split_once(" (os error") {
@@ -200,7 +198,7 @@ fn os_error(error: &std::io::Error) -> String {
     }
 }
 
-/// The numbers are those of `pg_stat_progress_copy`.
+/// Starts progress reporting for a COPY. The numeric codes are those of `pg_stat_progress_copy`.
 fn show_copy(tx: Transaction<'_>, relation: u32, is_from: bool, is_file: bool) -> Shown {
     let first =
         [(Param::COPY_COMMAND, if is_from { 1 } else { 2 }), (Param::COPY_TYPE, if is_file { 1 } else { 3 })];

@@ -1,4 +1,5 @@
-//! `dblink`: a user's own statements on another server. Its connections are independent of the local transaction.
+//! The `dblink` extension, which runs a user's statements on another server. Its connections are independent of the
+//! local transaction.
 
 mod link;
 pub mod statements;
@@ -15,27 +16,29 @@ use redoubt_statement::env::StatementEnv;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// Each takes a file descriptor, which all sessions share.
+/// The maximum number of connections per session. Each uses a file descriptor, and all sessions share the process's
+/// limit.
 const MAX_LINKS: usize = 128;
 const MAX_NAME_BYTES: usize = 63;
 
-/// A session's connections, by name.
+/// A session's `dblink` connections, by name.
 #[derive(Default)]
 pub struct Links(RefCell<BTreeMap<Option<String>, Link>>);
 
 impl Links {
-    /// Whether none is open.
+    /// Whether no connection is open.
     pub fn is_empty(&self) -> bool {
         self.0.borrow().is_empty()
     }
 
-    /// `dblink_get_connections`.
+    /// Implements `dblink_get_connections`.
     pub fn names(&self) -> Vec<String> {
         self.0.borrow().keys().flatten().cloned().collect()
     }
 }
 
-/// A call of a function whose arguments are `[connection,] ... [, fail_on_error]`. Each public method is the function of its name.
+/// A call of a `dblink` function whose arguments are `[connection,] ... [, fail_on_error]`. Each public method
+/// implements the SQL function of the same name.
 pub struct Call<'a> {
     env: &'a StatementEnv<'a>,
     links: &'a RefCell<BTreeMap<Option<String>, Link>>,
@@ -44,14 +47,14 @@ pub struct Call<'a> {
     fails_on_error: bool,
 }
 
-/// An outcome, with the styles that its values are written in.
+/// The result of a remote statement, with the DateStyle and IntervalStyle that its values are formatted in.
 pub struct Fetched {
     outcome: Option<Outcome>,
     styles: [(&'static str, String); 2],
 }
 
 impl<'a> Call<'a> {
-    /// `required` is the number of arguments between the optional ones.
+    /// Parses a call's arguments. `required` is the number of arguments between the optional ones.
     pub fn new(env: &'a StatementEnv<'a>, args: &'a [Datum], required: usize) -> PgResult<Call<'a>> {
         let (args, fails_on_error) = match args {
             [rest @ .., Datum::Bool(fails)] => (rest, *fails),
@@ -59,12 +62,12 @@ impl<'a> Call<'a> {
         };
         let (connection, args) = args.split_at(args.len().saturating_sub(required));
         let connection = connection.first().map(Datum::as_str).transpose()?;
-        // What is sent may tell of a commit that is not durable yet.
+        // The data sent to the other server may reveal a commit that is not durable yet.
         env.tx.txn().wait_for_observed()?;
         Ok(Call { env, links: &Connections::of(env.tx).links.0, connection, args, fails_on_error })
     }
 
-    /// Opens a connection. An unnamed one replaces the one before.
+    /// Opens a connection. An unnamed connection replaces the previous unnamed one.
     pub fn connect(&self) -> PgResult<Datum> {
         let key = self.key();
         if key.is_some() && self.links.borrow().contains_key(&key) {
@@ -79,19 +82,19 @@ impl<'a> Call<'a> {
         Ok(status(true))
     }
 
-    /// Closes one.
+    /// Closes a connection.
     pub fn disconnect(&self) -> PgResult<Datum> {
         self.links.borrow_mut().remove(&self.key()).map(|_| status(true)).ok_or_else(|| self.missing())
     }
 
-    /// `dblink` itself.
+    /// Implements the `dblink` function: runs a query and returns its result.
     pub fn query(&self) -> PgResult<Fetched> {
         self.with_any_link(|link| {
             Ok(Fetched::new(self.run(link, self.args[0].as_str()?, "executing query")?, link))
         })
     }
 
-    /// Gives the command tag.
+    /// Runs a command and returns its command tag.
     pub fn exec(&self) -> PgResult<Datum> {
         self.with_any_link(|link| match self.run(link, self.args[0].as_str()?, "executing command")? {
             None => Ok(status(false)),
@@ -103,7 +106,8 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Declares a cursor, in a new transaction if none is open. As in PostgreSQL, the cursor's name is SQL.
+    /// Declares a cursor, starting a transaction if none is open. As in PostgreSQL, the cursor's name is inserted into
+    /// the SQL unquoted.
     pub fn open(&self) -> PgResult<Datum> {
         let (cursor, query) = (self.args[0].as_str()?, self.args[1].as_str()?);
         let doing = format!("opening cursor \"{cursor}\"");
@@ -116,7 +120,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Reads from a cursor.
+    /// Fetches rows from a cursor.
     pub fn fetch(&self) -> PgResult<Fetched> {
         let (cursor, count) = (self.args[0].as_str()?, self.args[1].as_int4()?);
         let (sql, doing) =
@@ -124,7 +128,7 @@ impl<'a> Call<'a> {
         self.with_link(|link| Ok(Fetched::new(self.run(link, &sql, &doing)?, link)))
     }
 
-    /// Closes a cursor. With the last one, a transaction that [`Call::open`] has begun commits.
+    /// Closes a cursor. Closing the last one commits the transaction if [`Call::open`] started it.
     pub fn close(&self) -> PgResult<Datum> {
         let cursor = self.args[0].as_str()?;
         let doing = format!("closing cursor \"{cursor}\"");
@@ -138,7 +142,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Gives 1 if the query was sent.
+    /// Sends a query without waiting for its result. Returns 1 if it was sent.
     pub fn send_query(&self) -> PgResult<Datum> {
         self.with_link(|link| {
             link.last_error = None;
@@ -152,12 +156,12 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Gives 1 if [`Call::get_result`] would wait.
+    /// Returns 1 if [`Call::get_result`] would wait.
     pub fn is_busy(&self) -> PgResult<Datum> {
         self.with_link(|link| Ok(Datum::Int4(poll(link)?.into())))
     }
 
-    /// Waits for the next statement of the query that was sent.
+    /// Waits for the result of the next statement of the query sent earlier.
     pub fn get_result(&self) -> PgResult<Fetched> {
         self.with_link(|link| {
             let outcome = link.attempt(|remote| remote.next_outcome(&self.env.tx.work()))?;
@@ -165,7 +169,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Asks the other server to cancel.
+    /// Sends a cancel request to the other server.
     pub fn cancel_query(&self) -> PgResult<Datum> {
         self.with_link(|link| {
             link.remote.cancel();
@@ -173,12 +177,12 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// The last query's error.
+    /// Returns the last query's error message, or `OK`.
     pub fn error_message(&self) -> PgResult<Datum> {
         self.with_link(|link| Ok(link.last_error.as_deref().map_or(status(true), Datum::text)))
     }
 
-    /// Takes the notifications that have arrived.
+    /// Returns and clears the notifications received so far.
     pub fn get_notify(&self) -> PgResult<Vec<Vec<Datum>>> {
         self.with_link(|link| {
             poll(link).map(|_| link.remote.reported.notifications.replace(Vec::new()).unwrap_or_default())
@@ -198,7 +202,8 @@ impl<'a> Call<'a> {
         work(self.links.borrow_mut().get_mut(&self.key()).ok_or_else(|| self.missing())?)
     }
 
-    /// What names no connection says where to open one for this call.
+    /// Runs `work` on the named connection. If there is none by that name, treats the name as a connection target and
+    /// connects for this call only.
     fn with_any_link<T>(&self, work: impl FnOnce(&mut Link) -> PgResult<T>) -> PgResult<T> {
         match self.connection.filter(|_| !self.links.borrow().contains_key(&self.key())) {
             Some(target) => work(&mut Link::open(self.env.scope, None, target)?),
@@ -212,7 +217,7 @@ impl<'a> Call<'a> {
         self.checked(link, Some(outcome), doing)
     }
 
-    /// A failure becomes an error, or a notice and no outcome.
+    /// Turns a remote failure into an error or, if `fails_on_error` is off, into a notice and `None`.
     fn checked(&self, link: &Link, outcome: Option<Outcome>, doing: &str) -> PgResult<Option<Outcome>> {
         let Some(Outcome::Failed(error)) = outcome else { return Ok(outcome) };
         let error = error.context(format!("while {doing} on {}", link.description));
@@ -236,12 +241,13 @@ impl Fetched {
         }
     }
 
-    /// Whether the statement has returned rows and not only a tag.
+    /// Whether the statement returned rows rather than only a command tag.
     pub fn is_query(&self) -> bool {
         matches!(self.outcome, Some(Outcome::Rows { .. }))
     }
 
-    /// The rows, with the types of the call's column definitions. A command tag is a row too.
+    /// Returns the rows, converted to the types of the call's column definition list. A command tag is returned as one
+    /// row.
     pub fn rows(self, env: &StatementEnv<'_>, desc: &TupleDesc) -> PgResult<TupleStore> {
         let (columns, mut texts) = match self.outcome {
             Some(Outcome::Rows { columns, rows }) => (columns, *rows),
@@ -276,7 +282,7 @@ impl Fetched {
     }
 }
 
-/// A lost connection is not busy: reading its result tells the error.
+/// Returns whether the connection is busy. A lost connection is not; reading its result reports the error.
 fn poll(link: &mut Link) -> PgResult<bool> {
     link.remote.poll().or_else(|error| if is_lost(&error) { Ok(false) } else { Err(error) })
 }

@@ -1,5 +1,5 @@
-//! Statements that define objects: what their texts mean, carried out by the catalogs' primitives. A folder for
-//! each kind of object.
+//! DDL statements, interpreted and executed with the catalog crate's primitives. There is one folder for each kind of
+//! object.
 
 pub(crate) mod columns;
 pub(crate) mod constraints;
@@ -79,18 +79,19 @@ use redoubt_sql::tree::{ObjectName, Persistence};
 use redoubt_statement::scope::{PG_TEMP, StatementScope};
 use redoubt_version::Behavior;
 
-/// The schema of an object to be made.
+/// The schema and name under which a new object will be created.
 pub(crate) struct Place {
     pub namespace: Oid,
     pub name: String,
-    /// `pg_class.relpersistence` of a relation that is made there: `p`, `u` or `t`.
+    /// The `pg_class.relpersistence` of a relation created there: `p`, `u` or `t`.
     pub persistence: char,
 }
 
-/// Where a new relation goes, and how long it lives: what is made in a temporary schema is temporary.
+/// Resolves the schema and persistence of a new relation. A relation created in a temporary schema is temporary.
 ///
 /// # Errors
-/// `3F000` when there is no such schema; `42501`; `42P16` when schema and persistence do not go together.
+/// `3F000` if the schema does not exist, `42501` if permission is denied, `42P16` if the schema and persistence are
+/// incompatible.
 pub(crate) fn place_for(
     scope: &StatementScope<'_>,
     name: &ObjectName,
@@ -137,12 +138,12 @@ pub(crate) fn is_domain(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<b
     Ok(scope.catalog().type_info_must(type_oid)?.typtype == 'd')
 }
 
-/// An error whose position shows only with [`Behavior::DefinitionErrorPositions`].
+/// Removes the error's position unless [`Behavior::DefinitionErrorPositions`] is on.
 fn revised_position(error: PgError) -> PgError {
     if Behavior::DefinitionErrorPositions.is_on() { error } else { redoubt_analyze::without_position(error) }
 }
 
-/// As [`place_for`], with the messages for a relation.
+/// Like [`creation_target`], with the error messages for a relation.
 pub(crate) fn place_for_relation(
     scope: &StatementScope<'_>,
     name: &ObjectName,

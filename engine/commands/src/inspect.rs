@@ -1,4 +1,4 @@
-//! The functions of `amcheck`, `pg_buffercache`, `pg_prewarm`, `pgrowlocks` and `pgstattuple`, which look at pages.
+//! The page inspection functions of `amcheck`, `pg_buffercache`, `pg_prewarm`, `pgrowlocks` and `pgstattuple`.
 
 pub mod amcheck;
 pub mod buffercache;
@@ -19,15 +19,16 @@ use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A locked relation.
+/// A locked relation to inspect.
 struct Target<'a> {
     scope: StatementScope<'a>,
     relation: Arc<Relation>,
-    /// The table of an index or of a TOAST table; else the relation itself.
+    /// For an index or a TOAST table, the table that it belongs to; otherwise the relation itself.
     table: Arc<Relation>,
 }
 
-/// The locks end with the call, so that one query can go through all relations.
+/// Locks a relation and runs `work` on it. The locks are released afterwards, so that one query can inspect all
+/// relations.
 fn with_target<T>(
     tx: Transaction<'_>,
     oid: Oid,
@@ -61,7 +62,7 @@ impl<'a> Target<'a> {
         Ok(Target { scope, relation, table })
     }
 
-    /// Nothing for a TOAST table that has never had a value.
+    /// Returns the relation's heap, or `None` if it has no storage, such as a TOAST table that has never held a value.
     fn heap(&self) -> PgResult<Option<Arc<Heap>>> {
         if !self.table.has_storage() {
             return Ok(None);
@@ -70,7 +71,7 @@ impl<'a> Target<'a> {
         if self.relation.kind == 't' { heap.overflow() } else { Ok(Some(heap)) }
     }
 
-    /// Nothing for a partitioned index.
+    /// Returns the index, or `None` if the relation is a partitioned index or not an index.
     fn index(&self) -> PgResult<Option<Arc<Index>>> {
         Ok(self.scope.catalog().index_by_oid(self.relation.oid)?.filter(|_| self.relation.kind == 'i'))
     }
@@ -98,7 +99,7 @@ fn check_not_null(args: &[Datum], names: &[&str]) -> PgResult<()> {
     missing.map_or(Ok(()), |(_, name)| Err(invalid(format!("{name} cannot be null"))))
 }
 
-/// From a first to a last block, where NULL is the relation's own.
+/// Returns the range of blocks from `first` to `last`. NULL means the relation's first or last block.
 fn block_range(first: &Datum, last: &Datum, blocks: u32) -> PgResult<Range<u32>> {
     let checked = |value: &Datum, which: &str| {
         let block = u32::try_from(value.as_int8()?).ok().filter(|block| *block < blocks);

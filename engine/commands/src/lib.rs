@@ -1,5 +1,5 @@
-//! Statements that are carried out, not planned: DDL, VACUUM and ANALYZE, COPY, LOCK. Each is a function that takes
-//! what it needs; see README.md.
+//! Utility statements, which are executed directly rather than planned: DDL, VACUUM and ANALYZE, COPY and LOCK. Each is
+//! a function whose arguments are what it needs; see README.md.
 
 pub mod aws_s3;
 pub mod check;

@@ -1,4 +1,4 @@
-//! The threads and the memory that an index build or a vacuum may use.
+//! The limits on threads and memory for an index build or a vacuum.
 
 use redoubt_access::Workers;
 use redoubt_statement::settings::Parameter;
@@ -8,7 +8,7 @@ pub(crate) fn workers_for(tx: Transaction<'_>) -> Workers {
     Workers::up_to(tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize)
 }
 
-/// In bytes.
+/// Returns the memory limit for a maintenance operation, in bytes.
 pub(crate) fn memory_for(tx: Transaction<'_>) -> usize {
     /// PostgreSQL raises a lower `autovacuum_work_mem` to this.
     const LEAST_KIB: usize = 1024;

@@ -1,4 +1,4 @@
-//! Options of utility statements, as `name value` in parentheses.
+//! Helpers for the options of utility statements, written as `name value` in parentheses.
 
 use redoubt_analyze::resolve_type_name;
 use redoubt_error::{PgError, PgResult, code};
@@ -8,7 +8,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::{Flag, Parameter};
 use redoubt_statement::transaction::Transaction;
 
-/// An option's Boolean value, as PostgreSQL's `defGetBoolean` reads it.
+/// Returns an option's Boolean value, like PostgreSQL's `defGetBoolean`.
 pub fn option_boolean(element: &DefElem) -> PgResult<bool> {
     let Some(text) = element.string() else { return Ok(true) };
     match text.to_ascii_lowercase().as_str() {
@@ -21,7 +21,8 @@ pub fn option_boolean(element: &DefElem) -> PgResult<bool> {
     }
 }
 
-/// Several values are a list; identifiers in `search_path` are quoted where they must be.
+/// Converts the values of a SET statement to the setting's text. Multiple values form a list, and `search_path`
+/// identifiers are quoted where necessary.
 pub fn setting_text(tx: Transaction<'_>, name: &str, values: &[SetValue]) -> PgResult<String> {
     if let [SetValue::Interval { type_name, text }] = values {
         return zone_of_interval(tx, type_name, text);
@@ -43,7 +44,7 @@ pub fn setting_text(tx: Transaction<'_>, name: &str, values: &[SetValue]) -> PgR
     Ok(texts.join(", "))
 }
 
-/// SET TIME ZONE INTERVAL: the offset, as a number of hours.
+/// Converts the interval in SET TIME ZONE INTERVAL to an offset in hours.
 fn zone_of_interval(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> PgResult<String> {
     const HOUR_US: f64 = 3600e6;
     tx.ensure_transaction()?;
@@ -64,7 +65,7 @@ fn zone_of_interval(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> Pg
     Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).detail(detail))
 }
 
-/// For the validators of foreign data wrappers: each `name=value` must have one of the names that `known` lists.
+/// Checks that each `name=value` option has a name listed in `known`. Used by foreign data wrapper validators.
 pub fn check_foreign_names(options: &[&str], known: &str, code: redoubt_error::SqlState) -> PgResult<()> {
     let mut names = options.iter().filter_map(|option| option.split('=').next());
     let Some(name) = names.find(|name| known.split(", ").all(|known| known != *name)) else { return Ok(()) };

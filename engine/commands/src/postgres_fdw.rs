@@ -21,18 +21,19 @@ use std::sync::Arc;
 
 const DEFAULT_FETCH_SIZE: usize = 100;
 
-/// A foreign table in use.
+/// A foreign table that a statement is accessing.
 struct Table<'a> {
     scope: &'a StatementScope<'a>,
     relation: Arc<Relation>,
     server: PgForeignServer,
-    /// The server's, and the table's over them.
+    /// The server's options, overridden by the table's.
     options: ConnectionInfo,
-    /// Whose user mapping counts; 0 is the current user.
+    /// The role whose user mapping is used; 0 means the current user.
     user: Oid,
 }
 
-/// Hands `take` the next rows of a scan; their values are text. `cursor` is the number of its open cursor.
+/// Passes the next rows of a scan to `emit`, with their values as text. `cursor` is the number of the scan's open
+/// remote cursor.
 pub fn read(
     scope: &StatementScope<'_>,
     read: &ForeignRead<'_>,
@@ -51,7 +52,8 @@ pub fn read(
         if !statement.uses_cursor {
             return table.run_at_once(&text, read.target_of, &mut each);
         }
-        // A rollback to the savepoint would close the remote cursor, where a local sort or join would keep its rows.
+        // Do not use a cursor inside a savepoint: a rollback would close it, whereas a local sort or join would keep
+        // its rows.
         if !statement.is_plain_scan && scope.tx.subtransactions() > 0 {
             return table.run_at_once(&text, None, &mut each);
         }
@@ -75,11 +77,12 @@ pub fn read(
     table.query(&format!("CLOSE c{number}"), None).map(|_| ForeignProgress::Done)
 }
 
-/// Inserts, updates or deletes one row. Gives it as the other server has it if that is wanted, and nothing if no row has changed.
+/// Inserts, updates or deletes one remote row. Returns the row as stored on the other server if that is needed, or
+/// `None` if no row changed.
 pub fn change(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {
     let table = Table::open(scope, change.relid, change.user)?;
     scope.catalog().check_foreign_changes(&table.relation, change.operation.verb())?;
-    // The partition's own scan may come later, and would meet the row again.
+    // The partition's own scan may run later and would see the moved row again.
     if change.is_moving {
         return Err(PgError::unsupported("moving a row into a foreign partition"));
     }
@@ -123,7 +126,7 @@ pub fn change(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResul
     (!tag.ends_with(" 0")).then(|| table.values(&returned, &rows.pop().unwrap_or_default())).transpose()
 }
 
-/// Empties the foreign tables among `tables`, those of one server together.
+/// Truncates the foreign tables among `tables`, with one statement per server.
 pub(crate) fn truncate(
     scope: &StatementScope<'_>,
     tables: &[Arc<Relation>],
@@ -199,7 +202,7 @@ impl<'a> Table<'a> {
         (0..self.relation.desc.len()).filter(|at| !self.relation.desc.attrs[*at].dropped)
     }
 
-    /// A row of the table in which `columns` have these values.
+    /// Builds a row of the table from the text values of `columns`. The other columns are NULL.
     fn values(&self, columns: &[usize], texts: &[Option<String>]) -> PgResult<Vec<Datum>> {
         if texts.len() != columns.len() {
             return Err(violation());
@@ -222,7 +225,7 @@ impl<'a> Table<'a> {
     }
 }
 
-/// An option that is true by default.
+/// Returns the value of a Boolean option that defaults to true.
 fn is_on(options: &ConnectionInfo, name: &str) -> bool {
     options.get(name).and_then(parse_bool).unwrap_or(true)
 }
@@ -234,7 +237,7 @@ fn changed_wrapper() -> PgError {
     )
 }
 
-/// Puts a statement's values into its text as quoted literals.
+/// Builds a remote statement's text, with its parameter values inserted as quoted literals.
 fn statement_text(scope: &StatementScope<'_>, statement: &RemoteStatement<'_>) -> PgResult<String> {
     let mut sql = statement.texts[0].clone();
     for ((value, type_oid), following) in statement.values.iter().zip(&statement.texts[1..]) {

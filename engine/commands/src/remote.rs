@@ -1,6 +1,8 @@
-//! A client of another server, for `postgres_fdw`, `dblink`, subscriptions and imports. It blocks, and heeds its session's interrupts.
+//! A blocking PostgreSQL client, used by `postgres_fdw`, `dblink`, subscriptions and imports. It checks for the
+//! session's interrupts while waiting.
 //!
-//! pgwire writes its messages. [`Fields`] reads the server's, because pgwire's decoders panic on a short one.
+//! pgwire encodes the outgoing messages. [`MessageReader`] decodes the server's, because pgwire's decoders panic on
+//! truncated messages.
 
 mod connect;
 mod conninfo;
@@ -22,50 +24,50 @@ use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 use transport::{Address, Stream};
 
-/// How long clearing up after an error may take before the connection is given up.
+/// How long cleanup after an error may take before the connection is abandoned.
 const CLEARING_UP: Duration = Duration::from_secs(10);
 const MAX_MESSAGE_BYTES: usize = 1 << 30;
-/// Values are written so that any settings read them alike.
+/// Settings that make the other server format values so that they parse the same under any local settings.
 const SET_UP: &str = "SET search_path = pg_catalog; SET timezone = 'UTC'; SET datestyle = ISO; \
                       SET intervalstyle = postgres; SET extra_float_digits = 3";
 
-/// A session on another server.
+/// A connection to another server.
 pub struct Remote {
     stream: Box<dyn Stream>,
-    /// Where cancel requests go.
+    /// The address to send cancel requests to.
     address: socket2::SockAddr,
     input: Vec<u8>,
-    /// How much of `input` has been handed out.
+    /// The number of bytes of `input` that have been consumed.
     taken: usize,
     cancel_key: Vec<u8>,
     deadline: Option<Instant>,
-    /// A query has been sent and its answer has not ended.
+    /// Whether a query has been sent and its response is not yet complete.
     is_busy: bool,
-    /// What the server has told beside its answers.
+    /// The status and notifications that the server has sent alongside query results.
     pub(crate) reported: Reported,
-    /// The server has asked for the password.
+    /// Whether the server requested the password during authentication.
     pub used_password: bool,
-    /// Of the server.
+    /// The server's major version.
     pub major_version: u32,
 }
 
-/// What a query gave.
+/// The result of a remote query.
 #[derive(Default)]
 pub struct Answer {
-    /// Of all its statements, as text.
+    /// The rows of all the query's statements, as text.
     pub rows: Vec<Vec<Option<String>>>,
-    /// The last statement's.
+    /// The command tag of the last statement.
     pub tag: String,
 }
 
-/// Receives each row of a result as it arrives.
+/// A callback that receives each row of a result as it arrives.
 pub(crate) type EachRow<'a> = &'a mut dyn FnMut(Vec<Option<String>>) -> PgResult<()>;
 
-/// The fields of a message, from first to last. All methods fail with `08P01` at its end.
+/// Reads the fields of a protocol message in order. All methods fail with `08P01` if the message is too short.
 pub struct Fields<'a>(pub &'a [u8]);
 
 impl Remote {
-    /// Connects and logs in. `parameters` are for the startup packet, unless `info` has them.
+    /// Connects and authenticates. `parameters` go into the startup packet unless `info` overrides them.
     pub fn connect(
         tx: Transaction<'_>,
         info: &ConnectionInfo,
@@ -74,7 +76,8 @@ impl Remote {
         Remote::open(&Remote::with_defaults(tx, info), parameters)
     }
 
-    /// The same for a user's own statements: the server's settings stay as they are, and notifications are kept.
+    /// Like [`RemoteConnection::connect`], for running a user's own statements: the server's settings are left
+    /// unchanged, and notifications are collected.
     pub(crate) fn connect_plainly(tx: Transaction<'_>, info: &ConnectionInfo) -> PgResult<Remote> {
         let mut remote = Remote::start(&Remote::with_defaults(tx, info), &[], None)?;
         remote.reported.notifications = Some(Vec::new());
@@ -84,7 +87,7 @@ impl Remote {
     fn with_defaults(tx: Transaction<'_>, info: &ConnectionInfo) -> ConnectionInfo {
         let mut info = info.clone();
         info.set_default("user", &tx.facts.current_user());
-        // Without a host, it is this server's own socket directory, and by default its port.
+        // Without a host, use this server's own socket directory and, by default, its port.
         if info.get("hostaddr").or(info.get("host")).is_none() {
             let directories = tx.settings.text(Parameter::UnixSocketDirectories);
             let directory = directories.split(',').map(str::trim).find(|path| path.starts_with('/'));
@@ -94,7 +97,7 @@ impl Remote {
         info
     }
 
-    /// Connects outside a session. `info` must name the user.
+    /// Connects from outside a session. `info` must specify the user.
     pub fn open(info: &ConnectionInfo, parameters: &[(&str, &str)]) -> PgResult<Remote> {
         Remote::start(info, parameters, Some(SET_UP))
     }
@@ -105,7 +108,7 @@ impl Remote {
             (Address::of(info)?, info.duration_s("connect_timeout")?.map(|time| Instant::now() + time));
         let open = || {
             let stream = transport::open(&address, info, deadline)?;
-            // The peer's own name for a Unix socket may be another path.
+            // For a Unix socket use the path that was given, because the peer may report a different one.
             let reached = match &address {
                 Address::Unix(path) => socket2::SockAddr::unix(path),
                 Address::Tcp(..) => stream.socket().peer_addr(),
@@ -133,24 +136,25 @@ impl Remote {
         })
     }
 
-    /// Runs statements to their end, or until data of COPY follow.
+    /// Runs statements and reads their results until they finish or COPY data begins.
     pub fn query(&mut self, sql: &str) -> PgResult<Answer> {
         self.query_into(sql, None)
     }
 
-    /// Runs statements as [`Remote::query`] does. With `each`, the answer does not collect their rows.
+    /// Like [`RemoteConnection::query`]. If `each` is given, rows are passed to it instead of being collected in the
+    /// result.
     pub(crate) fn query_into(&mut self, sql: &str, each: Option<EachRow<'_>>) -> PgResult<Answer> {
         self.is_busy = true;
         self.send(Query::new(sql.into()))?;
         self.answer_into(each)
     }
 
-    /// That of the session on the server.
+    /// Returns the process ID of the session on the other server.
     pub(crate) fn process_id(&self) -> Option<i32> {
         self.cancel_key.first_chunk().copied().map(i32::from_be_bytes)
     }
 
-    /// Whether the server no longer answers an empty query.
+    /// Whether the connection is closed, tested by sending an empty query.
     pub(crate) fn is_closed(&mut self) -> PgResult<bool> {
         match self.query("") {
             Err(error) if is_interrupt(&error) => Err(error),
@@ -158,7 +162,7 @@ impl Remote {
         }
     }
 
-    /// The next piece of COPY's data; nothing at their end.
+    /// Returns the next chunk of COPY data, or `None` at the end.
     pub fn copy_data(&mut self) -> PgResult<Option<Vec<u8>>> {
         loop {
             match self.receive()? {
@@ -170,7 +174,7 @@ impl Remote {
         }
     }
 
-    /// Whether a message is there, after a short wait for one if `waits`.
+    /// Whether a complete message has arrived. If `waits` is set, waits briefly for one first.
     pub fn has_message(&mut self, waits: bool) -> PgResult<bool> {
         if waits && self.whole_message()?.is_none() {
             self.read_some()?;
@@ -178,12 +182,12 @@ impl Remote {
         Ok(self.whole_message()?.is_some())
     }
 
-    /// Sends a piece of COPY's data.
+    /// Sends a chunk of COPY data.
     pub fn send_copy_data(&mut self, data: Vec<u8>) -> PgResult<()> {
         self.send(CopyData::new(data.into()))
     }
 
-    /// Ends the data of COPY FROM STDIN.
+    /// Ends the data of a COPY FROM STDIN and returns the command's result.
     pub fn end_copy(&mut self) -> PgResult<Answer> {
         self.send(CopyDone::new())?;
         self.answer()
@@ -193,11 +197,12 @@ impl Remote {
         self.write(&encoded(message)?)
     }
 
-    /// After an error here: cancels what still runs there, and runs `sql`. The connection is useless if this fails.
+    /// Cleans up after a local error: cancels any running remote statement, then runs `sql`. If this fails, the
+    /// connection is unusable.
     pub fn clear_up(&mut self, sql: &str) -> PgResult<()> {
         self.deadline = Some(Instant::now() + CLEARING_UP);
         while self.is_busy {
-            // A request that comes before the statement has begun is ignored, so it is repeated.
+            // The server ignores a cancel request that arrives before the statement has started, so repeat it.
             transport::cancel(&self.address, &self.cancel_key);
             while self.is_busy && self.has_message(true)? {
                 self.receive()?;
@@ -206,7 +211,7 @@ impl Remote {
         self.query(sql).map(|_| self.deadline = None)
     }
 
-    /// Ends the stream of START_REPLICATION, and waits a little for the server to do so too.
+    /// Ends a START_REPLICATION stream, and waits briefly for the server to end its side.
     pub fn end_stream(mut self) {
         self.deadline = Some(Instant::now() + CLEARING_UP);
         if self.send(CopyDone::new()).is_ok() {
@@ -263,7 +268,8 @@ impl Remote {
         }
     }
 
-    /// The length of the next message, if all of it has arrived. Notices and notifications are passed over.
+    /// Returns the length of the next message if all of it has arrived. Notices and notifications are consumed and
+    /// skipped.
     fn whole_message(&mut self) -> PgResult<Option<usize>> {
         while let [kind, a, b, c, d, ..] = self.input[self.taken..] {
             match u32::from_be_bytes([a, b, c, d]) as usize {
@@ -306,7 +312,7 @@ impl Drop for Remote {
 }
 
 impl Answer {
-    /// Its rows, which must have `N` values each. NULL is the empty string.
+    /// Returns the rows, which must have `N` values each. NULL becomes the empty string.
     pub fn texts<const N: usize>(self) -> PgResult<Vec<[String; N]>> {
         let row = |row| {
             <[Option<String>; N]>::try_from(row)
@@ -318,41 +324,41 @@ impl Answer {
 }
 
 impl<'a> Fields<'a> {
-    /// So many bytes.
+    /// Reads `N` bytes.
     pub fn take<const N: usize>(&mut self) -> PgResult<[u8; N]> {
         let (first, rest) = self.0.split_first_chunk().ok_or_else(violation)?;
         self.0 = rest;
         Ok(*first)
     }
 
-    /// A kind or flags.
+    /// Reads one byte, such as a type code or flags.
     pub fn u8(&mut self) -> PgResult<u8> {
         self.take().map(u8::from_be_bytes)
     }
 
-    /// A count of columns.
+    /// Reads a 16-bit integer, such as a column count.
     pub fn u16(&mut self) -> PgResult<u16> {
         self.take().map(u16::from_be_bytes)
     }
 
-    /// An OID or a count.
+    /// Reads a 32-bit integer, such as an OID or a count.
     pub fn u32(&mut self) -> PgResult<u32> {
         self.take().map(u32::from_be_bytes)
     }
 
-    /// A position or a time.
+    /// Reads a 64-bit integer, such as an LSN or a timestamp.
     pub fn u64(&mut self) -> PgResult<u64> {
         self.take().map(u64::from_be_bytes)
     }
 
-    /// Text that a zero byte ends.
+    /// Reads a null-terminated string.
     pub fn string(&mut self) -> PgResult<&'a str> {
         let (string, rest) = self.0.split_at(memchr::memchr(0, self.0).ok_or_else(violation)?);
         self.0 = &rest[1..];
         text(string)
     }
 
-    /// Bytes behind their length, or NULL.
+    /// Reads a length-prefixed value. Returns `None` for NULL.
     pub fn value(&mut self) -> PgResult<Option<&'a [u8]>> {
         match self.u32()? {
             u32::MAX => Ok(None),
@@ -361,12 +367,12 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Bytes of the other server that must be text.
+/// Validates bytes from the other server as UTF-8 text without null bytes.
 pub fn text(bytes: &[u8]) -> PgResult<&str> {
     std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or_else(violation)
 }
 
-/// `08P01`.
+/// Builds the `08P01` error for an invalid message from the other server.
 pub fn violation() -> PgError {
     PgError::new(code::PROTOCOL_VIOLATION, "invalid message from the remote server")
 }
@@ -383,12 +389,13 @@ fn failure(message: impl ToString) -> PgError {
     PgError::new(code::CONNECTION_FAILURE, message.to_string())
 }
 
-/// Whether an error ends the statement, and says nothing about the connection.
+/// Whether an error is a local cancellation or out-of-memory error, which ends the statement but does not mean that the
+/// connection failed.
 pub(crate) fn is_interrupt(error: &PgError) -> bool {
     redoubt_txn::Interrupt::has_canceled(error) || error.code() == code::OUT_OF_MEMORY
 }
 
-/// One call on a socket, whose timeouts are short. Nothing if it has to be tried again.
+/// Makes one call on a socket that has short timeouts. Returns `None` if the call must be retried.
 fn attempt<T>(deadline: Option<Instant>, call: impl FnOnce() -> io::Result<T>) -> PgResult<Option<T>> {
     match redoubt_buffer::blocking(call) {
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
@@ -407,7 +414,7 @@ fn check_patience(deadline: Option<Instant>) -> PgResult<()> {
     }
 }
 
-/// The other server's error as one of this server's.
+/// Converts an ErrorResponse from the other server to a local error.
 fn reported(body: &[u8]) -> PgResult<PgError> {
     let field = |kind| {
         body.split(|byte| *byte == 0)

@@ -1,7 +1,7 @@
-//! Verifiers of SCRAM-SHA-256 passwords (RFC 5802, RFC 7677), as `pg_authid.rolpassword` keeps them:
+//! SCRAM-SHA-256 password verifiers (RFC 5802, RFC 7677), in the format stored in `pg_authid.rolpassword`:
 //! `SCRAM-SHA-256$<iterations>:<salt>$<stored key>:<server key>`.
 //!
-//! The primitives are public for the front end, which exchanges proofs with clients.
+//! The primitives are public so that the front end can use them to authenticate clients.
 
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
@@ -11,32 +11,33 @@ use sha2::{Digest, Sha256};
 use std::borrow::Cow;
 use std::num::NonZeroU32;
 
-/// Bytes of a SHA-256 value, and of each key.
+/// The size in bytes of a SHA-256 hash, and of each key.
 pub const KEY_BYTES: usize = 32;
-/// Rounds of the key derivation for new passwords, PostgreSQL's number.
+/// The number of key derivation iterations for new passwords, as in PostgreSQL.
 pub const ITERATIONS: u32 = 4096;
-/// Bytes of salt for new passwords.
+/// The size in bytes of the salt for new passwords.
 pub const SALT_BYTES: usize = 16;
-/// PostgreSQL ignores the unused bits of the last digit too.
+/// The Base64 codec. Like PostgreSQL, it ignores the unused bits of the last digit.
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 const PREFIX: &str = "SCRAM-SHA-256$";
 
-/// What a verifier says.
+/// A parsed SCRAM verifier.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verifier {
-    /// Rounds of the key derivation.
+    /// The number of key derivation iterations.
     pub iterations: u32,
     /// The salt.
     pub salt: Vec<u8>,
-    /// The hash of the key that the client proves to have.
+    /// The hash of the client key, used to verify the client's proof.
     pub stored_key: [u8; KEY_BYTES],
-    /// The key that the server proves to have.
+    /// The key with which the server proves its identity to the client.
     pub server_key: [u8; KEY_BYTES],
 }
 
 impl Verifier {
-    /// Whether it is this password's. Releases before 0.3.0 stored verifiers without SASLprep.
+    /// Whether this verifier matches the password. It tries with and without SASLprep, because releases before 0.3.0
+    /// did not apply it.
     pub fn accepts(&self, password: &str, is_same: fn(&[u8], &[u8]) -> bool) -> bool {
         let fits = |form: &str| {
             is_same(
@@ -48,7 +49,7 @@ impl Verifier {
         fits(&prepared) || prepared != password && fits(password)
     }
 
-    /// The verifier of a password, which is taken as it is.
+    /// Computes the verifier of a password, without applying SASLprep.
     pub fn of_password(password: &str, salt: Vec<u8>, iterations: u32) -> Verifier {
         let salted = derive(password.as_bytes(), &salt, iterations);
         let client_key = hmac(&salted, &[b"Client Key"]);
@@ -60,7 +61,7 @@ impl Verifier {
         }
     }
 
-    /// Reads the stored form; `None` when it is another.
+    /// Parses a stored verifier. Returns `None` if the text is not one.
     pub fn parse(text: &str) -> Option<Verifier> {
         let (parameters, keys) = text.strip_prefix(PREFIX)?.split_once('$')?;
         let (iterations, salt) = parameters.split_once(':')?;
@@ -83,11 +84,11 @@ impl std::fmt::Display for Verifier {
     }
 }
 
-/// What is stored for a password: its verifier, or the text itself if it is one or an MD5 hash. With
-/// `md5_for`, the name of the role, it is hashed by MD5 instead.
+/// Returns the value to store for a password: its SCRAM verifier, or the text itself if it is already a verifier or an
+/// MD5 hash. If `md5_for` gives the role's name, the password is hashed with MD5 instead.
 ///
 /// # Errors
-/// `XX000` when there are no random numbers.
+/// `XX000` if random numbers are unavailable.
 pub fn stored_password(password: &str, md5_for: Option<&str>, iterations: u32) -> PgResult<String> {
     if Verifier::parse(password).is_some() || is_md5(password) {
         return Ok(password.to_string());
@@ -100,12 +101,14 @@ pub fn stored_password(password: &str, md5_for: Option<&str>, iterations: u32) -
     Ok(Verifier::of_password(&saslprep(password), salt, iterations).to_string())
 }
 
-/// RFC 4013's normal form, which clients prove. As in PostgreSQL, a password that has none is used as it is.
+/// Normalizes a password with SASLprep (RFC 4013), as clients do. As in PostgreSQL, a password that cannot be
+/// normalized is used unchanged.
 fn saslprep(password: &str) -> Cow<'_, str> {
     stringprep::saslprep(password).ok().filter(|prepared| !prepared.is_empty()).unwrap_or(password.into())
 }
 
-/// Whether this is the empty password, in the clear or as stored. A verifier that takes long to check is not looked at.
+/// Whether the text is the empty password, in plain text or hashed. A verifier with a very high iteration count is not
+/// checked.
 pub(crate) fn is_of_empty_password(text: &str, role: &str) -> bool {
     const MAX_ITERATIONS: u32 = 100_000;
     match Verifier::parse(text).filter(|given| given.iterations <= MAX_ITERATIONS) {
@@ -114,20 +117,20 @@ pub(crate) fn is_of_empty_password(text: &str, role: &str) -> bool {
     }
 }
 
-/// `md5` and the digits of the hash of a secret and a salt.
+/// Returns `md5` followed by the hexadecimal MD5 hash of a secret and a salt.
 pub fn md5(secret: &str, salt: &[u8]) -> String {
     let hash = md5::Md5::new().chain_update(secret).chain_update(salt).finalize();
     format!("md5{:032x}", u128::from_be_bytes(hash.into()))
 }
 
-/// An MD5 hash as PostgreSQL stores it.
+/// Whether the text is an MD5 hash in PostgreSQL's stored format.
 pub fn is_md5(text: &str) -> bool {
     text.strip_prefix("md5").is_some_and(|hex| {
         hex.len() == 32 && hex.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte))
     })
 }
 
-/// HMAC-SHA-256 of the parts one after the other (RFC 2104).
+/// Computes the HMAC-SHA-256 of the concatenated parts (RFC 2104).
 pub fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; KEY_BYTES] {
     let mut context = ring::hmac::Context::with_key(&ring::hmac::Key::new(ring::hmac::HMAC_SHA256, key));
     parts.iter().for_each(|part| context.update(part));
@@ -142,12 +145,12 @@ pub fn derive(password: &[u8], salt: &[u8], iterations: u32) -> [u8; KEY_BYTES] 
     key
 }
 
-/// Base64 with padding (RFC 4648).
+/// Encodes bytes as Base64 with padding (RFC 4648).
 pub fn to_base64(bytes: &[u8]) -> String {
     BASE64.encode(bytes)
 }
 
-/// Reads base64 with padding; `None` for anything else.
+/// Decodes Base64 with padding. Returns `None` for invalid input.
 pub fn from_base64(text: &str) -> Option<Vec<u8>> {
     BASE64.decode(text).ok()
 }

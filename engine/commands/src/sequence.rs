@@ -1,8 +1,9 @@
-//! A sequence's row and what a session remembers of the sequences it has used.
+//! A sequence's data row, and a session's cached state for the sequences that it has used.
 //!
-//! The row lies alone in its relation and is changed where it lies, outside of all transactions: the change
-//! is redo like any other. Decision 16 says what an answer waits for. How many values are taken at once, and what
-//! `log_cnt` shows, is as in PostgreSQL's src/backend/commands/sequence.c.
+//! The row is the only one in its relation and is updated in place, outside any transaction; the update is logged as an
+//! ordinary redo record. As in PostgreSQL, only the response that ends the transaction waits for it to be durable
+//! (decision 16 in `docs/decisions`). The number of values reserved at once and the value of `log_cnt` are as in
+//! PostgreSQL's src/backend/commands/sequence.c.
 
 use redoubt_access::{Tid, TupleRef, form_tuple};
 use redoubt_buffer::RelNode;
@@ -12,9 +13,9 @@ use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
 use rustc_hash::FxHashMap;
 use std::sync::LazyLock;
 
-/// Where a sequence's only row is.
+/// The TID of a sequence's only row.
 pub const ROW: Tid = Tid { block: 0, slot: 1 };
-/// More than any form of the row takes.
+/// An upper bound on the size of the encoded row.
 pub const MAX_ROW_BYTES: usize = 96;
 /// How many values PostgreSQL logs ahead: `log_cnt` counts down from it.
 const LOGGED_AHEAD: i64 = 32;
@@ -28,31 +29,31 @@ static COLUMNS: LazyLock<TupleDesc> = LazyLock::new(|| {
     ])
 });
 
-/// The row.
+/// The contents of a sequence's data row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequenceRow {
     /// The column `last_value`.
     pub last_value: i64,
     /// The column `log_cnt`.
     pub log_cnt: i64,
-    /// Whether `last_value` has been handed out.
+    /// Whether `last_value` has already been returned by `nextval`.
     pub is_called: bool,
 }
 
 impl SequenceRow {
-    /// A sequence whose next value is `start`.
+    /// Returns the row of a sequence whose next value is `start`.
     pub(crate) fn starting_at(start: i64) -> Self {
         SequenceRow { last_value: start, log_cnt: 0, is_called: false }
     }
 
-    /// Reads the row from its page.
+    /// Decodes the row from its stored tuple.
     pub fn read(tuple: TupleRef<'_>) -> PgResult<Self> {
         let mut values = tuple.values();
         let (last, log, called) = (values.read()?, values.read()?, values.read()?);
         Ok(SequenceRow { last_value: last.as_int8()?, log_cnt: log.as_int8()?, is_called: called.as_bool()? })
     }
 
-    /// The row's bytes, for the heap.
+    /// Encodes the row as a heap tuple.
     pub fn form(self) -> PgResult<Vec<u8>> {
         let values = [Datum::Int8(self.last_value), Datum::Int8(self.log_cnt), Datum::Bool(self.is_called)];
         let mut bytes = Vec::with_capacity(MAX_ROW_BYTES);
@@ -61,28 +62,28 @@ impl SequenceRow {
     }
 }
 
-/// Values taken from a sequence.
+/// A range of values reserved from a sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Taken {
-    /// The row afterwards.
+    /// The sequence's row after the reservation.
     pub row: SequenceRow,
-    /// The first value, which is the call's.
+    /// The first value, which the current call returns.
     pub first: i64,
-    /// The last value; those between are the session's to hand out.
+    /// The last value. The session caches the values up to this one for later calls.
     pub last: i64,
 }
 
-/// Takes as many values as the sequence's CACHE says, or as many as are left.
+/// Reserves as many values as the sequence's CACHE setting specifies, or as many as remain.
 ///
 /// # Errors
-/// `2200H` when none is left.
+/// `2200H` if the sequence is exhausted.
 pub fn take(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult<Taken> {
     let mut next = row.last_value;
     let (mut first, mut last) = (next, next);
     let mut taken = 0;
     let mut wanted = of.seqcache;
     if !row.is_called {
-        // The value in the row is the first one.
+        // The value in the row has not been used yet, so it is the first one.
         taken = 1;
         wanted -= 1;
     }
@@ -118,7 +119,7 @@ pub fn take(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult<Taken> {
     Ok(Taken { row, first, last })
 }
 
-/// The value after this one, unless it is out of bounds.
+/// Returns the value after this one, or `None` if that is out of bounds.
 fn following(value: i64, of: &PgSequence) -> Option<i64> {
     value.checked_add(of.seqincrement).filter(|next| (of.seqmin..=of.seqmax).contains(next))
 }
@@ -131,14 +132,14 @@ fn exhausted(of: &PgSequence, name: &str) -> PgError {
     )
 }
 
-/// What the session knows of one sequence.
+/// The session's cached state for one sequence.
 #[derive(Clone, Copy, Debug)]
 pub struct UsedSequence {
     /// The storage that `last` and `cached` come from.
     pub node: RelNode,
-    /// What `nextval` returned last, if it did.
+    /// The value that `nextval` last returned in this session, if any.
     pub current: Option<i64>,
-    /// Where the session is among the values it took, and the last of those.
+    /// The most recently used of the session's reserved values.
     pub last: i64,
     /// The last value that the session has reserved.
     pub cached: i64,
@@ -146,7 +147,7 @@ pub struct UsedSequence {
     pub increment: i64,
 }
 
-/// The sequences that the session has used (`currval`, `lastval`, CACHE).
+/// The sequences that the session has used, for `currval`, `lastval` and CACHE.
 #[derive(Default)]
 pub struct UsedSequences {
     known: FxHashMap<Oid, UsedSequence>,
@@ -155,7 +156,8 @@ pub struct UsedSequences {
 }
 
 impl UsedSequences {
-    /// What is known of a sequence; values taken from storage that has been replaced are void.
+    /// Returns the cached state for a sequence. Values reserved from storage that has since been replaced are
+    /// discarded.
     pub fn of(&mut self, sequence: Oid, node: RelNode) -> &mut UsedSequence {
         let known = self.known.entry(sequence).or_insert(UsedSequence {
             node,
@@ -171,13 +173,13 @@ impl UsedSequences {
         known
     }
 
-    /// All that is known, and the last sequence, for a session that moves to another instance.
+    /// Returns all cached state and the last used sequence, for moving the session to another instance.
     pub fn describe_for_move(&self) -> (Vec<(Oid, UsedSequence)>, Option<Oid>) {
         let UsedSequences { known, last } = self;
         (known.iter().map(|(sequence, known)| (*sequence, *known)).collect(), *last)
     }
 
-    /// Forgets everything: DISCARD SEQUENCES.
+    /// Clears all cached state, for DISCARD SEQUENCES.
     pub fn discard(&mut self) {
         self.known.clear();
         self.last = None;

@@ -1,14 +1,15 @@
-//! Commands that take several transactions: VACUUM, CLUSTER and those with CONCURRENTLY.
+//! Support for commands that span several transactions: VACUUM, CLUSTER and those with CONCURRENTLY.
 
 use redoubt_error::PgResult;
 use redoubt_statement::transaction::Transaction;
 
-/// A series of transactions. Ending one takes `&mut`, so nothing borrowed from it reaches the next.
+/// A series of transactions run by one command. Ending one requires `&mut`, so nothing borrowed from it can be used in
+/// the next.
 pub trait Steps {
-    /// The current transaction.
+    /// Returns the current transaction.
     fn tx(&self) -> Transaction<'_>;
-    /// Commits it. The command's answer is held until the commit is durable.
+    /// Commits the current transaction. The command's response is delayed until the commit is durable.
     fn commit(&mut self) -> PgResult<()>;
-    /// Undoes it.
+    /// Aborts the current transaction.
     fn abort(&mut self);
 }

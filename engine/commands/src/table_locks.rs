@@ -14,17 +14,18 @@ use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// What to lock how.
+/// The lock mode and wait policy of a LOCK TABLE.
 #[derive(Clone, Copy)]
 struct Wanted {
     mode: LockMode,
     wait: LockWait,
 }
 
-/// LOCK TABLE. A view is locked with all that it reads.
+/// Implements LOCK TABLE. Locking a view also locks all relations that it reads.
 ///
 /// # Errors
-/// `25P01` outside a block, `42809` for what is no table or view, `42501`, `55P03` with NOWAIT.
+/// `25P01` outside a transaction block, `42809` for a relation that is not a table or view, `42501` if permission is
+/// denied, `55P03` if NOWAIT fails.
 pub fn lock_named_tables(
     tx: Transaction<'_>,
     relations: &[RelationName],
@@ -54,7 +55,7 @@ fn lock_named_table(tx: Transaction<'_>, name: &RelationName, wanted: Wanted) ->
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail));
         }
         lock_one(&scope, &found, tx.facts.user_oid(), wanted)?;
-        // The name may have come to mean another table until the lock was granted.
+        // The name may refer to a different table after the lock wait. If the catalogs changed, start over.
         if seen != scope.catalog_seen() {
             continue;
         }
@@ -63,14 +64,14 @@ fn lock_named_table(tx: Transaction<'_>, name: &RelationName, wanted: Wanted) ->
             _ if name.inherit => lock_inheriting(&scope, &found, wanted)?,
             _ => {}
         }
-        // So may what lies below it.
+        // The table's descendants or the view's base tables may have changed too.
         if seen == scope.catalog_seen() {
             return Ok(());
         }
     }
 }
 
-/// Locks the tables that inherit from one; the privilege for that one is enough.
+/// Locks a table's descendants. The privilege on the parent is sufficient.
 fn lock_inheriting(scope: &StatementScope<'_>, table: &Relation, wanted: Wanted) -> PgResult<()> {
     for (oid, _) in &scope.catalog().tree_of(table.oid)?[1..] {
         if let Some(child) = scope.catalog().relation_by_oid(*oid)? {
@@ -80,7 +81,8 @@ fn lock_inheriting(scope: &StatementScope<'_>, table: &Relation, wanted: Wanted)
     Ok(())
 }
 
-/// Locks what a view reads, other views' tables included, each as the role that the view reads it as.
+/// Recursively locks the relations that a view reads. Privileges are checked for the role as which the view accesses
+/// each one.
 fn lock_below_view(scope: &StatementScope<'_>, view: &Relation, wanted: Wanted) -> PgResult<()> {
     let lost = || PgError::internal(format!("view \"{}\" cannot be read", view.name));
     let schema = scope.catalog().namespace_by_oid(view.namespace)?.ok_or_else(lost)?;
@@ -143,7 +145,7 @@ fn lock_table(tx: Transaction<'_>, relation: &Relation, wanted: Wanted) -> PgRes
     Ok(())
 }
 
-/// What relations of a kind are called.
+/// Returns the plural name of a relation kind, for error messages.
 pub(crate) fn kinds(kind: char) -> &'static str {
     match kind {
         'p' => "partitioned tables",
@@ -158,11 +160,11 @@ pub(crate) fn kinds(kind: char) -> &'static str {
     }
 }
 
-/// Privileges of which any one permits a mode.
+/// Returns the privileges of which any one allows locking in this mode.
 fn sufficient(mode: LockMode) -> Privileges {
     let changes = Privileges::UPDATE.union(Privileges::DELETE).union(Privileges::TRUNCATE);
     Privileges::MAINTAIN.union(match mode {
-        // Who may take a lock may take the weaker ones.
+        // A privilege that allows a lock mode also allows the weaker ones.
         LockMode::AccessShare if Behavior::LockPrivilegesCoverWeakerModes.is_on() => {
             sufficient(LockMode::RowExclusive).union(Privileges::SELECT)
         }

@@ -1,10 +1,10 @@
-//! Any name with a dot may be set, so a slip in one of Redoubt's own would go unnoticed.
+//! Warns about misspelled Redoubt settings. Any name with a dot may be set, so such typos would otherwise go unnoticed.
 
 use redoubt_error::{PgError, Severity, code};
 use redoubt_statement::settings::{DEFINITIONS, Parameter};
 
 const PREFIX: &str = "redoubt.";
-/// No setting has a longer name.
+/// The number of characters compared when searching for the nearest name. No setting's name is longer.
 const COMPARED_CHARS: usize = 64;
 
 /// Whether a name begins with `redoubt.`.
@@ -12,13 +12,14 @@ pub fn has_prefix(name: &str) -> bool {
     name.get(..PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(PREFIX))
 }
 
-/// The warning for a name that begins with `redoubt.` and is no setting. It names the nearest that is.
+/// Returns a warning if the name begins with `redoubt.` but is not a known setting. The warning suggests the nearest
+/// known name.
 pub fn warning(name: &str) -> Option<PgError> {
     if !has_prefix(name) || Parameter::by_name(name).is_some() {
         return None;
     }
     let typed = String::from_iter(name[PREFIX.len()..].chars().take(COMPARED_CHARS)).to_ascii_lowercase();
-    // The prefix itself may be the slip, as in `redoubt.work_mem`.
+    // The prefix itself may be the mistake, as in `redoubt.work_mem`.
     let distance = |known: &&str| {
         let own = known.strip_prefix(PREFIX);
         strsim::osa_distance(own.unwrap_or(known), &typed) * if own.is_some() { 1 } else { 3 }

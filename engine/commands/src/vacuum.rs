@@ -1,8 +1,7 @@
-//! VACUUM and ANALYZE, asked for or automatic.
+//! VACUUM and ANALYZE, both manual and automatic.
 //!
-//! Each table is vacuumed in a transaction of its own, as in PostgreSQL, so that dead rows of the tables done
-//! before do not wait for the last. Transaction numbers have 64 bits: there is nothing to freeze, and FREEZE
-//! asks for what holds anyway.
+//! As in PostgreSQL, each table is vacuumed in its own transaction, so that one long transaction does not hold back the
+//! removal of dead rows. Transaction IDs have 64 bits, so rows never need freezing and FREEZE has no effect.
 
 pub(crate) mod cluster;
 mod elements;
@@ -40,39 +39,42 @@ use std::sync::Arc;
 use std::time::Instant;
 use truncate::truncate_tail;
 
-/// What a VACUUM or ANALYZE is to do.
+/// The options of a VACUUM or ANALYZE.
 #[derive(Clone, Copy, Debug)]
 struct Options {
     analyze: bool,
     verbose: bool,
     skip_locked: bool,
     all_pages: bool,
-    /// Whether empty pages at the end are given up; the table's own parameter says so if nobody else does.
+    /// Whether to truncate empty pages at the table's end. If `None`, the table's storage parameter decides.
     truncate: Option<bool>,
-    /// INDEX_CLEANUP, if it was said; nothing inside for AUTO.
+    /// The INDEX_CLEANUP option, if specified. `Some(None)` means AUTO.
     index_cleanup: Option<Option<bool>>,
-    /// PARALLEL, if it was said.
+    /// The PARALLEL option, if specified.
     workers: Option<usize>,
     process_toast: bool,
     process_main: bool,
-    /// ONLY_DATABASE_STATS. They are the oldest unfrozen numbers, which never change here.
+    /// Whether ONLY_DATABASE_STATS was specified. Those statistics are the oldest unfrozen transaction IDs, which never
+    /// change here.
     only_database: bool,
     buffer_limit_pages: Option<u32>,
-    /// Whether autovacuum asks.
+    /// Whether this is an autovacuum run.
     automatic: bool,
-    /// Into new storage.
+    /// Whether to rewrite the table into new storage (VACUUM FULL).
     full: bool,
 }
 
-/// A table to look after, and the columns that were asked for.
+/// A table to vacuum or analyze, and the columns requested for it.
 struct Target {
     relid: Oid,
-    /// As the statement names it. Who is only there because of others, or because of all, is passed over without a word.
+    /// The table's name if the statement lists it. A table included only implicitly has none, and is skipped without a
+    /// warning.
     name: Option<Arc<str>>,
     columns: Vec<i16>,
 }
 
-/// VACUUM, with ANALYZE or without, or ANALYZE where nothing has begun: each table in a transaction of its own.
+/// Runs VACUUM, with or without ANALYZE, or an ANALYZE outside a transaction. Each table is processed in its own
+/// transaction.
 pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
     let options = read_options(steps.tx(), statement)?;
     let verb = if statement.is_vacuum { "vacuum" } else { "analyze" };
@@ -83,7 +85,7 @@ pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
     }
     steps.tx().ensure_transaction()?;
     let targets = vacuum_targets(steps.tx(), &statement.relations, verb)?;
-    // The transaction that found the tables must not hold their dead rows back.
+    // Commit, so that the transaction that listed the tables does not prevent the removal of their dead rows.
     steps.commit()?;
     for target in &targets {
         if statement.is_vacuum {
@@ -103,9 +105,9 @@ pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
     Ok(())
 }
 
-/// False if it was passed over. A TOAST table stands for the long values of its owner.
+/// Vacuums one table. Returns false if it was skipped. For a TOAST table, vacuums its owning table's TOASTed values.
 fn vacuum_target(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<bool> {
-    // The storage of catalogs is found by number, before there is a catalog to look into.
+    // A system catalog's storage is located by a fixed number before any catalog can be read, so it cannot be replaced.
     let moves = options.full && options.process_main && !is_built_in(target.relid);
     let scope = StatementScope::current(tx)?;
     let toast = scope.catalog().relation_by_oid(target.relid)?.filter(|relation| relation.kind == 't');
@@ -126,7 +128,7 @@ fn vacuum_target(tx: Transaction<'_>, target: &Target, options: Options) -> PgRe
     }
 }
 
-/// ANALYZE in a transaction that does more.
+/// Runs ANALYZE within an enclosing transaction.
 pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
     let options = read_options(tx, statement)?;
     if statement.is_vacuum {
@@ -138,7 +140,8 @@ pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
     targets.iter().try_for_each(|target| analyze_table(tx, target, options))
 }
 
-/// Whether the user may do this to a table; a warning says that it is passed over (`vacuum_is_permitted_for_relation`).
+/// Whether the user may vacuum or analyze a table. If not, warns that it is skipped (PostgreSQL's
+/// `vacuum_is_permitted_for_relation`).
 fn may_maintain(scope: &StatementScope<'_>, class: &PgClass, verb: &str) -> PgResult<bool> {
     let (catalog, user) = (scope.catalog(), scope.facts().user_oid());
     if scope.facts().superuser() || catalog.may_maintain(user, class)? {
@@ -161,14 +164,14 @@ fn may_maintain(scope: &StatementScope<'_>, class: &PgClass, verb: &str) -> PgRe
     Ok(false)
 }
 
-/// The tables that were named, or all there are, less those that the user has no business with.
+/// Returns the named tables, or all tables if none is named, excluding those that the user may not maintain.
 fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> PgResult<Vec<Target>> {
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
     if named.is_empty() {
         let mut classes: Vec<PgClass> = catalog.scan()?;
         let own = scope.own_temporary_schema();
-        // Others' temporary tables are theirs to look after.
+        // Skip other sessions' temporary tables.
         classes.retain(|class| {
             matches!(class.relkind, 'r' | 'm' | 'p')
                 && (class.relpersistence != 't' || own == Some(class.relnamespace))
@@ -196,7 +199,7 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
                 format!("VACUUM ONLY of partitioned table \"{}\" has no effect", relation.name),
             );
         }
-        // Children by inheritance are included where ONLY can exclude them.
+        // Inheritance children are included only in versions that have ONLY to exclude them.
         if one.only || (relation.kind != 'p' && !Behavior::VacuumInheritanceChildren.is_on()) {
             continue;
         }
@@ -214,8 +217,8 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
     Ok(targets)
 }
 
-/// Locks a table for vacuum or analyze; partitioned ones have no rows of their own. `None` if it is gone, locked by
-/// others, or nothing for them.
+/// Locks a table for VACUUM or ANALYZE. Returns `None` if it was dropped, is locked by another session under
+/// SKIP_LOCKED, or cannot be processed. A partitioned table is returned although it has no rows of its own.
 fn lock_target(
     tx: Transaction<'_>,
     target: &Target,
@@ -240,7 +243,7 @@ fn lock_target(
     }
     let scope = StatementScope::current(tx)?;
     let Some(relation) = scope.catalog().relation_by_oid(target.relid)? else { return is_gone() };
-    // The owner may have changed while the lock was waited for.
+    // The owner may have changed during the lock wait.
     if !may_maintain(&scope, &relation.class, verb)? {
         return Ok(None);
     }
@@ -253,7 +256,7 @@ fn lock_target(
     Ok(Some(relation))
 }
 
-/// Vacuums a table where it is, and gives a summary of that; none if it was passed over.
+/// Vacuums a table in place and returns a summary, or `None` if it was skipped.
 fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<Option<String>> {
     let mode = LockMode::ShareUpdateExclusive;
     let Some(relation) = lock_target(tx, target, mode, options, "vacuum")? else { return Ok(None) };
@@ -279,7 +282,7 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         let place = format!("{}.{}.{}", tx.facts.database_name, table.schema, table.name);
         inform(tx, format!("vacuuming \"{place}\""));
     }
-    // Its own snapshot would keep rows that died since from being removed.
+    // Release the scope's snapshot, which would prevent the removal of rows that died after it was taken.
     drop(scope);
     let how = VacuumOptions {
         all_pages: options.all_pages,
@@ -329,7 +332,7 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     Ok(Some(summary))
 }
 
-/// Removes dead long values if that is asked for, and counts it as a vacuum of the TOAST table.
+/// Removes dead TOASTed values if requested, and counts that as a vacuum of the TOAST table.
 fn vacuum_toast(
     tx: Transaction<'_>,
     table: &Relation,
@@ -339,14 +342,14 @@ fn vacuum_toast(
     let began = Instant::now();
     redoubt_buffer::blocking(|| heap.vacuum_long_values(&tx.facts.backend, how))?;
     if how.long_values && table.class.reltoastrelid != 0 {
-        // Pieces are not counted: autovacuum goes by the table's rows.
+        // TOAST chunks are not counted, because autovacuum decides by the table's rows.
         let toast = (table.database, table.class.reltoastrelid);
         tx.count_vacuum(toast, Some((0.0, began.elapsed())), 0);
     }
     Ok(())
 }
 
-/// Tells `pg_class` how large the table and its indexes are.
+/// Updates the sizes of the table and its indexes in `pg_class`.
 fn note_sizes(
     tx: Transaction<'_>,
     relation: &Relation,
@@ -355,14 +358,14 @@ fn note_sizes(
     began: Instant,
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    // Pages that were passed over hold as many rows as they did when they were counted.
+    // Assume that skipped pages have the same row density as when they were last counted.
     let known = f64::from(relation.class.reltuples.max(0.0));
     let skipped = f64::from(stats.pages - stats.pages_scanned);
     let old_pages = f64::from(relation.class.relpages.max(0));
     let before = if old_pages > 0.0 {
         known / old_pages * skipped
     } else if skipped > 0.0 {
-        // COPY FREEZE has filled them, and nobody has counted them yet.
+        // COPY FREEZE filled these pages and their rows have never been counted, so take a sample.
         const SAMPLE_BLOCKS: usize = 100;
         tx.sample(&scope, relation, SAMPLE_BLOCKS)?.table_rows / f64::from(stats.pages) * skipped
     } else {
@@ -389,7 +392,7 @@ pub(crate) fn inform(tx: Transaction<'_>, message: String) {
     tx.notice(report);
 }
 
-/// Autovacuum's work on one table. Gives the summary of its vacuum, if there was one.
+/// Vacuums and/or analyzes one table for autovacuum. Returns the vacuum's summary, if one was run.
 pub fn look_after_table(
     steps: &mut dyn Steps,
     relation: &Relation,
@@ -400,7 +403,7 @@ pub fn look_after_table(
     let options = Options {
         analyze,
         verbose: false,
-        // Whoever has the table locked would only be kept waiting by somebody who waits for it.
+        // Do not queue for the lock, because a waiting autovacuum would only delay the session that holds it.
         skip_locked: true,
         index_cleanup: None,
         process_toast: true,
@@ -427,7 +430,7 @@ pub fn look_after_table(
     Ok(summary)
 }
 
-/// The numbers of columns that are named.
+/// Resolves column names to attribute numbers.
 fn columns_of(relation: &Relation, named: &[Ident]) -> PgResult<Vec<i16>> {
     let mut columns: Vec<i16> = Vec::with_capacity(named.len());
     for column in named {
@@ -471,7 +474,7 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
             ("analyze", true) => options.analyze = option_boolean(element)?,
             ("disable_page_skipping", true) => options.all_pages = option_boolean(element)?,
             ("truncate", true) => options.truncate = Some(option_boolean(element)?),
-            // Rows are never frozen.
+            // FREEZE has no effect, because rows are never frozen.
             ("freeze", true) => does_work |= option_boolean(element)?,
             ("skip_database_stats", true) if has_stats => does_work |= option_boolean(element)?,
             ("only_database_stats", true) if has_stats => options.only_database = option_boolean(element)?,
@@ -515,7 +518,8 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
     }
 }
 
-/// The pauses that a table's own cost delay asks autovacuum for.
+/// Returns the autovacuum throttling that a table's cost parameters specify: a number of pages, and the delay after
+/// each such batch.
 fn pause_of(table: &Relation) -> Option<(u32, std::time::Duration)> {
     const DEFAULT_LIMIT: f64 = 200.0;
     const PAGE_COST: f64 = 2.0;
@@ -526,7 +530,7 @@ fn pause_of(table: &Relation) -> Option<(u32, std::time::Duration)> {
     Some((pages as u32, std::time::Duration::from_secs_f64(delay_ms / 1000.0)))
 }
 
-/// BUFFER_USAGE_LIMIT in pages.
+/// Parses BUFFER_USAGE_LIMIT into a number of pages.
 fn buffer_limit(element: &DefElem) -> PgResult<u32> {
     match value::parse(Parameter::VacuumBufferUsageLimit.definition(), &element.string().unwrap_or_default())
     {
@@ -543,7 +547,7 @@ fn buffer_limit(element: &DefElem) -> PgResult<u32> {
     }
 }
 
-/// Workers to use at most.
+/// Parses the PARALLEL option, the maximum number of workers.
 fn check_parallel(element: &DefElem) -> PgResult<i32> {
     const MAX_WORKERS: i32 = 1024;
     let workers = element.string().and_then(|text| text.parse::<i32>().ok());
@@ -560,7 +564,7 @@ fn check_parallel(element: &DefElem) -> PgResult<i32> {
     }
 }
 
-/// Columns are for ANALYZE.
+/// Rejects column lists unless ANALYZE is specified.
 fn check_columns(statement: &Vacuum, options: Options) -> PgResult<()> {
     if options.analyze || statement.relations.iter().all(|relation| relation.columns.is_empty()) {
         return Ok(());

@@ -1,7 +1,7 @@
-//! Where an object is, and with which keys it is reached.
+//! Resolves the location of an S3 object and the credentials for accessing it.
 //!
-//! The endpoint comes from a foreign server, which only a superuser can define, and has no default. The keys come from the call
-//! or from a user mapping.
+//! The endpoint comes from a foreign server, which only a superuser can define, and has no default. The credentials
+//! come from the function's arguments or from a user mapping.
 
 use super::{malformed, required};
 use crate::options::check_foreign_names;
@@ -20,11 +20,11 @@ use std::time::Duration;
 
 const KEY_OPTIONS: [&str; 3] = ["access_key_id", "secret_access_key", "session_token"];
 const DEFAULT_REGION: &str = "us-east-1";
-/// S3 may take minutes to join the parts of a large object.
+/// Timeout for one request. It is long because S3 may take minutes to assemble the parts of a large object.
 const REQUEST_LIMIT: Duration = Duration::from_secs(300);
-/// A request is given up when it has failed for so long.
+/// How long a failing request is retried.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// S3's own limits.
+/// Size limits imposed by S3.
 const MAX_PATH_BYTES: usize = 1024;
 const MAX_NAME_BYTES: usize = 63;
 const MAX_HEADER_BYTES: usize = 8192;
@@ -43,7 +43,7 @@ impl Object {
         kms_key: Option<&str>,
     ) -> PgResult<Object> {
         let bucket = url_part(required(bucket, "bucket")?, "bucket", b"-._")?;
-        // Parsing would drop a last slash, and so name another object.
+        // Parsing would drop a trailing slash, and the path would then name a different object.
         let path = Some(required(path, "file_path")?)
             .filter(|path| !path.ends_with('/'))
             .and_then(|path| Path::parse(path).ok())
@@ -78,7 +78,7 @@ impl Object {
             request_limit: REQUEST_LIMIT,
         })
         .map_err(|error| super::transfer::failed(&error.to_string()))?;
-        // Failures are not logged: the store's words may quote the keys.
+        // Failures are not logged, because the store's error messages may contain the credentials.
         Ok(Object { client: client.with_patience(PATIENCE, |_| ()), path })
     }
 }
@@ -99,7 +99,7 @@ pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> 
     }
 }
 
-/// The server that names the bucket, or else one that names none.
+/// Returns the foreign server defined for this bucket, or else one without a `bucket` option.
 fn server_for(scope: &StatementScope<'_>, bucket: &str) -> PgResult<PgForeignServer> {
     let wrappers = scope.catalog().scan::<PgForeignDataWrapper>()?;
     let wrapper = wrappers.iter().find(|row| &*row.fdwname == "aws_s3").map(|row| row.oid);
@@ -121,7 +121,7 @@ fn endpoint(text: Option<&str>) -> PgResult<String> {
     parse_endpoint(required(text, "endpoint")?).ok_or_else(|| malformed("endpoint"))
 }
 
-/// A name that goes into a request unescaped.
+/// Validates a bucket or region name, which is put into requests unescaped.
 fn url_part<'a>(text: &'a str, name: &str, punctuation: &[u8]) -> PgResult<&'a str> {
     let fits =
         |(at, byte): (usize, u8)| byte.is_ascii_alphanumeric() || at > 0 && punctuation.contains(&byte);

@@ -1,4 +1,5 @@
-//! Reading and writing an object piece by piece. Requests run on a thread of their own; the session waits, and heeds its interrupts.
+//! Streaming download and upload of S3 objects. Requests run on a separate thread while the session waits and checks
+//! for interrupts.
 
 use super::object::Object;
 use bytes::{Buf, Bytes};
@@ -13,11 +14,11 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
 const PART_BYTES: usize = 16 << 20;
-/// S3's limit.
+/// The maximum number of parts that S3 allows in a multipart upload.
 const MAX_PARTS: usize = 10_000;
 const INTERRUPT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// An object's bytes. The errors of reading wrap a [`PgError`].
+/// A reader of an object's contents. Its I/O errors wrap a [`PgError`].
 pub(super) struct Download {
     pub size_bytes: u64,
     piece: Bytes,
@@ -47,7 +48,7 @@ impl Read for Download {
     }
 }
 
-/// An object that appears when it is finished. Dropping it before that aborts the upload.
+/// An upload in progress. The object becomes visible on `finish`; dropping this earlier aborts the upload.
 pub(super) struct Upload {
     object: Object,
     buffer: Vec<u8>,
@@ -73,7 +74,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Gives the object's size.
+    /// Completes the upload and returns the object's size in bytes.
     pub(super) fn finish(&mut self) -> PgResult<usize> {
         let bytes = self.sent_parts * PART_BYTES + self.buffer.len();
         if self.sent_parts > 0 {
@@ -104,7 +105,8 @@ impl Upload {
     }
 }
 
-/// The server's own words are left out of a refusal: they may quote the keys of a user mapping.
+/// Converts a store error to a `PgError`. For denied access the server's message is omitted, because it may contain a
+/// user mapping's credentials.
 fn failure(error: Error) -> PgError {
     match error {
         Error::NotFound { path, .. } => {

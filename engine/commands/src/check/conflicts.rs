@@ -1,4 +1,4 @@
-//! Rows that a unique index or an exclusion constraint should have kept apart.
+//! Finds rows that violate a unique index or an exclusion constraint.
 
 use super::{Finding, Rows, Tally, repair};
 use crate::ddl::index_builds::index_build::{Duplicates, KeyMaker};
@@ -10,10 +10,11 @@ use redoubt_exec::{ExecContext, ExternalSort, RivalSearch, excludes};
 use redoubt_functions::Datum;
 use redoubt_plan::facts::IndexFacts;
 
-/// So many rows that the index of an exclusion constraint lacks are compared with each other.
+/// The maximum number of rows missing from an exclusion constraint's index that are compared with each other directly.
 pub(super) const MAX_UNINDEXED_ROWS: usize = 1000;
 
-/// `unindexed` are all rows that a search of the index may miss, in order, if they are known.
+/// Checks the uniqueness or exclusion constraint of an index. `unindexed` is the sorted list of all rows that an index
+/// search may miss, if that is known.
 pub(super) fn check(
     rows: &Rows<'_>,
     ctx: &ExecContext<'_>,
@@ -38,7 +39,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Sorts the keys of the table's rows. The index is not read.
+/// Finds duplicate keys by sorting the keys of the table's rows. Does not read the index.
 fn duplicates(
     rows: &Rows<'_>,
     ctx: &ExecContext<'_>,
@@ -62,8 +63,9 @@ fn duplicates(
     Ok(found)
 }
 
-/// No order brings rivals together, so each row searches the index. Of two rivals one finds the other there, unless both
-/// are `unindexed`.
+/// Finds rows that violate an exclusion constraint. Sorting cannot bring conflicting rows together, so the index is
+/// searched for each row. That finds every conflicting pair unless both rows are in `unindexed`; those are compared
+/// directly.
 fn exclusions(
     rows: &Rows<'_>,
     ctx: &ExecContext<'_>,

@@ -1,4 +1,4 @@
-//! An index's entries in the order of the rows that they lead to, so that one pass over the table meets them all.
+//! Sorts an index's entries by heap TID, so that they can be matched with the table in one pass.
 
 use super::Rows;
 use crate::ddl::index_builds::index_pair::Pair;
@@ -17,7 +17,7 @@ pub(super) struct Entries {
 }
 
 impl Entries {
-    /// Reads a whole index, and checks its structure on the way. Not for BRIN, whose entries lead to no row.
+    /// Reads a whole index and verifies its structure. Not for BRIN, whose entries do not point to rows.
     pub(super) fn read(rows: &Rows<'_>, index: &IndexFacts) -> PgResult<Self> {
         let tx = rows.scope.tx;
         let mut sorted = ExternalSort::new(&tx.work(), memory_for(tx));
@@ -44,7 +44,7 @@ impl Entries {
         Ok(Self { next: sorted.next(&mut by_row)?.cloned(), sorted })
     }
 
-    /// The next entry, if its place is wanted.
+    /// Returns the next entry if its TID satisfies the predicate.
     pub(super) fn next_if(&mut self, is_wanted: impl Fn(Tid) -> bool) -> PgResult<Option<Pair>> {
         let Some(entry) = self.next.take_if(|entry| is_wanted(entry.tid)) else { return Ok(None) };
         self.next = self.sorted.next(&mut by_row)?.cloned();
@@ -52,7 +52,8 @@ impl Entries {
     }
 }
 
-/// The B-tree that an index is stored in, once it is known that searches find what a scan of its leaves does.
+/// Returns the B-tree that stores an index, after verifying that searches find the same entries as a scan of its
+/// leaves.
 pub(super) fn verified_tree(rows: &Rows<'_>, index: &IndexFacts) -> PgResult<Arc<BTree>> {
     let engine = rows.scope.engine();
     let tree = engine.btree(RelNode(index.storage))?;

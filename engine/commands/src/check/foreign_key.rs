@@ -1,4 +1,4 @@
-//! A foreign key is checked by one anti-join of its two tables, which reads no index and heeds no policy.
+//! Checks a foreign key with one anti-join of its two tables. The join uses no index and ignores row-level security.
 
 use super::{DROPPED, EXAMPLES, Finding, MAX_REPAIRED_ROWS, NOT_VALID, repair, with_examples};
 use crate::ddl::tables::row_check::parsed;
@@ -14,7 +14,7 @@ use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::stored_text::analysis_under;
 
-/// The tables that the join reads.
+/// Returns the tables that the join reads.
 pub(super) fn tables(scope: &StatementScope<'_>, key: Oid) -> PgResult<Vec<Oid>> {
     let mut all = Vec::new();
     for table in scope.catalog().constraint_by_oid(key)?.iter().flat_map(|key| [key.conrelid, key.confrelid])
@@ -47,7 +47,7 @@ pub(super) fn check(
     let name = scope.catalog().quote_in_schema(Some(referenced.namespace), &referenced.name)?;
     let label = format!("({}) =", list(&own, ""));
     let problem = with_examples(&format!("rows whose key is not in {name}"), count, &label, &examples);
-    // What the key does when a referenced row is deleted, if it does anything.
+    // The repair applies the key's ON DELETE action. If it has none, the orphans are deleted.
     let set = columns(table, key.confdelsetcols.as_deref().or(key.conkey.as_deref()));
     let action = match key.confdeltype {
         'n' => format!("UPDATE {from} fk SET {}", list(&set, " = NULL")),
@@ -65,20 +65,21 @@ pub(super) fn check(
 #[derive(Default)]
 struct Orphans {
     count: u64,
-    /// The first keys, as text.
+    /// The keys of the first few orphans, as text.
     examples: Vec<String>,
-    /// Of the first rows.
+    /// The values of `repair::ROW_IDENTITY` for the first orphans.
     identities: Vec<String>,
 }
 
-/// Runs a query for the `columns` and the identity of each orphan.
+/// Runs a query that returns the `columns` and the row identity of each orphan.
 fn orphans(
     scope: &StatementScope<'_>,
     table: &Relation,
     query: &str,
     columns: &[&Attribute],
 ) -> PgResult<Orphans> {
-    // The owner may have lost the right to look the names up. That runs no code of users; casts and operators do.
+    // Analyze as the current user, because the owner may no longer have the privileges to look up the names. Analysis
+    // runs no user code, but casts and operators do, so the query runs as the owner.
     let statement = parsed(query)?;
     let (query, _) = analysis_under(scope, &[PG_CATALOG], |context| analyze_statement(&statement, context))?;
     let settings = PlannerSettings {
@@ -111,7 +112,7 @@ fn orphans(
     })
 }
 
-/// The condition that a row `fk` refers to nothing.
+/// Returns the SQL condition that row `fk` has no matching referenced row.
 fn is_orphan(
     scope: &StatementScope<'_>,
     key: &PgConstraint,

@@ -1,4 +1,5 @@
-//! An index against its table, in both directions: each row has exactly the entries that it would be given now.
+//! Compares an index with its table in both directions: each row must have exactly the entries that inserting it now
+//! would create.
 
 use super::entries::{Entries, verified_tree};
 use super::{DROPPED, Finding, NOT_VALID, Rows, Tally, conflicts, repair};
@@ -13,7 +14,7 @@ use redoubt_functions::{Datum, Oid, io};
 use redoubt_plan::facts::{IndexFacts, IndexForm, PlannerSettings};
 use redoubt_statement::privileges::index_expressions;
 
-/// What a comparison has found.
+/// The faults found by comparing an index with its table.
 #[derive(Default)]
 struct Faults {
     missing: Tally,
@@ -21,7 +22,7 @@ struct Faults {
     repeated: Tally,
     wrong_values: Tally,
     dangling: Tally,
-    /// The first rows of `missing`.
+    /// The TIDs of the first rows counted in `missing`.
     unindexed: Vec<Tid>,
 }
 
@@ -47,7 +48,7 @@ pub(super) fn check(rows: &Rows<'_>, oid: Oid, findings: &mut Vec<Finding>) -> P
         };
         let unindexed =
             faults.as_ref().filter(|faults| faults.unindexed.len() as u64 == faults.missing.count);
-        // Conflicts come first: REINDEX fails until they are mended.
+        // Report conflicts first, because REINDEX fails until they are repaired.
         let unindexed = unindexed.map(|faults| &faults.unindexed[..]);
         let conflicts = conflicts::check(rows, ctx, (&index, &mut maker), unindexed, findings);
         let is_sound =
@@ -61,7 +62,7 @@ pub(super) fn check(rows: &Rows<'_>, oid: Oid, findings: &mut Vec<Finding>) -> P
         if !problems.is_empty() && is_sound && has_varying_cast {
             findings.push(Finding::Skipped("its keys differ now, but they are not immutable"));
         } else if !problems.is_empty() {
-            // REINDEX of a system catalog only adds what is missing.
+            // REINDEX of a system catalog only adds missing entries.
             let can_mend = !redoubt_catalog::is_system_relation(rows.table.oid)
                 || problems.len() == 1 && faults.is_some_and(|faults| faults.missing.count > 0);
             let repair = can_mend.then(|| repair::reindex(rows, &index)).transpose()?;
@@ -83,7 +84,7 @@ impl Faults {
         all.into_iter().filter_map(|(what, tally)| rows.describe(what, tally).transpose()).collect()
     }
 
-    /// Compares the keys that a row should have with those of its entries. Both are in order.
+    /// Compares the keys that a row should have with the keys of its index entries. Both lists are sorted.
     fn compare_keys(&mut self, root: Tid, expected: &[&[u8]], found: &[Pair]) {
         if expected.iter().any(|key| found.binary_search_by(|entry| entry.key().cmp(key)).is_err()) {
             self.missing.add(root);
@@ -97,8 +98,8 @@ impl Faults {
         }
     }
 
-    /// Most entries without a visible row are of dead or newer rows. A page that everybody sees has neither, and
-    /// index-only scans rely on that.
+    /// Handles an index entry that has no visible row. Usually the row is dead or too new. An all-visible page has no
+    /// such rows, and index-only scans rely on that, so there the entry counts as dangling.
     fn note_unseen(&mut self, rows: &Rows<'_>, tid: Tid, visibility_marks: u64) -> PgResult<()> {
         rows.scope.tx.facts.backend.check_for_interrupts()?;
         if rows.heap.is_all_visible(tid.block)? && rows.heap.visibility_marks() == visibility_marks {
@@ -142,7 +143,7 @@ fn compare(
         } else {
             as_searches_see(ctx, (index, maker), tuple, &key, &mut found)?;
             faults.compare_keys(root, &[&key], &found);
-            // Without values in the entry, the table is read.
+            // An entry without stored values is valid: scans then read the table.
             if let Some(entry) = found.iter().find(|entry| entry.key() == key && !entry.payload().is_empty())
             {
                 maker.payload(&key, &mut payload)?;
@@ -159,7 +160,8 @@ fn compare(
     Ok(faults)
 }
 
-/// Allows for the methods in which a row's entries count for more or less than their bytes say.
+/// Adjusts `found` to match what a search would see, for index methods in which comparing the entries' bytes is too
+/// strict or too lax.
 fn as_searches_see(
     ctx: &ExecContext<'_>,
     (index, maker): (&IndexFacts, &mut KeyMaker),
@@ -170,7 +172,7 @@ fn as_searches_see(
     match (&index.form, &mut found[..]) {
         // A concurrent build may put a row into two lists. A search returns it once.
         (IndexForm::Nearest { .. }, _) => found.dedup_by(|a, b| a.key() == b.key()),
-        // The entry may be from before an ALTER INDEX.
+        // The entry may predate an ALTER INDEX.
         (IndexForm::Bloom(layout), [entry]) if entry.key() != key => {
             let values = maker.values(ctx, tuple)?.unwrap_or_default();
             if is_bloom_key_of(index, layout, ctx.env, &values, entry.key())? {
@@ -182,7 +184,7 @@ fn as_searches_see(
         {
             *entry = Pair::new(key, entry.payload(), entry.tid, (true, false));
         }
-        // Unique checks look for a long key's digest, which scans pass by.
+        // Unique checks look up a long key's digest entry, which scans skip.
         (IndexForm::Ordered, [entry]) if LongKey::new(key).is_some() && entry.key() == key => {
             let has_digest = ctx.storage.engine.btree(RelNode(index.storage))?.contains(key, entry.tid)?;
             found.truncate(usize::from(has_digest));
@@ -192,7 +194,7 @@ fn as_searches_see(
     Ok(())
 }
 
-/// Whether two payloads give a reader the same values. Their bytes differ when a type or the release has changed.
+/// Whether two payloads decode to the same values. Their bytes can differ after a change of type or release.
 fn prints_alike(rows: &Rows<'_>, index: &IndexFacts, stored: &[u8], expected: &[u8]) -> PgResult<bool> {
     let decode = |payload| {
         let mut values = Values::new(payload);
@@ -200,7 +202,7 @@ fn prints_alike(rows: &Rows<'_>, index: &IndexFacts, stored: &[u8], expected: &[
     };
     let (Ok(stored), expected) = (decode(stored), decode(expected)?) else { return Ok(false) };
     if stored.len() != expected.len() {
-        // Scans read the table for an entry with too few.
+        // If an entry has too few values, scans read the table instead.
         return Ok(stored.len() < expected.len());
     }
     let (env, returned) = (rows.scope.env(), (0..index.columns.len()).filter(|at| index.returns(*at)));

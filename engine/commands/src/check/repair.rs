@@ -1,5 +1,6 @@
-//! The SQL that mends damage. It lists the versions of the rows that were found, and so touches no other row, whatever its
-//! expressions mean in another session or at a later time. Their fault is tested again, since it may have been mended.
+//! Generates SQL that repairs damage. The SQL lists the row versions that the check found, so it touches no other row,
+//! even if its expressions evaluate differently in another session or later. It also retests each row, in case the row
+//! has been repaired since.
 
 use super::{Rows, Tally};
 use redoubt_access::FetchBuf;
@@ -13,15 +14,15 @@ use redoubt_plan::facts::IndexFacts;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{canonical, read_over, shape_of};
 
-/// A damaged index, a constraint or a policy must not decide which rows are changed.
+/// Settings that prevent a damaged index, a constraint or a policy from affecting which rows are changed.
 const READS_ALL_ROWS: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off; \
                               SET LOCAL constraint_exclusion = off; SET LOCAL row_security = off;";
-/// What refers to a row must not be deleted with it.
+/// A setting that prevents a DELETE from cascading to referencing rows.
 const NO_CASCADES: &str = "SET LOCAL session_replication_role = replica;";
-/// What the names and constants of a printed expression take for granted.
+/// Settings that the names and constants in a deparsed expression depend on.
 const READS_AS_PRINTED: &str =
     "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL array_nulls = on; SET LOCAL xmloption = content;";
-/// The settings that casts depend on. A repair has those of the check that found the rows.
+/// The settings that casts depend on. A repair runs with the same values as the check that found the rows.
 const CAST_SETTINGS: [&str; 7] = [
     "TimeZone",
     "DateStyle",
@@ -31,16 +32,17 @@ const CAST_SETTINGS: [&str; 7] = [
     "lc_monetary",
     "default_text_search_config",
 ];
-/// One version of one row. Its place alone may be used again, and a rewritten table has other rows at the same places.
+/// An SQL expression that identifies one version of one row. The ctid alone is not enough: it can be reused, and a
+/// table rewrite puts other rows at the same ctids.
 pub(super) const IDENTITY: &str = "pg_catalog.concat(pg_catalog.pg_relation_filenode(tableoid), ctid, xmin)";
-/// The strategy of equality in a B-tree.
+/// The B-tree strategy number for equality.
 const EQUAL: i16 = 3;
 
 pub(super) fn transaction(statement: &str) -> String {
     format!("BEGIN; {READS_ALL_ROWS}\n{};\nCOMMIT;", escape_literals(statement))
 }
 
-/// A transaction whose statement has a table's expressions.
+/// Wraps a statement that contains a table's expressions in a transaction with the settings that they depend on.
 fn evaluating(rows: &Rows<'_>, statement: &str) -> PgResult<String> {
     let mut settings = Vec::new();
     for name in CAST_SETTINGS {
@@ -50,13 +52,13 @@ fn evaluating(rows: &Rows<'_>, statement: &str) -> PgResult<String> {
     Ok(transaction(&format!("{READS_AS_PRINTED}\n{}\n{statement}", settings.join(" "))))
 }
 
-/// A table's own rows, as an item of FROM.
+/// Returns a FROM item that selects the table's own rows, without those of inheritance children.
 pub(super) fn rows_of(scope: &StatementScope<'_>, table: &Relation) -> PgResult<String> {
     let name = scope.catalog().quote_in_schema(Some(table.namespace), &table.name)?;
     Ok(if table.kind == 'r' { format!("ONLY {name}") } else { name })
 }
 
-/// The condition that a row has one of these values of [`IDENTITY`].
+/// Returns the SQL condition that a row's [`ROW_IDENTITY`] is one of these values.
 pub(super) fn is_one_of(identities: &[String]) -> String {
     let list = Vec::from_iter(identities.iter().map(|identity| format!("\"{identity}\""))).join(",");
     format!("{IDENTITY} OPERATOR(pg_catalog.=) ANY ('{{{list}}}'::pg_catalog.text[])")
@@ -67,7 +69,7 @@ fn was_found(rows: &Rows<'_>, found: &Tally) -> PgResult<String> {
     let filenode = if class.relfilenode == 0 { class.oid } else { class.relfilenode };
     for root in &found.first {
         if let Some(place) = rows.heap.fetch_from_index(*root, &rows.scope.snapshot, &mut buf)? {
-            // The system column has the low half.
+            // The `xmin` system column shows the low 32 bits of the transaction ID.
             identities.push(format!("{filenode}{place}{}", buf.tuple().xmin().get() as u32));
         }
     }
@@ -82,7 +84,8 @@ fn violates(rows: &Rows<'_>, condition: &Expr, found: &Tally) -> PgResult<String
     })
 }
 
-/// Whether its SQL means the same. IS DISTINCT FROM, NULLIF and a simple CASE cannot name their operator.
+/// Whether deparsing and reparsing the expression gives the same expression. It may not, because IS DISTINCT FROM,
+/// NULLIF and a simple CASE cannot name their operator.
 fn reads_back(rows: &Rows<'_>, expr: &Expr) -> PgResult<bool> {
     match read_over(rows.scope, &sql(rows, expr)?, Some(&shape_of(rows.table))) {
         Err(error) if matches!(error.class(), ErrorClass::DataException | ErrorClass::SyntaxOrAccessRule) => {
@@ -92,7 +95,8 @@ fn reads_back(rows: &Rows<'_>, expr: &Expr) -> PgResult<bool> {
     }
 }
 
-/// What must precede a DELETE if a foreign key would have it delete other rows. The next check finds those as orphans.
+/// Returns the SQL that must precede a DELETE to stop foreign keys from cascading it, if any would. The next check
+/// reports the referencing rows as orphans.
 pub(super) fn without_cascades(scope: &StatementScope<'_>, table: &Relation) -> PgResult<String> {
     let mut family = Vec::from_iter(scope.catalog().tree_of(table.oid)?.into_iter().map(|(oid, _)| oid));
     let mut member = scope.relation(table.oid)?;
@@ -125,14 +129,15 @@ pub(super) fn delete_violations(
         .transpose()
 }
 
-/// Nobody is told to delete from a system catalog.
+/// Returns a DELETE statement, or `None` for a system catalog, where deleting is never suggested.
 fn delete(rows: &Rows<'_>, condition: &str) -> PgResult<Option<String>> {
     let (first, table) = (without_cascades(rows.scope, rows.table)?, rows_of(rows.scope, rows.table)?);
     let statement = format!("{first}DELETE FROM {table} WHERE {condition}");
     Ok((!rows.table.is_built_in()).then_some(statement))
 }
 
-/// Sends the rows outside a partition's bounds through the root of its tree.
+/// Returns SQL that deletes the rows outside a partition's bounds and reinserts them through the root partitioned
+/// table.
 pub(super) fn move_rows(rows: &Rows<'_>, bounds: &Expr, found: &Tally) -> PgResult<String> {
     let (scope, mut root) = (rows.scope, rows.scope.relation(rows.table.oid)?);
     while let Some(parent) = root.parents.first() {
@@ -158,8 +163,8 @@ pub(super) fn reindex(rows: &Rows<'_>, index: &IndexFacts) -> PgResult<String> {
     Ok(format!("REINDEX INDEX {how}{name};"))
 }
 
-/// Deletes each row that was found and conflicts with an earlier one, or with one that was not found, under a unique index or
-/// an exclusion constraint.
+/// Returns SQL that deletes each found row that conflicts, under a unique index or an exclusion constraint, with an
+/// earlier row or with a row that was not found.
 pub(super) fn delete_conflicts(
     rows: &Rows<'_>,
     index: &IndexFacts,
@@ -172,7 +177,7 @@ pub(super) fn delete_conflicts(
     let was_found = was_found(rows, found)?;
     let mut exprs =
         index.columns[..index.key_columns].iter().flat_map(|column| &column.expr).chain(&index.predicate);
-    // Of the rows with one unique key, all but one were found.
+    // For each duplicated key, `found` has all rows but one.
     if index.unique && !exprs.try_fold(true, |all, expr| PgResult::Ok(all && reads_back(rows, expr)?))? {
         return Ok(Some(transaction(&format!("{NO_CASCADES}\nDELETE FROM {table} WHERE {was_found}"))));
     }

@@ -1,4 +1,5 @@
-//! What each row must satisfy by itself. No planner is involved, because it would take the constraints for true.
+//! Checks the conditions that each row must satisfy on its own. The planner is not used, because it would assume that
+//! the constraints hold.
 
 use super::{DROPPED, EXAMPLES, Finding, Rows, Tally, repair, with_examples};
 use redoubt_access::{HeapCheck, deform};
@@ -12,7 +13,7 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_plan::CatalogFacts;
 use redoubt_statement::stored_text::{read_generated, read_over, shape_of, virtual_columns};
 
-/// The number of the one system column that a constraint may read.
+/// The attribute number of `tableoid`, the only system column that a constraint may read.
 const TABLEOID: i16 = -6;
 
 pub(super) fn check_pages(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> PgResult<()> {

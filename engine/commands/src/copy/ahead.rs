@@ -1,5 +1,6 @@
-//! Lines of COPY FROM that are read ahead in chunks, so that other threads form their rows while the session stores
-//! earlier ones. They come back in their order, and what ended the reading comes after them.
+//! Read-ahead for COPY FROM. Lines are read in chunks so that worker threads can convert them to tuples while the
+//! session stores earlier ones. Lines are returned in their original order, followed by the error or end of input that
+//! stopped the reading.
 
 use super::fields::Fields;
 use super::former::Former;
@@ -11,29 +12,31 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, LazyLock};
 
-/// A chunk is full with this much text, or this many lines. A longer line goes into none.
+/// A chunk is full at this many bytes or at `CHUNK_LINES` lines. A line longer than this is not put in a chunk.
 const CHUNK_BYTES: usize = 128 << 10;
 const CHUNK_LINES: usize = 4096;
-/// Rows may be far longer than their lines, as with `char(n)`. Beyond this a chunk's lines are left to the session.
+/// The limit on the tuple data built for one chunk; the session converts the remaining lines. Tuples can be far longer
+/// than their lines, as with `char(n)`.
 const FORMED_BYTES: usize = 16 * CHUNK_BYTES;
-/// Chunks that wait for each worker.
+/// The number of chunks queued per worker.
 const QUEUED_CHUNKS: usize = 3;
-/// As a session's: `json` is read by recursion.
+/// A worker's stack size. It equals a session's, because `json` is parsed recursively.
 const STACK_BYTES: usize = 16 << 20;
 
-/// Workers that may still be started, by all sessions together: one per core.
+/// The number of workers that may still be started, across all sessions. The limit is one per core.
 static FREE_WORKERS: LazyLock<AtomicUsize> =
     LazyLock::new(|| AtomicUsize::new(std::thread::available_parallelism().map_or(1, usize::from)));
 
 pub(super) struct Ahead {
     former: Arc<Former>,
     workers: Vec<Worker>,
-    /// The workers of the chunks under way, oldest first.
+    /// For each chunk in progress, oldest first, the index of its worker.
     under_way: VecDeque<usize>,
     chunk: Chunk,
-    /// How many of its lines have been handed out.
+    /// The number of lines of `chunk` returned so far.
     taken: usize,
-    /// What [`Lines::advance`] said behind the last chunk: an error, the end, or a long line.
+    /// The result of [`Lines::advance`] after the last chunk: an error, the end of input, or a line too long for a
+    /// chunk.
     stop: Option<PgResult<bool>>,
 }
 
@@ -45,21 +48,21 @@ pub(super) struct Line<'a> {
 }
 
 impl Ahead {
-    /// Starts up to so many workers. Without any, the session forms each chunk itself.
+    /// Starts up to `workers` worker threads. With none, the session converts each chunk itself.
     pub(super) fn new(former: Former, workers: usize) -> Ahead {
         let former = Arc::new(former);
         let workers = (0..workers).map_while(|_| Worker::start(former.clone())).collect();
         Ahead { former, workers, under_way: VecDeque::new(), chunk: Chunk::default(), taken: 0, stop: None }
     }
 
-    /// The current line; nothing if it is that of [`Lines`].
+    /// Returns the current line, or `None` if it was not read ahead and must be taken from [`Lines`].
     pub(super) fn line(&self) -> Option<Line<'_>> {
         let entry = &self.chunk.entries[self.taken.checked_sub(1)?];
         let tuple = entry.tuple.clone().map(|range| &self.chunk.tuples[range]);
         Some(Line { number: entry.number, text: &self.chunk.text[entry.text.clone()], tuple })
     }
 
-    /// As [`Lines::advance`].
+    /// Moves to the next line, like [`Lines::advance`].
     pub(super) fn advance(&mut self, lines: &mut Lines<'_>) -> PgResult<bool> {
         while self.taken == self.chunk.entries.len() {
             self.taken = 0;
@@ -92,7 +95,7 @@ impl Ahead {
         }
     }
 
-    /// Reads a chunk into the buffers of the one that is used up.
+    /// Reads a chunk, reusing the buffers of the last consumed one.
     fn read(&mut self, lines: &mut Lines<'_>) -> PgResult<Chunk> {
         let mut chunk = std::mem::take(&mut self.chunk);
         chunk.text.clear();
@@ -107,7 +110,8 @@ impl Ahead {
                         tuple: None,
                     });
                 }
-                // These are not about the data, and must not wait behind rows that may wait for a lock.
+                // These errors are not about the data, so report them at once rather than after earlier rows, which may
+                // wait for a lock.
                 Err(error)
                     if redoubt_txn::Interrupt::has_canceled(&error)
                         || error.code() == redoubt_error::code::OUT_OF_MEMORY
@@ -150,7 +154,7 @@ impl Chunk {
     }
 }
 
-/// A thread that forms chunks. When this is dropped, it ends after the chunk at hand.
+/// A thread that converts chunks to tuples. Dropping this stops the thread after its current chunk.
 struct Worker {
     chunks: Sender<Chunk>,
     formed: Receiver<Chunk>,

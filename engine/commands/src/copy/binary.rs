@@ -1,20 +1,20 @@
-//! COPY's binary form (documentation, "COPY", "Binary Format").
+//! COPY's binary format (PostgreSQL documentation, "COPY", "Binary Format").
 
 use super::input::Input;
 use super::lines::bad_format;
 use redoubt_error::{PgError, PgResult, code};
 
-/// What a file begins with.
+/// The signature at the start of a binary COPY file.
 pub(super) const SIGNATURE: &[u8; 11] = b"PGCOPY\n\xff\r\n\0";
-/// Flags from this bit up must be understood.
+/// The header flag bits that a reader must reject if it does not recognize them.
 const CRITICAL_FLAGS: u32 = 0xffff_0000;
-/// Rows once had OIDs.
+/// The obsolete header flag for rows that include OIDs.
 const HAS_OIDS: u32 = 1 << 16;
 
-/// Reads rows of fields.
+/// A reader of rows in binary COPY format.
 pub(super) struct BinaryRows<'a> {
     input: Input<'a>,
-    /// The number of the current row, from 1.
+    /// The number of the current row, starting at 1.
     pub number: u64,
 }
 
@@ -23,10 +23,10 @@ impl<'a> BinaryRows<'a> {
         BinaryRows { input, number: 0 }
     }
 
-    /// Reads the file's header.
+    /// Reads the file header.
     ///
     /// # Errors
-    /// `22P04`.
+    /// `22P04` if the header is invalid.
     pub(super) fn header(&mut self) -> PgResult<()> {
         match self.take(SIGNATURE.len())? {
             Some(bytes) if bytes == SIGNATURE => {}
@@ -41,7 +41,7 @@ impl<'a> BinaryRows<'a> {
         }
         let extension = self.u32()?.filter(|length| *length <= i32::MAX as u32);
         let extension = extension.ok_or_else(|| bad_format("invalid COPY file header (missing length)"))?;
-        // Taken piece by piece: the length alone must not make the server allocate.
+        // Skip the extension in chunks, so that a large length alone cannot make the server allocate memory.
         let mut left = extension as usize;
         while left > 0 {
             let step = left.min(64 * 1024);
@@ -53,14 +53,14 @@ impl<'a> BinaryRows<'a> {
         Ok(())
     }
 
-    /// Goes to the next row, which must have so many fields; false at the end.
+    /// Moves to the next row, which must have `columns` fields. Returns false at the end of the data.
     ///
     /// # Errors
-    /// `22P04`.
+    /// `22P04` if the data is malformed.
     pub(super) fn advance(&mut self, columns: usize) -> PgResult<bool> {
         self.number += 1;
         let Some(count) = self.take(2)?.map(|bytes| i16::from_be_bytes([bytes[0], bytes[1]])) else {
-            // A file from before the trailer was invented, or a client that ends without one.
+            // No trailer: the file predates it, or the client did not send one.
             return Ok(false);
         };
         if count == -1 {
@@ -77,10 +77,10 @@ impl<'a> BinaryRows<'a> {
         Ok(true)
     }
 
-    /// Reads a field into `bytes`; false for NULL.
+    /// Reads a field into `bytes`. Returns false for NULL.
     ///
     /// # Errors
-    /// `22P04`.
+    /// `22P04` if the data is malformed.
     pub(super) fn field(&mut self, bytes: &mut Vec<u8>) -> PgResult<bool> {
         bytes.clear();
         let unexpected = || bad_format("unexpected EOF in COPY data");
@@ -112,7 +112,7 @@ impl<'a> BinaryRows<'a> {
         Ok(self.take(4)?.map(|bytes| u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]])))
     }
 
-    /// The next bytes, if there are so many.
+    /// Reads the next `count` bytes, or returns `None` if the input ends first.
     fn take(&mut self, count: usize) -> PgResult<Option<Vec<u8>>> {
         while self.input.window().len() < count {
             if !self.input.fill()? {

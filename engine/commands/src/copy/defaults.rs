@@ -1,4 +1,4 @@
-//! The option DEFAULT: a marker in the data stands for its column's default.
+//! COPY's DEFAULT option: a marker string in the data is replaced by the column's default value.
 
 use super::lines::bad_format;
 use redoubt_analyze::analyze_column_default;
@@ -11,16 +11,16 @@ use redoubt_functions::{Datum, TupleDesc};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 
-/// The defaults of the columns that the data have.
+/// The default expressions of the columns being copied.
 pub(super) struct Defaults<'a> {
     context: &'a ExecContext<'a>,
     columns: Vec<Option<RowEvaluator>>,
-    /// One of them may read the rows that came before.
+    /// Whether any default may read rows inserted earlier by the same COPY.
     pub reads_earlier_rows: bool,
 }
 
 impl<'a> Defaults<'a> {
-    /// `places` are the columns' positions in the table.
+    /// Compiles the defaults of the columns at the given `positions` in the table.
     pub(super) fn new(
         scope: &StatementScope<'_>,
         context: &'a ExecContext<'a>,
@@ -28,7 +28,7 @@ impl<'a> Defaults<'a> {
         places: &[usize],
     ) -> PgResult<Self> {
         let mut defaults = Defaults { context, columns: Vec::new(), reads_earlier_rows: false };
-        // A domain without a default gives a NULL for it to check.
+        // For a domain without a default, analysis returns a NULL for the domain to check. That counts as no default.
         let is_none = |expr: &Expr| matches!(expr, Expr::Relabel { arg, .. } if matches!(**arg, Expr::Const { value: Datum::Null, .. }));
         for &at in places {
             let expr = with_analysis(scope, |context| analyze_column_default(table, at as i16 + 1, context))?;
@@ -41,7 +41,7 @@ impl<'a> Defaults<'a> {
         Ok(defaults)
     }
 
-    /// Computes the default of the field at this place.
+    /// Evaluates the default of the field at index `at`.
     pub(super) fn value(&mut self, at: usize, column: &str) -> PgResult<Datum> {
         let Some(evaluator) = &mut self.columns[at] else {
             return Err(bad_format("unexpected default marker in COPY data")

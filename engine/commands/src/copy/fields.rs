@@ -1,17 +1,17 @@
-//! The fields of a line of COPY's text and CSV forms.
+//! Splits a line of COPY's text or CSV format into fields.
 
 use super::lines::{bad_format, invalid_utf8};
 use super::options::{CopyFormat, CopyOptions};
 use redoubt_error::PgResult;
 use std::ops::Range;
 
-/// The fields of one line. Those that are written as they are point into the line, the others into a
-/// buffer that is used again for the next line.
+/// The fields of one line. Fields without escapes or quotes point into the line, the others into a buffer that is
+/// reused for the next line.
 #[derive(Default)]
 pub(super) struct Fields {
     fields: Vec<Field>,
     unescaped: String,
-    /// The option DEFAULT.
+    /// The value of the DEFAULT option.
     marker: Option<String>,
 }
 
@@ -23,12 +23,12 @@ enum Field {
 }
 
 impl Fields {
-    /// How many there are.
+    /// Returns the number of fields.
     pub(super) fn len(&self) -> usize {
         self.fields.len()
     }
 
-    /// One of them; nothing for NULL.
+    /// Returns the field at `index`, or `None` if it is NULL.
     pub(super) fn get<'a>(&'a self, index: usize, line: &'a str) -> Option<&'a str> {
         match &self.fields[index] {
             Field::Null => None,
@@ -38,12 +38,12 @@ impl Fields {
         }
     }
 
-    /// Whether one of them asks for its column's default.
+    /// Whether the field at `index` is the DEFAULT marker.
     pub(super) fn is_default(&self, index: usize) -> bool {
         matches!(self.fields[index], Field::Default)
     }
 
-    /// NULL and DEFAULT are recognised as they are written, before escapes mean anything.
+    /// Recognizes the NULL and DEFAULT markers. They are matched against the raw text, before escapes are processed.
     fn special(&self, written: &[u8], null: &str) -> Option<Field> {
         if written == null.as_bytes() {
             return Some(Field::Null);
@@ -56,7 +56,7 @@ impl Fields {
         self.unescaped.clear();
     }
 
-    /// Splits a line of either form.
+    /// Splits a line in text or CSV format.
     pub(super) fn split(&mut self, line: &str, options: &CopyOptions) -> PgResult<()> {
         let CopyOptions { delimiter, null, quote, escape, .. } = options;
         self.marker.clone_from(&options.default);
@@ -66,10 +66,10 @@ impl Fields {
         }
     }
 
-    /// Splits a line of text.
+    /// Splits a line in text format.
     ///
     /// # Errors
-    /// `22021` when escapes make bytes that are no UTF-8.
+    /// `22021` if escapes produce invalid UTF-8.
     pub(super) fn split_text(&mut self, line: &str, delimiter: u8, null: &str) -> PgResult<()> {
         self.clear();
         let bytes = line.as_bytes();
@@ -82,7 +82,7 @@ impl Fields {
                     None => end = bytes.len(),
                     Some(found) if bytes[end + found] == b'\\' => {
                         escapes = true;
-                        // The byte behind a backslash belongs to it, a delimiter too.
+                        // Skip the byte after a backslash, even if it is the delimiter.
                         end = (end + found + 2).min(bytes.len());
                         continue;
                     }
@@ -115,7 +115,7 @@ impl Fields {
                 out.push(byte);
                 continue;
             }
-            // A backslash at the very end stands for itself.
+            // A backslash at the very end is taken literally.
             let Some(&escaped) = bytes.get(at) else {
                 out.push(b'\\');
                 break;
@@ -217,7 +217,7 @@ impl Fields {
                     return Ok(first..self.unescaped.len());
                 }
                 _ if !quoted => quoted = true,
-                // An escape counts only before what must be escaped.
+                // The escape character is special only before a quote or another escape character.
                 byte if byte == escape
                     && bytes.get(stop + 1).is_some_and(|next| *next == quote || *next == escape) =>
                 {
@@ -231,7 +231,7 @@ impl Fields {
     }
 }
 
-/// Reads up to `most` digits; the number wraps at a byte's size, as PostgreSQL's does.
+/// Parses up to `max_digits` digits. The value wraps around at 256, as in PostgreSQL.
 fn number(bytes: &[u8], at: &mut usize, radix: u32, most: usize) -> u8 {
     let mut value = 0u32;
     for _ in 0..most {

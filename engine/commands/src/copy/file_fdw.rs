@@ -1,4 +1,4 @@
-//! `file_fdw`: foreign tables over files of the server, read as COPY FROM reads them.
+//! `file_fdw`: foreign tables backed by server files, which are parsed as in COPY FROM.
 
 use super::defaults::Defaults;
 use super::from::{CopyRows, ReadColumn};
@@ -18,7 +18,7 @@ use redoubt_version::Behavior;
 
 const HANDLER: &str = "file_fdw:file_fdw_handler()";
 
-/// Checks the options of an object of `catalog`. Whoever names a file must be allowed to read any.
+/// Validates the options of an object in `catalog`. Setting a file name requires the privilege to read any server file.
 pub fn validate_file_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
     const PG_READ_SERVER_FILES: Oid = 4569;
     let known = match catalog {
@@ -46,7 +46,7 @@ pub fn validate_file_options(tx: Transaction<'_>, options: &[&str], catalog: Oid
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
-/// Hands every row of a foreign table to `take`.
+/// Calls `emit` for every row of a foreign table.
 pub fn read_foreign_table(
     scope: &StatementScope<'_>,
     table: Oid,
@@ -112,7 +112,7 @@ fn columns_of(table: &Relation) -> impl Iterator<Item = (usize, ReadColumn)> {
     })
 }
 
-/// The file's name, and how it is read.
+/// Returns the file name and the COPY options for reading it.
 fn table_options(options: &[impl AsRef<str>]) -> PgResult<(String, CopyOptions)> {
     let elements = options.iter().map(|option| element(option.as_ref()));
     let (file, rest): (Vec<_>, Vec<_>) = elements.partition(|option| option.name.as_str() == "filename");

@@ -1,4 +1,4 @@
-//! Files of the server that COPY reads and writes: superusers only.
+//! Opens the server files that COPY reads and writes. Only superusers may use them.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::Copy;
@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// Opens the file that a COPY FROM names; nothing if it reads from the client.
+/// Opens the file named by a COPY FROM. Returns `None` if it reads from the client.
 pub(super) fn open_to_read(tx: Transaction<'_>, copy: &Copy) -> PgResult<Option<File>> {
     let Some(name) = &copy.filename else { return Ok(None) };
     check_permission(tx, copy)?;
@@ -22,7 +22,7 @@ pub(super) fn open_to_read(tx: Transaction<'_>, copy: &Copy) -> PgResult<Option<
     Ok(Some(file))
 }
 
-/// Opens, and empties, the file that a COPY TO names; nothing if it writes to the client.
+/// Creates or truncates the file named by a COPY TO. Returns `None` if it writes to the client.
 pub(super) fn open_to_write(tx: Transaction<'_>, copy: &Copy) -> PgResult<Option<File>> {
     let Some(name) = &copy.filename else { return Ok(None) };
     check_permission(tx, copy)?;
@@ -39,10 +39,11 @@ pub(super) fn open_to_write(tx: Transaction<'_>, copy: &Copy) -> PgResult<Option
     })
 }
 
-/// Opens and empties a file for an export. A new one can be read by all, as PostgreSQL's, whatever the server's umask.
+/// Creates or truncates a file for an export. As in PostgreSQL, a new file is world-readable regardless of the server's
+/// umask.
 ///
 /// # Errors
-/// The operating system's.
+/// Returns the operating system's error.
 pub fn create_export(name: &str) -> io::Result<File> {
     let Ok(file) = File::create_new(name) else { return File::create(name) };
     let _file_system_has_no_modes = file.set_permissions(Permissions::from_mode(0o644));
@@ -81,7 +82,7 @@ pub(super) fn could_not_open(name: &str, purpose: &str, error: &io::Error) -> Pg
     file_error(&format!("open file \"{name}\" for {purpose}"), error)
 }
 
-/// The error for what could not be done to a file of the server.
+/// Builds the error for a failed operation on a server file.
 pub fn file_error(what: &str, error: &io::Error) -> PgError {
     let code = match error.kind() {
         io::ErrorKind::NotFound => code::UNDEFINED_FILE,

@@ -1,6 +1,7 @@
-//! Lines of COPY FROM made stored rows without the session, so that any thread can do it.
+//! Converts lines of COPY FROM to stored tuples without access to the session, so that any thread can do it.
 //!
-//! Nothing here reports an error. A line that fails is left to the session, which reads it again and says why.
+//! This module reports no errors. A line that fails is left to the session, which parses it again and reports the
+//! error.
 
 use super::fields::Fields;
 use super::from::{ReadColumn, value_of};
@@ -8,22 +9,23 @@ use super::options::CopyOptions;
 use redoubt_access::{begin_tuple, value};
 use redoubt_functions::{Attribute, Datum, Env, Oid, PlainEnv, Settings, TupleDesc, builtin_type, io, types};
 
-/// What a type modifier counts beside the declared length.
+/// The offset that a type modifier adds to the declared length (PostgreSQL's `VARHDRSZ`).
 const TYPMOD_HEADER: i32 = 4;
-/// Decimal digits that always fit 64 bits.
+/// The number of decimal digits that always fit in 64 bits.
 const MAX_DIGITS: u32 = 18;
 
 pub(super) struct Former {
     options: CopyOptions,
     columns: Vec<ReadColumn>,
-    /// Per attribute of the table: its place among the fields; nothing for one that the data lack.
+    /// For each attribute of the table, the index of its input field, or `None` if the column is not being copied.
     places: Vec<Option<usize>>,
     settings: Settings,
     now_us: i64,
 }
 
 impl Former {
-    /// Nothing if a value needs the session, as when its type's input reads the catalogs.
+    /// Returns `None` if parsing a column needs the session, for example because its type's input function reads the
+    /// catalogs.
     pub(super) fn new(
         desc: &TupleDesc,
         columns: &[ReadColumn],
@@ -42,12 +44,13 @@ impl Former {
         })
     }
 
-    /// The session's formats and its `now`, for one thread.
+    /// Returns an environment for one thread, with the session's format settings and transaction timestamp.
     pub(super) fn env(&self) -> PlainEnv {
         PlainEnv::new(self.settings.clone(), self.now_us)
     }
 
-    /// Makes `tuple` the line's row. No field of it is NULL where the table forbids that.
+    /// Builds the line's tuple in `tuple`. Returns `None` if the session must handle the line, for example because a
+    /// NOT NULL column's field is NULL.
     pub(super) fn form(
         &self,
         line: &str,
@@ -75,7 +78,7 @@ impl Former {
     }
 }
 
-/// Whether the type's input depends on nothing but [`Former::env`].
+/// Whether the type's input function depends only on [`CopyTupleBuilder::env`].
 fn is_self_contained(type_oid: Oid) -> bool {
     use types::*;
     let known = [
@@ -112,7 +115,8 @@ fn is_self_contained(type_oid: Oid) -> bool {
     known.contains(&type_oid) || builtin_type(type_oid).is_some_and(|info| known.contains(&info.elem))
 }
 
-/// Appends a value. Strings and decimals that need no cutting or rounding go there without an allocation.
+/// Appends a value to a tuple. Strings and decimals that need no truncation or rounding are appended without
+/// allocating.
 fn store(attribute: &Attribute, text: &str, env: &PlainEnv, out: &mut Vec<u8>) -> Option<()> {
     let Attribute { type_oid, typmod, .. } = *attribute;
     let declared = usize::try_from(typmod - TYPMOD_HEADER).ok();
@@ -130,8 +134,9 @@ fn store(attribute: &Attribute, text: &str, env: &PlainEnv, out: &mut Vec<u8>) -
     Some(())
 }
 
-/// A short number such as `-12.5` in units of its column's scale, and that scale. `declared` has the precision above
-/// 16 bits of scale, in which a negative one is large.
+/// Parses a short decimal such as `-12.5` into an integer scaled to its column's scale, and returns it with that scale.
+/// `declared` has the precision in its upper bits and the scale in its low 16 bits, where a negative scale appears as a
+/// large number.
 fn decimal_units(text: &str, declared: Option<usize>) -> Option<(i64, u32)> {
     let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
     if digits.is_empty() || digits.len() > MAX_DIGITS as usize {

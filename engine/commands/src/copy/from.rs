@@ -1,7 +1,7 @@
-//! COPY FROM: the data's rows become rows of the table.
+//! COPY FROM: inserts the input rows into a table.
 //!
-//! What happens to a row is an INSERT of parameters, planned as any other; the executor is fed with
-//! one row of parameters after the other. Where it can be, a long COPY gives it stored rows instead (`ahead`).
+//! The rows go through an ordinarily planned parameterized INSERT, and the executor receives one set of parameters per
+//! row. Where possible, a long COPY passes it ready-made tuples instead (see `read_ahead`).
 
 use super::ahead::Ahead;
 use super::binary::BinaryRows;
@@ -32,12 +32,12 @@ use redoubt_version::Leniency;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Longest part of the data that an error's context shows, in bytes.
+/// The maximum number of bytes of input shown in an error's context.
 const SHOWN_BYTES: usize = 100;
-/// Lines that are read one by one before reading ahead begins: a short COPY starts no threads.
+/// The number of lines read before read-ahead begins, so that a short COPY starts no threads.
 const SINGLE_LINES: u64 = 1000;
 
-/// Runs COPY FROM into a table and says how many rows there were.
+/// Runs COPY FROM into a table and returns the number of rows copied.
 pub(super) fn copy_from(
     tx: Transaction<'_>,
     copy: &Copy,
@@ -56,7 +56,7 @@ pub(super) fn copy_from(
         _ => target.refuse_kinds_to_fill(),
     };
     if let Err(refusal) = is_fillable {
-        // A script's data must still be taken for data, not for statements.
+        // Enter COPY mode even so, or a script's inline data would be run as statements.
         if super::files::open_to_read(tx, copy)?.is_none() {
             client.copy_in(Format::Text, target.read_columns(&options)?.len())?;
         }
@@ -69,7 +69,7 @@ pub(super) fn copy_from(
     let (scope, plan) = loop {
         let scope = StatementScope::current(tx)?;
         let plan = plan_copy_from(&scope, copy, &target)?;
-        // A partition may have been attached or altered until its locks were granted.
+        // A partition may have been attached or altered before the locks were granted. If so, plan again.
         if !tx.lock_tables(&scope, &plan)? {
             break (scope, plan);
         }
@@ -116,7 +116,8 @@ pub(super) fn copy_from(
     Ok(count)
 }
 
-/// Whether no query of the session would see frozen rows too early. The heap freezes them only in new storage.
+/// Whether COPY FREEZE is safe, meaning that no query of this session would see the frozen rows too early. The heap
+/// itself freezes rows only in newly created storage.
 fn may_freeze(scope: &StatementScope<'_>, target: &Target) -> PgResult<bool> {
     let (tx, table) = (scope.tx, &target.relation);
     let is_read = tx.host.has_cursors() || tx.is_reading(table.oid);
@@ -136,7 +137,8 @@ fn may_freeze(scope: &StatementScope<'_>, target: &Target) -> PgResult<bool> {
     Err(PgError::new(code, format!("cannot perform COPY FREEZE {reason}")))
 }
 
-/// The subtransactions that were released into the current one count as it. They have later numbers.
+/// Whether the table's storage was created in the current subtransaction or in one released into it. Those have higher
+/// transaction IDs.
 fn is_new_in_subtransaction(scope: &StatementScope<'_>, table: Oid) -> PgResult<bool> {
     let storage = RelKey::main(scope.open(table)?.heap.node());
     let (txn, creator) = (scope.tx.txn(), Xid::new(scope.engine().space().creator(storage)));
@@ -180,7 +182,8 @@ fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> P
     Ok(Arc::new(plan))
 }
 
-/// Input functions have applied the columns' type modifiers already.
+/// Removes the length coercion around a parameter, because the input function has already applied the column's type
+/// modifier.
 fn skip_length_coercion(value: &mut Expr) {
     let ty = value.ty();
     if let Expr::Call(call) = value
@@ -191,7 +194,7 @@ fn skip_length_coercion(value: &mut Expr) {
     }
 }
 
-/// `INSERT INTO table (columns) OVERRIDING SYSTEM VALUE VALUES ($1, ...)`.
+/// Builds `INSERT INTO table (columns) OVERRIDING SYSTEM VALUE VALUES ($1, ...)`.
 fn insert_of_parameters(target: &Target) -> ast::Insert {
     let columns: Vec<ast::AssignTarget> = target
         .columns
@@ -222,7 +225,8 @@ fn insert_of_parameters(target: &Target) -> ast::Insert {
     }
 }
 
-/// A condition sees the row before generated columns are computed, and before it is stored.
+/// Rejects system and generated columns in the WHERE condition, which is evaluated before generated columns are
+/// computed and the row is stored.
 fn check_condition(tx: Transaction<'_>, condition: &Expr, target: &Target) -> PgResult<()> {
     let mut result = Ok(());
     redoubt_analyze::visit::visit(condition, 0, &mut |node, _| {
@@ -249,7 +253,7 @@ fn check_condition(tx: Transaction<'_>, condition: &Expr, target: &Target) -> Pg
     result
 }
 
-/// A column that the data have.
+/// A column that is present in the input.
 #[derive(Clone)]
 pub(super) struct ReadColumn {
     pub attribute: Attribute,
@@ -258,7 +262,7 @@ pub(super) struct ReadColumn {
 }
 
 impl Target {
-    /// The columns that are read, with what the options say of each.
+    /// Returns the input columns with their FORCE_NULL and FORCE_NOT_NULL flags.
     fn read_columns(&self, options: &CopyOptions) -> PgResult<Vec<ReadColumn>> {
         let not_null = self.flags(&options.force_not_null, "FORCE_NOT_NULL")?;
         let null = self.flags(&options.force_null, "FORCE_NULL")?;
@@ -272,7 +276,7 @@ impl Target {
             .collect())
     }
 
-    /// Which of the columns copied an option names.
+    /// Returns, for each copied column, whether the option lists it.
     pub(super) fn flags(&self, named: &Columns, option: &str) -> PgResult<Vec<bool>> {
         let names = match named {
             Columns::None => return Ok(vec![false; self.columns.len()]),
@@ -294,25 +298,25 @@ impl Target {
     }
 }
 
-/// The data, in one of the forms.
+/// The reader for the input's format.
 enum Data<'a> {
     Lines { lines: Lines<'a>, fields: Fields },
     Binary { rows: BinaryRows<'a>, bytes: Vec<u8> },
 }
 
-/// What an error is about.
+/// The part of the input that an error's context should point to.
 enum Concern {
     /// No row in particular.
     Nothing,
-    /// A line whose text is not at hand.
+    /// The line with this number, whose text is not available.
     Line(u64),
     /// The current line.
     CurrentLine,
-    /// A column of it.
+    /// The column at this index in the current line.
     Column(usize),
 }
 
-/// The data's rows, as the executor takes them.
+/// Supplies the input rows to the executor.
 pub(super) struct CopyRows<'a> {
     data: Data<'a>,
     options: CopyOptions,
@@ -321,7 +325,7 @@ pub(super) struct CopyRows<'a> {
     env: &'a dyn Env,
     concern: Concern,
     started: bool,
-    /// What reading ahead will begin with, and on how many threads.
+    /// The tuple builder to use once read-ahead starts, with `workers` threads.
     former: Option<Former>,
     workers: usize,
     ahead: Option<Ahead>,
@@ -360,7 +364,7 @@ impl<'a> CopyRows<'a> {
         }
     }
 
-    /// The number and the text of the current line.
+    /// Returns the number and text of the current line.
     fn current_line(&self) -> (u64, Cow<'_, str>) {
         match (self.ahead.as_ref().and_then(Ahead::line), &self.data) {
             (Some(line), _) => (line.number, line.text.into()),
@@ -369,14 +373,15 @@ impl<'a> CopyRows<'a> {
         }
     }
 
-    /// One of its fields as messages show it.
+    /// Formats a field of the current line for a message.
     fn shown_field(&self, fields: &Fields, at: usize) -> String {
         let line = self.current_line().1;
         let value = value_of(fields, at, &line, &self.columns[at], &self.options);
         value.map_or_else(|| "null input".into(), |value| format!("\"{}\"", shown(value)))
     }
 
-    /// Passes over the current row if ON_ERROR says so and the error is a field's.
+    /// Skips the current row if ON_ERROR allows it and the error came from parsing a field. Otherwise returns the
+    /// error.
     fn skip_row(&mut self, error: PgError) -> PgResult<()> {
         let (&Concern::Column(at), Data::Lines { fields, .. }) = (&self.concern, &self.data) else {
             return Err(error);
@@ -390,7 +395,7 @@ impl<'a> CopyRows<'a> {
         skipping.skip(&self.table, &place, self.env)
     }
 
-    /// Adds the CONTEXT line that says where in the data it happened.
+    /// Adds a CONTEXT line with the error's position in the input.
     pub(super) fn explain(&self, error: PgError) -> PgError {
         let (number, text) = self.current_line();
         let table = &self.table;
@@ -481,7 +486,7 @@ impl<'a> CopyRows<'a> {
         }
     }
 
-    /// Reads what stands before the first row.
+    /// Reads the header, if there is one.
     fn start(&mut self) -> PgResult<()> {
         match &mut self.data {
             Data::Binary { rows, .. } => {
@@ -539,7 +544,7 @@ fn extra() -> PgError {
     bad_format("extra data after last expected column")
 }
 
-/// A field's value, with FORCE_NULL and FORCE_NOT_NULL applied.
+/// Returns a field's value, with FORCE_NULL and FORCE_NOT_NULL applied.
 pub(super) fn value_of<'f>(
     fields: &'f Fields,
     at: usize,
@@ -554,7 +559,7 @@ pub(super) fn value_of<'f>(
     }
 }
 
-/// HEADER MATCH.
+/// Checks that the header line has the expected column names, for HEADER MATCH.
 fn match_header(fields: &Fields, line: &str, columns: &[ReadColumn], null: &str) -> PgResult<()> {
     if fields.len() != columns.len() {
         let message = format!(
@@ -578,7 +583,7 @@ fn match_header(fields: &Fields, line: &str, columns: &[ReadColumn], null: &str)
     Ok(())
 }
 
-/// Data as a context shows them: not too many.
+/// Truncates input text for display in an error's context.
 fn shown(text: &str) -> String {
     if text.len() <= SHOWN_BYTES {
         return text.to_string();

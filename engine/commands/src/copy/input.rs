@@ -1,4 +1,4 @@
-//! The bytes that COPY FROM reads: a window over the client's messages or a file.
+//! The input buffer of COPY FROM: a sliding window over the client's messages or a file.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Encoding, interrupts, memory};
@@ -8,14 +8,14 @@ use redoubt_txn::progress::{Param, Progress};
 use std::fs::File;
 use std::io::Read;
 
-/// Bytes of a file that are read at once.
+/// The number of bytes read from a file at a time.
 const FILE_CHUNK_BYTES: u64 = 64 * 1024;
-/// Consumed bytes are given up when there are this many of them.
+/// The buffer is compacted when this many bytes have been consumed.
 const COMPACT_BYTES: usize = 64 * 1024;
-/// The longest line, as in PostgreSQL.
+/// The maximum line length, as in PostgreSQL.
 const MAX_LINE_BYTES: usize = (1 << 30) - 1;
 
-/// Where the bytes are.
+/// The source of the input bytes.
 pub(super) enum Source<'a> {
     Client {
         client: &'a mut dyn Client,
@@ -26,18 +26,18 @@ pub(super) enum Source<'a> {
     Pieces(Vec<Vec<u8>>),
 }
 
-/// Bytes that have been read, and the place up to which they are consumed.
+/// Buffered input, with the position up to which it has been consumed.
 pub(super) struct Input<'a> {
     source: Source<'a>,
     bytes: Vec<u8>,
     at: usize,
     ended: bool,
     encoding: Encoding,
-    /// What has been read and not converted: the beginning of a character, or from a bad one on.
+    /// Bytes read but not yet converted to UTF-8: an incomplete character, or everything from an invalid one onward.
     unconverted: Vec<u8>,
-    /// The window's length at the last read, in steps of the memory limit.
+    /// The window's length at the last read, in units of `memory::STEP_BYTES`.
     claimed_steps: usize,
-    /// Counts the bytes that are read.
+    /// Progress counters, updated with the number of bytes read.
     pub progress: Option<&'a Progress>,
 }
 
@@ -55,26 +55,26 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// The source is text in this encoding; the window has it as UTF-8.
+    /// Sets the encoding of the source. The window always contains UTF-8.
     pub(super) fn convert_from(&mut self, encoding: Encoding) {
         self.encoding = encoding;
     }
 
-    /// What has been read and not consumed.
+    /// Returns the bytes that have been read but not consumed.
     pub(super) fn window(&self) -> &[u8] {
         &self.bytes[self.at..]
     }
 
-    /// Gives up the first `count` bytes of the window.
+    /// Discards the first `count` bytes of the window.
     pub(super) fn consume(&mut self, count: usize) {
         self.at += count;
     }
 
-    /// Reads on; false at the end.
+    /// Reads more input into the window. Returns false at the end of input.
     ///
     /// # Errors
-    /// `57014` when the client gives up or the statement is canceled; those of the file; fatal ones
-    /// of the connection. `54000` or `53200` when the window, which is one line by then, is too long.
+    /// `57014` if the client aborts the COPY or the statement is canceled. `54000` or `53200` if the window, which by
+    /// then holds a single line, is too long. File errors and fatal connection errors are passed on.
     pub(super) fn fill(&mut self) -> PgResult<bool> {
         self.check_long_line()?;
         if !self.encoding.is_converted() {
@@ -84,7 +84,8 @@ impl<'a> Input<'a> {
             let (mut rest, mut text) = (&self.unconverted[..], String::new());
             let converted = self.encoding.decode_part(&mut rest, self.ended, &mut text);
             self.unconverted = rest.to_vec();
-            // An error comes again when the lines before it are done, so that it names its own.
+            // Return the valid text first. A conversion error recurs after the preceding lines are processed, so it is
+            // reported with the right line number.
             if !text.is_empty() {
                 self.bytes.extend_from_slice(text.as_bytes());
                 return Ok(true);
@@ -99,7 +100,8 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// A line is copied into its fields and those into values, so each step of its growth claims room for all of that.
+    /// Enforces the line length limit and the memory limit. A line is copied into fields and then into values, so
+    /// memory for those copies is reserved as the line grows.
     fn check_long_line(&mut self) -> PgResult<()> {
         let line_bytes = self.window().len();
         if line_bytes > MAX_LINE_BYTES {
@@ -113,7 +115,7 @@ impl<'a> Input<'a> {
         interrupts::check()
     }
 
-    /// Appends the source's next bytes as they are.
+    /// Appends the source's next bytes without converting them.
     fn read(&mut self) -> PgResult<bool> {
         if self.ended {
             return Ok(false);
@@ -160,12 +162,12 @@ impl<'a> Input<'a> {
         Ok(!self.ended)
     }
 
-    /// Makes these bytes all that is left.
+    /// Replaces all remaining input with `bytes`.
     pub(super) fn replace(&mut self, bytes: Vec<u8>) {
         (self.bytes, self.at, self.ended) = (bytes, 0, true);
     }
 
-    /// Reads and throws away what is left, so that the client's messages are used up.
+    /// Reads and discards the remaining input, so that all of the client's COPY messages are consumed.
     pub(super) fn finish(&mut self) -> PgResult<()> {
         self.unconverted.clear();
         while self.read()? {

@@ -1,14 +1,14 @@
-//! The lines of COPY's text and CSV forms: where they end, and the marker that ends the data.
+//! Splits COPY's text and CSV input into lines, and recognizes the end-of-data marker.
 //!
-//! The first line decides what a line end is; another kind of it further on is an error, because it
-//! is most often data that should have been escaped (PostgreSQL's CopyReadLineText).
+//! The first line determines the newline style. A different style later on is an error, because it is usually data that
+//! should have been escaped (PostgreSQL's `CopyReadLineText`).
 
 use super::input::Input;
 use super::options::{CopyFormat, CopyOptions};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-/// How lines end.
+/// The newline style of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LineEnd {
     Newline,
@@ -16,26 +16,26 @@ enum LineEnd {
     Both,
 }
 
-/// Lines, one at a time.
+/// A reader that returns the input one line at a time.
 pub(super) struct Lines<'a> {
     input: Input<'a>,
-    /// Quote and escape of CSV; nothing for text.
+    /// The CSV quote and escape characters; `None` for text format.
     csv: Option<(u8, u8)>,
     line_end: Option<LineEnd>,
-    /// Length of the current line, without its end.
+    /// The length of the current line, without its terminator.
     length: usize,
-    /// Bytes of the window that the next line starts behind.
+    /// The offset in the window at which the next line starts.
     taken: usize,
     ended: bool,
-    /// The number of the current line, from 1.
+    /// The number of the current line, starting at 1.
     pub number: u64,
 }
 
-/// What a byte of the scan turned out to be.
+/// The meaning of a special byte found while scanning a line.
 enum Step {
-    /// Data: the scan goes on behind so many bytes.
+    /// Ordinary data: skip this many bytes and continue.
     On(usize),
-    /// The line ends here, and its end has so many bytes.
+    /// The line ends here, with a terminator of this many bytes.
     End(usize),
     /// The end-of-data marker.
     Marker,
@@ -47,20 +47,20 @@ impl<'a> Lines<'a> {
         Lines { input, csv, line_end: None, length: 0, taken: 0, ended: false, number: 0 }
     }
 
-    /// The current line.
+    /// Returns the current line.
     pub(super) fn line(&self) -> &[u8] {
         &self.input.window()[..self.length]
     }
 
-    /// The same as text.
+    /// Returns the current line as a string.
     pub(super) fn text(&self) -> PgResult<&str> {
         std::str::from_utf8(self.line()).map_err(|_| PgError::internal("a line was checked to be UTF-8"))
     }
 
-    /// Goes to the next line; false when there is none.
+    /// Moves to the next line. Returns false at the end of the data.
     ///
     /// # Errors
-    /// `22P04` for line ends that do not match; `22021` for bytes that are no UTF-8; those of the input.
+    /// `22P04` for inconsistent newline styles, `22021` for invalid UTF-8, or an error from reading the input.
     pub(super) fn advance(&mut self) -> PgResult<bool> {
         self.input.consume(self.taken);
         (self.length, self.taken) = (0, 0);
@@ -106,11 +106,11 @@ impl<'a> Lines<'a> {
     }
 
     fn scan_csv(&mut self, quote: u8, escape: u8) -> PgResult<()> {
-        // Where quote and escape are one, two in a row switch quoting off and on again.
+        // If the quote and escape characters are the same, a doubled one simply toggles quoting off and on again.
         let escape = (escape != quote).then_some(escape);
         let (mut at, mut quoted, mut escaped) = (0, false, false);
         loop {
-            // The first byte may begin the marker; further on only these matter.
+            // The first byte may start the end-of-data marker. After that, only quotes and newlines matter.
             if at > 0 && (escape.is_none() || !quoted) {
                 let rest = &self.input.window()[at..];
                 at += memchr::memchr3(quote, b'\n', b'\r', rest).unwrap_or(rest.len());
@@ -132,7 +132,7 @@ impl<'a> Lines<'a> {
             }
             let step = match byte {
                 b'\n' | b'\r' if quoted => {
-                    // A line of the file, though not of the data.
+                    // A quoted newline does not end the row, but still counts toward the line number.
                     let end = if self.line_end == Some(LineEnd::Newline) { b'\n' } else { b'\r' };
                     self.number += u64::from(byte == end);
                     Step::On(1)
@@ -149,7 +149,7 @@ impl<'a> Lines<'a> {
         }
     }
 
-    /// The byte at a place of the window, if the data go on that far.
+    /// Returns the byte at offset `at` in the window, or `None` if the input ends before it.
     fn peek(&mut self, at: usize) -> PgResult<Option<u8>> {
         while self.input.window().len() <= at {
             if !self.input.fill()? {
@@ -159,7 +159,7 @@ impl<'a> Lines<'a> {
         Ok(Some(self.input.window()[at]))
     }
 
-    /// A line end or a backslash.
+    /// Classifies the newline, carriage return or backslash at offset `at`.
     fn special(&mut self, at: usize) -> PgResult<Step> {
         match self.input.window()[at] {
             b'\n' => match self.line_end {
@@ -184,7 +184,8 @@ impl<'a> Lines<'a> {
         }
     }
 
-    /// `\.` ends the data, if a line ends behind it. In text anything else behind a backslash is data.
+    /// Classifies a backslash. `\.` followed by a newline ends the data. In text format, any other byte after a
+    /// backslash is data.
     fn backslash(&mut self, at: usize) -> PgResult<Step> {
         let next = self.peek(at + 1)?;
         if next != Some(b'.') {
@@ -204,7 +205,7 @@ impl<'a> Lines<'a> {
             (Some(b'\n'), None | Some(LineEnd::Newline | LineEnd::Both)) => return Ok(Step::Marker),
             (Some(b'\r'), None | Some(LineEnd::Return)) => return Ok(Step::Marker),
             (Some(b'\n' | b'\r'), _) => "end-of-copy marker does not match previous newline style",
-            // The marker may be the last there is.
+            // The marker may be at the very end of the input.
             (None, _) => return Ok(Step::Marker),
             _ => "end-of-copy marker corrupt",
         };
@@ -234,7 +235,8 @@ impl<'a> Lines<'a> {
         Ok(())
     }
 
-    /// What stands before the marker on its line is a line; what stands behind it is ignored.
+    /// Handles the end-of-data marker. Text before it on the same line is the last line; everything after it is
+    /// ignored.
     fn marker(&mut self, at: usize) -> PgResult<()> {
         let line = self.input.window()[..at].to_vec();
         self.input.finish()?;
@@ -243,12 +245,12 @@ impl<'a> Lines<'a> {
     }
 }
 
-/// `22P04`.
+/// Builds a `22P04` (bad COPY file format) error.
 pub(super) fn bad_format(message: &str) -> PgError {
     PgError::new(code::BAD_COPY_FILE_FORMAT, message)
 }
 
-/// `22021`, with the bytes that the sequence should have.
+/// Builds a `22021` error that shows as many bytes as the invalid sequence should have.
 pub(super) fn invalid_utf8(bytes: &[u8]) -> PgError {
     let expected = match bytes.first() {
         Some(0xC0..=0xDF) => 2,
@@ -285,7 +287,7 @@ mod tests {
         }
     }
 
-    /// Reads data that arrive in pieces of every size, and shows lines and the error.
+    /// Reads `data` in chunks of every possible size, and compares the resulting lines and error with `expect`.
     fn check(format: CopyFormat, data: &str, expect: &[&str]) {
         for size in 1..=data.len().max(1) {
             let mut pieces: Vec<Vec<u8>> = data.as_bytes().chunks(size).map(<[u8]>::to_vec).collect();

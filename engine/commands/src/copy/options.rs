@@ -1,4 +1,4 @@
-//! COPY's options: what may be said, and what may be said together.
+//! Parses COPY's options and checks that they are compatible with each other.
 
 use super::skipping::{Skipping, Verbosity};
 use redoubt_error::{PgError, PgResult, SqlState, code};
@@ -6,7 +6,7 @@ use redoubt_functions::{Encoding, PlainEnv, Settings, io, types};
 use redoubt_sql::tree::{DefElem, DefValue};
 use redoubt_version::Behavior;
 
-/// The form of the data.
+/// The data format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CopyFormat {
     Text,
@@ -14,16 +14,16 @@ pub(super) enum CopyFormat {
     Binary,
 }
 
-/// Whether the first line names the columns.
+/// Whether the first line contains the column names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Header {
     No,
     Yes,
-    /// Its names must be the columns'.
+    /// The header's names must match the column names.
     Match,
 }
 
-/// Columns that an option concerns.
+/// The columns that an option applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Columns {
     None,
@@ -44,15 +44,15 @@ pub(super) struct CopyOptions {
     pub force_quote: Columns,
     pub force_not_null: Columns,
     pub force_null: Columns,
-    /// That of text and CSV data; none for the client's.
+    /// The encoding of text and CSV data; `None` means the client encoding.
     pub encoding: Option<Encoding>,
-    /// What stands for a column's default.
+    /// The string that represents a column's default value.
     pub default: Option<String>,
-    /// ON_ERROR ignore.
+    /// The state for `ON_ERROR ignore`, if that was specified.
     pub on_error: Option<Skipping>,
 }
 
-/// What was said, before it is judged.
+/// The options as given in the statement, before validation and defaults.
 #[derive(Default)]
 struct Said {
     format: Option<CopyFormat>,
@@ -73,10 +73,10 @@ struct Said {
 }
 
 impl CopyOptions {
-    /// Reads the options of a statement.
+    /// Parses and validates a statement's options.
     ///
     /// # Errors
-    /// PostgreSQL's, in its order; `0A000` for encodings without a conversion.
+    /// The same as in PostgreSQL, in the same order, and `0A000` for encodings that cannot be converted.
     pub(super) fn read(list: &[DefElem], is_from: bool) -> PgResult<CopyOptions> {
         let mut said = Said::default();
         let mut seen = std::collections::HashSet::new();
@@ -288,7 +288,8 @@ impl Said {
     }
 }
 
-/// An option, named in words, was given for another format.
+/// Builds the error for a CSV-only option used with another format. `name` is in lowercase words, such as `force
+/// quote`.
 pub(super) fn needs_csv(name: &str) -> PgError {
     let message = match Behavior::UniformCopyOptionErrors.is_on() {
         true => format!("COPY {} requires CSV mode", keyword(name)),
@@ -301,7 +302,7 @@ fn keyword(name: &str) -> String {
     name.to_uppercase().replace(' ', "_")
 }
 
-/// What stands for NULL or DEFAULT has to be one unquoted field.
+/// Checks that the NULL or DEFAULT string is a single unquoted field.
 fn check_marker(
     marker: &str,
     name: &str,
@@ -420,7 +421,7 @@ mod tests {
     use super::*;
     use redoubt_sql::tree::{StatementKind, UtilityStatement};
 
-    /// Expectations taken from PostgreSQL 15.18.
+    /// The expected errors are taken from PostgreSQL 15.18.
     #[test]
     fn refusals() {
         let check = |sql: &str, expect: &str| {

@@ -1,17 +1,17 @@
-//! ON_ERROR ignore: rows with a value that its column's type refuses are counted and left out.
+//! `ON_ERROR ignore`: counts and skips rows with a value that is invalid for its column's type.
 
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Env;
 
 const REASON: &str = "due to data type incompatibility";
 
-/// LOG_VERBOSITY.
+/// The value of the LOG_VERBOSITY option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verbosity {
     Silent,
-    /// One notice with the number of rows.
+    /// Emit one notice with the number of skipped rows.
     Default,
-    /// One more for each row.
+    /// Also emit a notice for each skipped row.
     Verbose,
 }
 
@@ -24,7 +24,7 @@ impl Verbosity {
 
 #[derive(Clone, Debug)]
 pub(super) struct Skipping {
-    /// REJECT_LIMIT.
+    /// The value of the REJECT_LIMIT option.
     limit: Option<u64>,
     verbosity: Verbosity,
     skipped: u64,
@@ -35,7 +35,7 @@ impl Skipping {
         Skipping { limit, verbosity, skipped: 0 }
     }
 
-    /// Counts a row. `place` names its line, column and value.
+    /// Counts a skipped row. `location` describes its line, column and value.
     pub(super) fn skip(&mut self, table: &str, place: &str, env: &dyn Env) -> PgResult<()> {
         self.skipped += 1;
         if self.verbosity == Verbosity::Verbose {

@@ -1,4 +1,4 @@
-//! COPY TO: the rows of a table or a query become data.
+//! COPY TO: writes the rows of a table or a query in a COPY format.
 
 use super::binary::SIGNATURE;
 use super::options::{Columns, CopyFormat, CopyOptions, Header};
@@ -19,7 +19,7 @@ use redoubt_version::Behavior;
 use std::fs::File;
 use std::io::{BufWriter, Write};
 
-/// Runs COPY TO and says how many rows there were.
+/// Runs COPY TO and returns the number of rows copied.
 pub(super) fn copy_to(
     tx: Transaction<'_>,
     copy: &Copy,
@@ -80,7 +80,7 @@ fn copy_rows(
     let encoding = encoder.encoding;
     encoder.header(&mut out);
     encoding.encode_tail(&mut out, 0)?;
-    // A binary header leaves together with the first row.
+    // A binary header is sent together with the first row.
     if encoder.options.format != CopyFormat::Binary && !out.is_empty() {
         sink.put(&out)?;
         out.clear();
@@ -107,7 +107,7 @@ fn copy_rows(
     Ok(rows)
 }
 
-/// Where the data go.
+/// The destination of the output.
 enum Sink<'a, 's> {
     Client(&'a mut dyn Client),
     File(BufWriter<File>, Transaction<'s>),
@@ -118,7 +118,8 @@ impl Sink<'_, '_> {
         match self {
             Sink::Client(client) => client.copy_data(data),
             Sink::File(file, tx) => {
-                // The query may have met a commit that is not durable yet. The buffer is written even after an error.
+                // The query may have seen a commit that is not durable yet. Wait before buffering, because the buffer
+                // is flushed even after an error.
                 tx.txn().wait_for_observed()?;
                 file.write_all(data).map_err(|error| could_not_write(&error))
             }
@@ -138,7 +139,7 @@ fn could_not_write(error: &std::io::Error) -> PgError {
     PgError::new(code, format!("could not write to COPY file: {}", super::os_error(error)))
 }
 
-/// `SELECT columns FROM ONLY table`.
+/// Builds `SELECT columns FROM ONLY table`.
 fn select_of(target: &Target) -> DmlStatement {
     let targets = target
         .columns
@@ -176,7 +177,7 @@ fn select_of(target: &Target) -> DmlStatement {
     }))
 }
 
-/// The query in COPY (query) TO.
+/// Validates and returns the query of `COPY (query) TO`.
 fn query_of(statement: &ast::Statement) -> PgResult<DmlStatement> {
     let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     let Some(dml) = statement.kind.as_dml() else {
@@ -194,7 +195,7 @@ fn query_of(statement: &ast::Statement) -> PgResult<DmlStatement> {
     }
 }
 
-/// After rules there has to be one statement, with rows.
+/// Checks that the query is still a single statement after rule rewriting, and that it returns rows.
 fn check_has_rows(plan: &redoubt_plan::Plan) -> PgResult<()> {
     let message = match (&plan.rewritten, plan.others()) {
         (Some(rules), [only]) if rules.place.is_none() && only.ranges.is_empty() => {
@@ -211,7 +212,7 @@ fn check_has_rows(plan: &redoubt_plan::Plan) -> PgResult<()> {
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
 }
 
-/// The result columns that FORCE_QUOTE names.
+/// Returns, for each result column, whether FORCE_QUOTE lists it.
 fn named_outputs(named: &Columns, columns: &[OutputColumn]) -> PgResult<Vec<bool>> {
     let names = match named {
         Columns::None => return Ok(vec![false; columns.len()]),
@@ -231,13 +232,13 @@ fn named_outputs(named: &Columns, columns: &[OutputColumn]) -> PgResult<Vec<bool
     Ok(flags)
 }
 
-/// Turns rows into bytes.
+/// Serializes rows in a COPY format.
 struct Encoder<'a> {
     options: CopyOptions,
     columns: &'a [OutputColumn],
     force_quote: Vec<bool>,
     encoding: Encoding,
-    /// Its [`Encoding::ascii_aliases`].
+    /// The [`Encoding::ascii_aliases`] of `encoding`.
     aliases: Vec<(char, char)>,
 }
 
@@ -315,7 +316,8 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// A line is converted after its values are escaped, so what will become ASCII has to be that before.
+    /// Replaces the characters that the encoding converts to ASCII. Lines are converted after escaping, so this must
+    /// happen first for those characters to be escaped.
     fn without_aliases(&self, text: &[u8]) -> Vec<u8> {
         let written =
             |c: char| self.aliases.iter().find(|(alias, _)| *alias == c).map_or(c, |(_, ascii)| *ascii);
@@ -347,7 +349,7 @@ impl Encoder<'_> {
         let special = |byte: &u8| *byte == *delimiter || *byte == *quote || matches!(*byte, b'\n' | b'\r');
         let quoted = force
             || text == null.as_bytes()
-            // Alone on its line it would end the data.
+            // Unquoted and alone on its line, this value would be the end-of-data marker.
             || (self.columns.len() == 1 && text == b"\\.")
             || text.iter().any(special);
         if !quoted {

@@ -1,4 +1,4 @@
-//! One connection of `dblink`, and who may open it.
+//! A `dblink` connection, and the permission checks for opening one.
 
 use crate::ddl::foreign::usable_server;
 use crate::options::check_foreign_names;
@@ -15,19 +15,19 @@ use redoubt_version::Behavior;
 
 pub(super) struct Link {
     pub remote: Remote,
-    /// For the context of errors.
+    /// A description of the connection, for error contexts.
     pub description: String,
-    /// How many cursors are open in a transaction that `dblink_open` has begun.
+    /// The number of open cursors, if `dblink_open` started the current remote transaction.
     pub cursors: Option<usize>,
-    /// Of the last query, as libpq would print it.
+    /// The last query's error, formatted as libpq would print it.
     pub last_error: Option<String>,
 }
 
 impl Link {
-    /// `target` is the name of a foreign server, or a connection string.
+    /// Opens a connection. `target` is the name of a foreign server or a connection string.
     pub(super) fn open(scope: &StatementScope<'_>, name: Option<&str>, target: &str) -> PgResult<Link> {
         let (info, is_superuser) = (connection_info(scope, target)?, scope.facts().superuser());
-        // Without a password, the other server would take the user for the account that this one runs as.
+        // Without a password, the other server would authenticate the user as the account that this server runs as.
         let revised = Behavior::RevisedDblinkErrors;
         let message =
             revised.choose("password or GSSAPI delegated credentials required", "password is required");
@@ -54,7 +54,7 @@ impl Link {
         Ok(Link { remote, description, cursors: None, last_error: None })
     }
 
-    /// Runs statements and gives the last outcome. What an earlier query has left unread is dropped.
+    /// Runs statements and returns the result of the last. Discards any unread results of an earlier query.
     pub(super) fn run(&mut self, sql: &str, work: &Work) -> PgResult<Outcome> {
         let outcome = self.attempt(|remote| {
             while remote.next_outcome(work)?.is_some() {}
@@ -63,7 +63,7 @@ impl Link {
             loop {
                 match remote.next_outcome(work) {
                     Ok(None) => return Ok(last),
-                    // A server that ends the session has said why.
+                    // The server sent an error before closing the connection, so report that error.
                     Err(lost) if is_lost(&lost) && matches!(last, Some(Outcome::Failed(_))) => {
                         return Ok(last);
                     }
@@ -79,7 +79,8 @@ impl Link {
         }))
     }
 
-    /// A lost connection is the remote statement's failure. After a local error that statement is cancelled.
+    /// Runs `work` on the connection and records any remote error. A lost connection counts as a failure of the remote
+    /// statement. A local error cancels the remote statement.
     pub(super) fn attempt(
         &mut self,
         work: impl FnOnce(&mut Remote) -> PgResult<Option<Outcome>>,
@@ -107,7 +108,7 @@ impl Link {
     }
 }
 
-/// `dblink_fdw_validator`.
+/// Implements `dblink_fdw_validator`.
 pub fn validate_options(options: &[&str], catalog: Oid) -> PgResult<()> {
     let known = match catalog {
         class::FOREIGN_SERVER => KEYWORDS,

@@ -1,4 +1,4 @@
-//! `dblink_get_pkey` and `dblink_build_sql_*`, which write statements about a row of a local table.
+//! `dblink_get_pkey` and the `dblink_build_sql_*` functions, which generate SQL from a row of a local table.
 
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
@@ -8,7 +8,7 @@ use redoubt_functions::{CallContext, Datum, io, quote_literal, types};
 use redoubt_statement::env::StatementEnv;
 use std::sync::Arc;
 
-/// The rows of `dblink_get_pkey`.
+/// Implements `dblink_get_pkey`.
 pub fn primary_key(env: &StatementEnv<'_>, table: &Datum) -> PgResult<Vec<Vec<Datum>>> {
     let table = readable(env, table)?;
     let index = table.primary_key.map(|oid| env.catalog.index_by_oid(oid)).transpose()?.flatten();
@@ -17,7 +17,7 @@ pub fn primary_key(env: &StatementEnv<'_>, table: &Datum) -> PgResult<Vec<Vec<Da
     Ok((1..).zip(names).map(|(position, name)| vec![Datum::Int4(position), Datum::Text(name)]).collect())
 }
 
-/// `dblink_build_sql_insert`.
+/// Implements `dblink_build_sql_insert`.
 pub fn insert(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let table = KeyedTable::new(env, args)?;
     let values = table.target_row(env, call, args)?;
@@ -29,7 +29,7 @@ pub fn insert(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) ->
     )))
 }
 
-/// `dblink_build_sql_update`.
+/// Implements `dblink_build_sql_update`.
 pub fn update(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let table = KeyedTable::new(env, args)?;
     let pairs = table.columns.iter().zip(table.target_row(env, call, args)?);
@@ -41,17 +41,17 @@ pub fn update(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) ->
     )))
 }
 
-/// `dblink_build_sql_delete`.
+/// Implements `dblink_build_sql_delete`.
 pub fn delete(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let table = KeyedTable::new(env, args)?;
     Ok(Datum::text(format!("DELETE FROM {} WHERE {}", table.name, table.condition(&args[3], "target")?)))
 }
 
-/// Names are quoted.
+/// A table with the key columns chosen by the caller. All names are already quoted.
 struct KeyedTable {
     name: String,
     columns: Vec<String>,
-    /// Places in `columns`.
+    /// The key columns, as indexes into `columns`.
     key: Vec<usize>,
 }
 
@@ -80,7 +80,7 @@ impl KeyedTable {
         })
     }
 
-    /// The key's places, each with its value as a literal.
+    /// Returns the index of each key column, paired with its value as a literal.
     fn key_values(&self, array: &Datum, which: &str) -> PgResult<Vec<(usize, String)>> {
         if elements(array).len() != self.key.len() {
             let message = format!("{which} key array length must match number of key attributes");
@@ -97,7 +97,7 @@ impl KeyedTable {
         Ok(Vec::from_iter(self.key_values(array, which)?.into_iter().map(term)).join(" AND "))
     }
 
-    /// The literals of the row that has the source key, with the target key in its place.
+    /// Returns, as literals, the row that has the source key, with that key replaced by the target key.
     fn target_row(
         &self,
         env: &StatementEnv<'_>,

@@ -1,4 +1,4 @@
-//! Columns of tables.
+//! DDL for table columns.
 
 pub(crate) mod alter_column;
 pub(crate) mod alter_type;

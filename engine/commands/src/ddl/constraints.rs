@@ -1,4 +1,4 @@
-//! Constraints of tables.
+//! DDL for table constraints.
 
 pub(crate) mod add_constraint;
 pub(crate) mod alter_constraint;

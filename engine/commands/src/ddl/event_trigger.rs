@@ -1,5 +1,5 @@
-//! Event triggers: defining them, and firing them around a statement. What the statement did is read from the journal
-//! that the catalogs keep meanwhile.
+//! Defines event triggers and fires them around a statement. The statement's effects are read from the journal that the
+//! catalog code records while it runs.
 
 use super::text_search::lock_own;
 use crate::ddl::columns::identity::identity_sequence;
@@ -30,10 +30,10 @@ const START: &str = "ddl_command_start";
 pub const END: &str = "ddl_command_end";
 /// The event whose rows `pg_event_trigger_dropped_objects` returns.
 pub const DROP: &str = "sql_drop";
-/// The event whose one row has the table and the reason.
+/// The event fired before a table rewrite. Its single row contains the table and the reason.
 pub const REWRITE: &str = "table_rewrite";
 
-/// Why a table is written anew.
+/// The reason for a table rewrite.
 #[derive(Clone, Copy)]
 pub(super) enum Reason {
     NewColumn = 2,
@@ -41,7 +41,7 @@ pub(super) enum Reason {
     AccessMethod = 8,
 }
 
-/// What CREATE, ALTER and DROP fire event triggers for, by catalog.
+/// The object types for which CREATE, ALTER and DROP fire event triggers, grouped by catalog.
 const OBJECTS: &[(Oid, &[&str])] = &[
     (
         class::RELATION,
@@ -91,7 +91,7 @@ fn object_of(tag: &str) -> Option<&str> {
     ["CREATE ", "ALTER ", "DROP "].iter().find_map(|verb| tag.strip_prefix(verb))
 }
 
-/// The catalog of the object that a command is about, if it is a command that fires event triggers.
+/// Returns the catalog of the object that a command operates on, or `None` if the command fires no event triggers.
 fn class_of(tag: &str) -> Option<Oid> {
     let found = object_of(tag).and_then(|object| OBJECTS.iter().find(|(_, words)| words.contains(&object)));
     let is_other = OTHER_TAGS.contains(&tag) || tag == "REINDEX" && Behavior::ReindexEventTriggers.is_on();
@@ -180,11 +180,12 @@ pub(super) fn enable(tx: Transaction<'_>, name: &Ident, state: TriggerState) -> 
     })
 }
 
-/// A statement that event triggers are watching. It keeps the journal of the statement that it runs inside of.
+/// The event trigger state of a running statement. It saves the journal of the enclosing statement, to be restored at
+/// the end.
 pub struct Watch(Option<Journal>);
 
 impl Watch {
-    /// Fires `ddl_command_start`. There is no watch if no trigger can fire.
+    /// Fires `ddl_command_start` and starts a journal. Returns `None` if no trigger can fire.
     pub fn begin(tx: Transaction<'_>, statement: &UtilityStatement) -> PgResult<Option<Watch>> {
         use ObjectType as O;
         let is_global = matches!(
@@ -200,7 +201,7 @@ impl Watch {
         if StatementScope::current(tx)?.catalog().scan::<PgEventTrigger>()?.is_empty() {
             return Ok(None);
         }
-        // The elements of CREATE SCHEMA are parts of it.
+        // Statements embedded in CREATE SCHEMA count as part of it, and do not fire the event themselves.
         if tx.state.schema_in_making.get().is_none() {
             fire(tx, START, &tag, || Ok(Vec::new()))?;
         }
@@ -226,7 +227,7 @@ impl Watch {
             return result;
         }
         journal.dropped.retain(|object| object.address.class != class::EVENT_TRIGGER);
-        // What is dropped only to be made again is nobody's business.
+        // Do not report objects that were dropped only to be recreated.
         let means_to_drop = match statement {
             UtilityStatement::AlterTable(alter) => {
                 alter.commands.iter().any(|command| pass_of(command) == Pass::Drop)
@@ -245,7 +246,7 @@ impl Watch {
 /// Fires `login`.
 ///
 /// # Errors
-/// Those of the triggers' functions.
+/// Returns any error raised by a trigger function.
 pub fn on_login(tx: Transaction<'_>) -> PgResult<()> {
     tx.ensure_transaction()?;
     fire(tx, LOGIN, "LOGIN", || Ok(Vec::new()))
@@ -289,8 +290,9 @@ fn fire(
     result
 }
 
-/// A trigger's function has the privileges of whoever fires it, and can reset the role. So an administrator's does not fire
-/// for a superuser.
+/// Whether firing a trigger would give its owner a new way to act as a superuser or reach the server's files. A trigger
+/// function runs with the privileges of the user who fires it and can reset the role, so an administrator's trigger
+/// must not fire for a superuser.
 fn would_open_server(tx: Transaction<'_>, owner: Oid) -> PgResult<bool> {
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
@@ -303,7 +305,7 @@ fn would_open_server(tx: Transaction<'_>, owner: Oid) -> PgResult<bool> {
     })
 }
 
-/// A `text[]`.
+/// Converts strings to a `text[]` value.
 pub fn text_array(texts: &[String]) -> Datum {
     Datum::Array(Arc::new(ArrayValue::from_elems(
         types::TEXT,
@@ -334,7 +336,7 @@ fn dropped_row(DroppedObject { address, identity, original, normal }: &DroppedOb
     )
 }
 
-/// The rows of `pg_event_trigger_ddl_commands`.
+/// Returns the rows of `pg_event_trigger_ddl_commands`.
 fn commands(
     scope: &StatementScope<'_>,
     statement: &UtilityStatement,
@@ -364,7 +366,8 @@ fn commands(
     Ok(rows)
 }
 
-/// The statement's own object, amid what was made for it: sequences before, indexes and the sequences' ties after.
+/// Returns the tag and object of each command to report, in order: implicitly created sequences, the statement's own
+/// object, then implicit indexes and the sequences' ownership changes.
 fn steps(
     scope: &StatementScope<'_>,
     statement: &UtilityStatement,
@@ -411,7 +414,7 @@ fn steps(
     Ok([before, vec![(journal.tag.clone(), subject)], after, last, journal.elements.clone()].concat())
 }
 
-/// The sequence of an identity column that an action of ALTER TABLE changes.
+/// Returns the sequence of the identity column that an ALTER TABLE subcommand changes, if any.
 fn altered_sequence(
     scope: &StatementScope<'_>,
     table: Oid,

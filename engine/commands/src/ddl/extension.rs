@@ -1,4 +1,4 @@
-//! CREATE and ALTER EXTENSION. DROP goes by the dependencies, as for other objects.
+//! CREATE and ALTER EXTENSION. DROP EXTENSION is handled by the generic dependency-based DROP.
 
 mod control;
 mod install;
@@ -26,7 +26,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 use redoubt_version::FIRST_NORMAL_OID;
 
-/// CREATE EXTENSION.
+/// Implements CREATE EXTENSION.
 pub fn create_extension(
     tx: Transaction<'_>,
     name: &str,
@@ -36,7 +36,7 @@ pub fn create_extension(
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     if installed(&StatementScope::current(tx)?, name)?.is_none() {
-        // Of two migrations that start together, the second is to see what the first has installed.
+        // Serialize concurrent installations, so that the second of two migrations sees what the first installed.
         lock(tx, 0)?;
     }
     let scope = StatementScope::current(tx)?;
@@ -57,7 +57,7 @@ pub fn create_extension(
         .create(name, version.as_deref())
 }
 
-/// `pg_extension_config_dump`.
+/// Implements `pg_extension_config_dump`.
 pub fn mark_configuration_table(tx: Transaction<'_>, table: Oid, condition: &str) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -75,7 +75,7 @@ pub fn mark_configuration_table(tx: Transaction<'_>, table: Oid, condition: &str
     ddl.set_dump_condition(extension, table, Some(condition))
 }
 
-/// See [`Ddl::check_may_skip`].
+/// Checks that IF NOT EXISTS may skip an existing object; see [`Ddl::check_may_skip`].
 pub(super) fn check_may_skip(scope: &StatementScope<'_>, class: Oid, found: Oid) -> PgResult<()> {
     Ddl::new(scope.store(), &scope.path).check_may_skip(ObjectAddress::new(class, found))
 }
@@ -108,7 +108,8 @@ fn install_declared(
     })
 }
 
-/// Declarations give views and defaults as SQL, whose names are bound afterwards.
+/// Runs `create` and then binds the names in the views and defaults that it created, which declarations provide as SQL
+/// text.
 fn with_bound_texts(
     scope: &StatementScope<'_>,
     create: impl FnOnce(Ddl<'_>) -> PgResult<()>,
@@ -120,7 +121,8 @@ fn with_bound_texts(
     super::bind_texts(scope.tx, if has_wrapped { FIRST_NORMAL_OID } else { first }).map(drop)
 }
 
-/// An extension `x_fdw` brings a wrapper of its own name, made of its functions `x_fdw_handler` and `x_fdw_validator`.
+/// Creates the foreign data wrapper of an extension `x_fdw`. It has the extension's name and uses its functions
+/// `x_fdw_handler` and `x_fdw_validator`.
 fn add_wrapper(scope: &StatementScope<'_>, name: &str, schema: Oid) -> PgResult<()> {
     let schema = scope.catalog().row_by_oid::<redoubt_catalog::rows::PgNamespace>(schema)?.nspname;
     let [handler, validator] = ["handler", "validator"]
@@ -134,7 +136,7 @@ fn add_wrapper(scope: &StatementScope<'_>, name: &str, schema: Oid) -> PgResult<
     change_member(Ddl::new(scope.store(), &scope.path), &extension, wrapper, true)
 }
 
-/// ALTER EXTENSION.
+/// Implements ALTER EXTENSION.
 pub fn alter_extension(
     tx: Transaction<'_>,
     name: &str,
@@ -162,7 +164,7 @@ pub fn alter_extension(
     }
 }
 
-/// The extension that DROP names.
+/// Finds the extension named in a DROP.
 pub(super) fn find_extension(scope: &StatementScope<'_>, name: &str) -> PgResult<ObjectAddress> {
     owned(scope, name).map(|extension| address(&extension))
 }
@@ -180,7 +182,7 @@ fn installed(scope: &StatementScope<'_>, name: &str) -> PgResult<Option<PgExtens
     Ok(scope.catalog().scan::<PgExtension>()?.into_iter().find(|row| &*row.extname == name))
 }
 
-/// An installed extension of the current role's.
+/// Finds an installed extension and checks that the current role owns it.
 fn owned(scope: &StatementScope<'_>, name: &str) -> PgResult<PgExtension> {
     let missing = || PgError::new(code::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"));
     let extension = installed(scope, name)?.ok_or_else(missing)?;
@@ -252,7 +254,7 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
             return Err(fixed.detail(format!("{member} is not in the extension's schema \"{home}\"")));
         }
     }
-    // Tables come first, and take their sequences along.
+    // Move tables first, because their sequences move with them.
     let is_sequence = |member: &ObjectAddress| {
         member.class == class::RELATION && scope.relation(member.object).is_ok_and(|found| found.kind == 'S')
     };

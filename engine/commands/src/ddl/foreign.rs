@@ -1,4 +1,4 @@
-//! Foreign data wrappers, their servers and user mappings, and the options that all of them have.
+//! Foreign data wrappers, foreign servers and user mappings, and their generic options.
 
 use super::text_search::lock_own;
 use crate::ddl::objects::named_object::{bare, check_may_use, check_superuser, is_free, row_named, skipping};
@@ -15,7 +15,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// `name=value` each.
+/// A list of options, each in the form `name=value`.
 type Options = Option<Vec<Arc<str>>>;
 
 pub(super) fn create_wrapper(tx: Transaction<'_>, wrapper: &Wrapper) -> PgResult<ObjectAddress> {
@@ -164,7 +164,7 @@ fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult
     if found.is_none() && mapping.action != ListAction::Add {
         return wrong(code::UNDEFINED_OBJECT, "does not exist");
     }
-    // The server's owner maps anybody; who may use it maps himself.
+    // The server's owner may map any user; a role with USAGE may map only itself.
     match crate::ddl::roles::owner::check_object_owner(scope, server, false) {
         Err(_) if user == scope.facts().user_oid() => {
             check_may_use(scope, user, server.class, server.object)?
@@ -219,7 +219,8 @@ pub(super) fn import_schema(tx: Transaction<'_>, import: &ImportForeignSchema) -
     ))
 }
 
-/// Parts of the text come from the other server.
+/// Creates one imported foreign table. Parts of `sql` come from the other server, so it must parse as a single CREATE
+/// FOREIGN TABLE.
 fn create_imported(tx: Transaction<'_>, sql: &str, import: &ImportForeignSchema) -> PgResult<()> {
     if let [Statement { kind: StatementKind::Utility(utility), .. }] = &redoubt_sql::parse(sql)?[..]
         && let UtilityStatement::Object(statement) = &**utility
@@ -236,7 +237,7 @@ pub(crate) fn usable_server(scope: &StatementScope<'_>, name: &Ident) -> PgResul
     check_may_use(scope, scope.facts().user_oid(), class::FOREIGN_SERVER, oid).map(|()| oid)
 }
 
-/// The options of a server, or of an object of `catalog` that belongs to one, after the changes.
+/// Applies and validates changes to the options of a server, or of an object in `catalog` that belongs to the server.
 pub(super) fn options_under(
     scope: &StatementScope<'_>,
     server: Oid,

@@ -1,4 +1,4 @@
-//! Filling indexes from their tables.
+//! Builds indexes from the rows of their tables.
 
 pub(crate) mod index_build;
 pub(crate) mod index_gaps;

@@ -1,4 +1,4 @@
-//! Definitions of indexes, their access methods and operator classes.
+//! DDL for indexes, access methods and operator classes.
 
 pub(crate) mod access_method;
 pub(crate) mod concurrent_index;

@@ -1,4 +1,4 @@
-//! What applies to objects of every kind.
+//! DDL that applies to objects of every kind.
 
 pub(crate) mod comment;
 pub(crate) mod definition;

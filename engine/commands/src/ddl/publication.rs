@@ -23,7 +23,7 @@ use std::sync::Arc;
 const GENERATED: &str = "publish_generated_columns";
 const VIA_ROOT: &str = "publish_via_partition_root";
 
-/// A table that a statement lists, or one that inherits from it.
+/// A table listed in a publication statement, or one that inherits from a listed table.
 struct Listed<'a> {
     table: Arc<Relation>,
     columns: &'a [Ident],
@@ -120,7 +120,7 @@ pub(super) fn schemas_of(
         .collect())
 }
 
-/// SET UNLOGGED.
+/// Fails if a table is in a publication. Used by SET UNLOGGED.
 pub(super) fn check_unpublished(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     if scope
         .catalog()
@@ -203,7 +203,8 @@ fn listed_schemas(scope: &StatementScope<'_>, members: &[Published]) -> PgResult
     Ok(schemas)
 }
 
-/// Partitions follow their parent without being listed; other children are members of their own.
+/// Locks and returns the listed tables. Inheritance children are included as separate members; partitions are covered
+/// by their parent and are not.
 fn listed_tables<'a>(tx: Transaction<'_>, members: &'a [Published]) -> PgResult<Vec<Listed<'a>>> {
     let mut listed = std::collections::BTreeMap::<Oid, Listed<'a>>::new();
     for member in members {
@@ -257,7 +258,7 @@ fn change_members(
         .collect::<PgResult<Vec<_>>>()?;
     let mut schemas = schemas.to_vec();
     if action == ListAction::Set {
-        // What stays as it is keeps its row.
+        // Unchanged members keep their catalog rows.
         let mut gone = Vec::new();
         for old in tables_of(&scope, publication.oid)? {
             match rows.iter().position(|(new, _)| {
@@ -351,7 +352,7 @@ fn add_schema(scope: &StatementScope<'_>, publication: &PgPublication, schema: O
     ddl.create_object(&row, row.oid, &ObjectTies { goes_with, ..Default::default() })
 }
 
-/// A table's row, without its OID, and the columns that it needs.
+/// Returns a table's `pg_publication_rel` row, without its OID, and the columns that it depends on.
 fn table_row(
     scope: &StatementScope<'_>,
     publication: &PgPublication,
@@ -444,7 +445,8 @@ fn column_numbers(table: &Relation, columns: &[Ident]) -> PgResult<Vec<i16>> {
     Ok(numbers.into_iter().collect())
 }
 
-/// A filter has to mean the same whenever the change is read, so nothing in it may be dropped or redefined.
+/// Checks that a row filter uses nothing that can be dropped or redefined, since it must mean the same whenever a
+/// change is decoded.
 fn check_filter(filter: &Expr, raw: &ast::Expr) -> PgResult<()> {
     let mut fault = None;
     visit::any(filter, &mut |node, _| {
@@ -457,7 +459,8 @@ fn check_filter(filter: &Expr, raw: &ast::Expr) -> PgResult<()> {
         .at(Some(position)))
 }
 
-/// Analyzed trees know only where their columns stood, so the written one is followed as far as it has the same shape.
+/// Finds the position of `node` in the statement's text. Analyzed trees record positions only for columns, so this
+/// walks the raw tree in parallel for as long as the shapes match.
 fn position_of(node: &Expr, within: &Expr, raw: &ast::Expr) -> usize {
     let (parts, written): (&[Expr], Vec<_>) = match (within, raw) {
         (Expr::Call(call), ast::Expr::Op(op)) => (&call.args, op.left.iter().chain([&op.right]).collect()),

@@ -1,4 +1,4 @@
-//! Sequences.
+//! DDL for sequences.
 
 pub(crate) mod sequence;
 pub(crate) mod sequence_options;

@@ -35,7 +35,7 @@ const SETTABLE_LATER: &[(Behavior, &str)] = &[
     (Behavior::AlterSubscriptionTwoPhase, "two_phase"),
 ];
 
-/// A worker has this lock, shared, in each of its transactions.
+/// Locks a subscription. A worker holds this lock in shared mode in each of its transactions.
 pub fn lock(tx: Transaction<'_>, object: Oid, mode: LockMode) -> PgResult<()> {
     tx.txn()
         .lock(
@@ -46,7 +46,7 @@ pub fn lock(tx: Transaction<'_>, object: Oid, mode: LockMode) -> PgResult<()> {
         .map(drop)
 }
 
-/// The tables of a subscription.
+/// Returns the tables of a subscription.
 pub fn tables_of(scope: &StatementScope<'_>, subscription: Oid) -> PgResult<Vec<PgSubscriptionRel>> {
     Ok(scope
         .catalog()
@@ -56,7 +56,7 @@ pub fn tables_of(scope: &StatementScope<'_>, subscription: Oid) -> PgResult<Vec<
         .collect())
 }
 
-/// Takes a table out of its subscription.
+/// Removes a table from its subscription.
 pub fn remove_table(ddl: &Ddl<'_>, row: &PgSubscriptionRel) -> PgResult<()> {
     ddl.remove_all::<PgSubscriptionRel>(
         index::SUBSCRIPTION_REL_SRRELID,
@@ -65,7 +65,7 @@ pub fn remove_table(ddl: &Ddl<'_>, row: &PgSubscriptionRel) -> PgResult<()> {
 }
 
 /// Records that a client has copied a table as of the publisher's position `lsn`, so that only later transactions are
-/// applied to it. False if the table is not subscribed.
+/// applied to it. Returns false if the table is not in the subscription.
 pub fn mark_table_copied(tx: Transaction<'_>, name: &str, table: Oid, lsn: u64) -> PgResult<bool> {
     super::indexes::operator_class::check_superuser(&StatementScope::latest(tx)?, "mark a table as copied")?;
     if tx.settings.bool(Parameter::TransactionReadOnly) {
@@ -108,7 +108,7 @@ pub(super) fn statement(
         Err(error) => return skipping(tx, matches!(action, Action::Drop { if_exists: true }), Err(error)),
     };
     check_object_owner(&scope, ObjectAddress::new(class::SUBSCRIPTION, oid), false)?;
-    // These do not wait for an initial copy to end.
+    // DROP and DISABLE do not wait for an initial table copy to finish.
     tx.host.subscription_changes(oid, matches!(action, Action::Drop { .. } | Action::Enable(false)));
     lock(tx, oid, LockMode::AccessExclusive)?;
     let (scope, address) = lock_own(tx, ObjectType::Subscription, &bare(name))?;
@@ -241,7 +241,8 @@ fn create(
         let created =
             remote.query(&format!("CREATE_REPLICATION_SLOT {} LOGICAL pgoutput {how}", quoted(&slot)));
         created.map_err(|error| {
-            // It may be waiting for transactions, and must not be made later.
+            // The publisher may still be waiting for transactions to end. Cancel the command so that the slot is not
+            // created later.
             let _is_given_up = remote.clear_up("");
             error.context(format!("creating replication slot \"{slot}\" on publisher"))
         })?;

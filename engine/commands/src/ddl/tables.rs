@@ -1,4 +1,4 @@
-//! Tables as a whole, and what is attached to them.
+//! DDL for tables and the objects attached to them.
 
 pub(crate) mod alter_actions;
 pub(crate) mod alter_settings;

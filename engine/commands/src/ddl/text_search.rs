@@ -21,7 +21,7 @@ use redoubt_sql::tree::{
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// Carries out a statement about a configuration or a dictionary.
+/// Executes a text search DDL statement.
 pub fn text_search(tx: Transaction<'_>, TextSearch { name, command }: &TextSearch) -> PgResult<()> {
     tx.ensure_transaction()?;
     let target = ObjectRef::named(name.clone());
@@ -101,7 +101,7 @@ pub(super) fn set_owner(
     Ddl::new(scope.store(), &scope.path).change_object_owner(address, new)
 }
 
-/// The current role's object, locked, and the catalogs as they are once it is.
+/// Finds and locks an object that the current role owns. Returns it with a scope taken after the lock was granted.
 pub(super) fn lock_own<'s>(
     tx: Transaction<'s>,
     object: ObjectType,
@@ -174,7 +174,7 @@ fn record_dictionaries(scope: &StatementScope<'_>, config: Oid) -> PgResult<()> 
     ddl.record_dependencies(address, &used, DependencyKind::Normal)
 }
 
-/// Numbers and names of token types, each once; all of them if none is named.
+/// Returns the number and name of each listed token type, without duplicates. An empty list means all token types.
 fn token_types(names: &[Ident]) -> PgResult<Vec<(i32, &'static str)>> {
     let all = TOKEN_TYPES.iter().map(|&(number, alias, _)| (number, alias));
     let mut named = Vec::new();
@@ -263,11 +263,11 @@ fn create_dictionary(scope: &StatementScope<'_>, name: &ObjectName, options: &[D
         oid,
         &ObjectTies { namespace, owner, needs: &[template], ..ObjectTies::default() },
     )?;
-    // Loading it checks its options.
+    // Load the dictionary to validate its options.
     scope.catalog().ts_dictionary(oid).map(drop)
 }
 
-/// An option without a value is removed.
+/// Applies option changes to a dictionary. An option without a value is removed.
 fn alter_dictionary(scope: &StatementScope<'_>, oid: Oid, changes: &[DefElem]) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     let (id, old) = ddl.find_oid::<PgTsDict>(index_oids::TS_DICT_OID, oid)?;
@@ -285,7 +285,7 @@ fn option_of(option: &DefElem) -> Option<TsOption> {
     Some(TsOption { name: option.name.as_str().into(), value: option.string()?, quoted })
 }
 
-/// `pg_dump` writes this text into CREATE TEXT SEARCH DICTIONARY as it is.
+/// Formats options for `dictinitoption`. `pg_dump` copies this text verbatim into CREATE TEXT SEARCH DICTIONARY.
 fn options_text(options: &[TsOption]) -> Option<std::sync::Arc<str>> {
     let item = |TsOption { name, value, quoted }: &TsOption| {
         format!("{} = {}", quote_identifier(name), if *quoted { quote_literal(value) } else { value.clone() })

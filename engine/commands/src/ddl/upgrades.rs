@@ -1,4 +1,4 @@
-//! Bringing the objects of older releases and versions up to date.
+//! Upgrades objects created by older releases or major versions.
 
 pub(crate) mod bind_texts;
 pub(crate) mod major_upgrade;

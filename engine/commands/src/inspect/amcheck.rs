@@ -1,4 +1,4 @@
-//! `amcheck`.
+//! The functions of the `amcheck` extension.
 
 use super::{Target, block_range, check_not_null, invalid, with_target};
 use crate::ddl::index_builds::index_build::with_sorted_keys;
@@ -11,7 +11,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// `bt_index_check` and `bt_index_parent_check`. Neither keeps writers out.
+/// Implements `bt_index_check` and `bt_index_parent_check`. Neither blocks writers.
 pub fn check_index(tx: Transaction<'_>, args: &[Datum], parents: bool) -> PgResult<Datum> {
     let is_set = |at: usize| matches!(args.get(at), Some(Datum::Bool(true)));
     with_target(tx, args[0].as_oid()?, |target| {
@@ -40,7 +40,7 @@ pub fn check_index(tx: Transaction<'_>, args: &[Datum], parents: bool) -> PgResu
     })
 }
 
-/// `gin_index_check`. Such an index is a B-tree of its terms.
+/// Implements `gin_index_check`. A GIN index is stored as a B-tree of its keys.
 pub fn check_gin_index(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
     with_target(tx, oid, |target| {
         let (index, engine) = (valid_index(target, GIN, "GIN")?, target.scope.engine());
@@ -69,7 +69,7 @@ fn valid_index(target: &Target<'_>, method: Oid, kind: &str) -> PgResult<Arc<Ind
     Ok(index)
 }
 
-/// Compares the keys that the rows of a new snapshot have now.
+/// Checks that the rows visible to a new snapshot have no duplicate keys. The keys are recomputed from the rows.
 fn check_unique(Target { scope, relation, table }: &Target<'_>, nulls_not_distinct: bool) -> PgResult<()> {
     let scope = StatementScope::latest(scope.tx)?;
     let rows = RowVersions::seen_by(scope.open(table.oid)?.heap, scope.tx.txn(), scope.snapshot.clone());
@@ -82,7 +82,7 @@ fn check_unique(Target { scope, relation, table }: &Target<'_>, nulls_not_distin
     })
 }
 
-/// Looks up every row that a new snapshot sees, under the key that it has now.
+/// Checks that every row visible to a new snapshot has an index entry under its recomputed key.
 fn check_all_indexed(Target { scope, relation, table }: &Target<'_>, tree: &BTree) -> PgResult<()> {
     let scope = StatementScope::latest(scope.tx)?;
     let rows = RowVersions::seen_by(scope.open(table.oid)?.heap, scope.tx.txn(), scope.snapshot.clone());
@@ -97,12 +97,12 @@ fn check_all_indexed(Target { scope, relation, table }: &Target<'_>, tree: &BTre
     })
 }
 
-/// `verify_heapam`.
+/// Implements `verify_heapam`.
 pub fn verify_heap(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Vec<Damage>> {
     check_not_null(args, &["relation", "on_error_stop", "check_toast", "skip"])?;
     let (stops, long_values) = (args[1].as_bool()?, args[2].as_bool()?);
     let skips = match &*args[3].as_str()?.to_ascii_lowercase() {
-        // Nothing needs freezing, so a page that everybody sees is as good as frozen.
+        // Rows never need freezing, so an all-visible page counts as all-frozen.
         "all-visible" | "all-frozen" => true,
         "none" => false,
         _ => {

@@ -1,4 +1,5 @@
-//! `pg_buffercache`. The pool has no fixed places, so a `bufferid` is a page's place in the session's last listing.
+//! The `pg_buffercache` extension. The buffer pool has no fixed slots, so a `bufferid` is a page's position in the
+//! session's last listing.
 
 use super::{invalid, with_target};
 use redoubt_buffer::{BufferPool, BufferState, Fork, PageId, RelKey};
@@ -15,7 +16,7 @@ const DEFAULT_TABLESPACE: Oid = 1663;
 /// PostgreSQL's highest usage count.
 const MAX_USAGE: u8 = 5;
 
-/// Whose page a buffer has. All is 0 for a page of no visible relation.
+/// Identifies the page in a buffer. All fields are 0 if the page belongs to no visible relation.
 #[derive(Clone, Copy, Default)]
 struct BufferTag {
     filenode: Oid,
@@ -25,7 +26,7 @@ struct BufferTag {
     block: u32,
 }
 
-/// The rows of the view, the unused buffers last.
+/// Returns the rows of the `pg_buffercache` view, with unused buffers last.
 pub fn pages(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = Vec<Datum>> + Send + use<>> {
     let buffers = pool(scope.tx).buffers();
     let ids = Vec::from_iter(buffers.iter().map(|buffer| buffer.id));
@@ -43,7 +44,7 @@ pub fn pages(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = Vec<Da
     }))
 }
 
-/// `pg_buffercache_summary`.
+/// Implements `pg_buffercache_summary`.
 pub fn summary(tx: Transaction<'_>) -> Vec<Datum> {
     let buffers = pool(tx).buffers();
     let [used, dirty, pinned] = totals(buffers.iter());
@@ -53,7 +54,7 @@ pub fn summary(tx: Transaction<'_>) -> Vec<Datum> {
     row
 }
 
-/// `pg_buffercache_usage_counts`.
+/// Implements `pg_buffercache_usage_counts`.
 pub fn usage_counts(tx: Transaction<'_>) -> Vec<Vec<Datum>> {
     let buffers = pool(tx).buffers();
     let row = |usage: u8| {
@@ -64,7 +65,7 @@ pub fn usage_counts(tx: Transaction<'_>) -> Vec<Vec<Datum>> {
     (0..=MAX_USAGE).map(row).collect()
 }
 
-/// `pg_buffercache_evict`. No page is ever flushed.
+/// Implements `pg_buffercache_evict`. It never flushes a page.
 pub fn evict(tx: Transaction<'_>, number: i32) -> PgResult<Vec<Datum>> {
     check_superuser(tx, "pg_buffercache_evict")?;
     let mut listed = tx.state.listed_buffers.borrow_mut();
@@ -78,12 +79,12 @@ pub fn evict(tx: Transaction<'_>, number: i32) -> PgResult<Vec<Datum>> {
     Ok([is_evicted, false].map(Datum::Bool).into())
 }
 
-/// `pg_buffercache_evict_all`.
+/// Implements `pg_buffercache_evict_all`.
 pub fn evict_all(tx: Transaction<'_>) -> PgResult<Vec<Datum>> {
     check_superuser(tx, "pg_buffercache_evict_all").map(|()| evict_pages(tx, &cached_pages(tx)))
 }
 
-/// `pg_buffercache_evict_relation`.
+/// Implements `pg_buffercache_evict_relation`.
 pub fn evict_relation(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     check_superuser(tx, "pg_buffercache_evict_relation")?;
     with_target(tx, oid, |target| {
@@ -140,7 +141,7 @@ fn evict_pages(tx: Transaction<'_>, pages: &[PageId]) -> Vec<Datum> {
     [evicted, 0, pages.len() - evicted].map(count).into()
 }
 
-/// How many there are, how many are dirty, and how many pinned.
+/// Returns the numbers of all, dirty and pinned buffers.
 fn totals<'a>(buffers: impl Iterator<Item = &'a BufferState>) -> [usize; 3] {
     buffers.fold([0; 3], |[all, dirty, pinned], buffer| {
         [all + 1, dirty + usize::from(buffer.is_dirty), pinned + usize::from(buffer.pins > 0)]

@@ -1,4 +1,4 @@
-//! Which relations some pages of the volume belong to, for `redoubt ctl repair`.
+//! Maps pages of the volume to the relations that they belong to, for `redoubt ctl repair`.
 
 use redoubt_buffer::{Fork, PageId, RelKey};
 use redoubt_catalog::database_relations;
@@ -7,10 +7,11 @@ use redoubt_error::PgResult;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// For each of the sorted `pages`, its block, relation and database in words. Nothing for a page that is no relation's block.
+/// Describes the block, relation and database of each of the sorted `pages`. Gives `None` for a page that belongs to no
+/// relation.
 ///
 /// # Errors
-/// When the catalogs cannot be read.
+/// Fails if the catalogs cannot be read.
 pub fn describe(tx: Transaction<'_>, pages: &[PageId]) -> PgResult<Vec<Option<String>>> {
     let (scope, engine) = (StatementScope::latest(tx)?, &tx.facts.shared.engine);
     let mut owners = vec![None; pages.len()];

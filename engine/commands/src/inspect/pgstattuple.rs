@@ -1,4 +1,4 @@
-//! `pgstattuple`. Each function gives the values of its output parameters.
+//! The `pgstattuple` extension. Each function returns the values of its output parameters.
 
 use super::{Target, with_target};
 use redoubt_access::{Census, IndexKind};
@@ -9,11 +9,11 @@ use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
 const PAGE_BYTES: u64 = redoubt_page::PAGE_BYTES as u64;
-/// The versions of PostgreSQL 15's indexes, by which tools tell that none needs rebuilding.
+/// The index format versions of PostgreSQL 15. Tools read them to conclude that an index needs no rebuild.
 const TREE_VERSION: Datum = Datum::Int4(4);
 const GIN_VERSION: Datum = Datum::Int4(2);
 
-/// `pgstattuple`.
+/// Implements `pgstattuple`.
 pub fn tuples(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_target(tx, oid, |target| {
         let refusal = |name: &str| format!("cannot get tuple-level statistics for relation \"{name}\"");
@@ -22,7 +22,7 @@ pub fn tuples(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     })
 }
 
-/// `pgstattuple_approx`, which reads every page too.
+/// Implements `pgstattuple_approx`. Here it also reads every page.
 pub fn approximate(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_target(tx, oid, |target| {
         target.check_kind("rmt", code::FEATURE_NOT_SUPPORTED, |name| {
@@ -35,7 +35,7 @@ pub fn approximate(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     })
 }
 
-/// `pgstatindex`. No leaf is ever half dead, which is what `empty_pages` counts.
+/// Implements `pgstatindex`. `empty_pages` is always 0, because it counts half-dead leaves and those never occur.
 pub fn btree(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_target(tx, oid, |target| {
         check_method(target, BTREE, "btree")?;
@@ -54,7 +54,7 @@ pub fn btree(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     })
 }
 
-/// `pgstathashindex`. The index is a B-tree over hash codes, whose leaves count as buckets.
+/// Implements `pgstathashindex`. A hash index is a B-tree of hash codes, whose leaves are reported as buckets.
 pub fn hash(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_target(tx, oid, |target| {
         check_method(target, HASH, "hash")?;
@@ -65,14 +65,14 @@ pub fn hash(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     })
 }
 
-/// `pgstatginindex`. Entries go straight into the tree, so none is pending.
+/// Implements `pgstatginindex`. Entries go directly into the tree, so none is ever pending.
 pub fn gin(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_target(tx, oid, |target| {
         check_method(target, GIN, "GIN").map(|()| vec![GIN_VERSION, Datum::Int4(0), count(0)])
     })
 }
 
-/// `pg_relpages`.
+/// Implements `pg_relpages`.
 pub fn pages(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
     with_target(tx, oid, |target| {
         target.check_kind("rmtSi", code::WRONG_OBJECT_TYPE, |name| {
@@ -136,7 +136,7 @@ fn count(number: u64) -> Datum {
     Datum::Int8(number.cast_signed())
 }
 
-/// With two decimals.
+/// Returns a percentage rounded to two decimal places.
 fn percent(part: u64, whole: u64) -> Datum {
     Datum::Float8((part as f64 * 10_000.0 / whole.max(1) as f64).round() / 100.0)
 }

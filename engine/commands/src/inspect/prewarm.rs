@@ -1,4 +1,4 @@
-//! `pg_prewarm`.
+//! The `pg_prewarm` extension.
 
 use super::{block_range, check_not_null, invalid, with_target};
 use redoubt_access::visit_blocks;
@@ -8,10 +8,11 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_statement::transaction::Transaction;
 
-/// Reads blocks into this instance's buffer pool, and says how many.
+/// Reads blocks into this instance's buffer pool and returns the number read.
 pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
     check_not_null(args, &["relation", "prewarm type", "relation fork"])?;
-    // PostgreSQL's other two modes fill the kernel's cache, which holds no pages here.
+    // All modes load the buffer pool. In PostgreSQL, `read` and `prefetch` fill the kernel's cache, which holds no
+    // pages here.
     if !matches!(args[1].as_str()?, "buffer" | "read" | "prefetch") {
         return Err(invalid("invalid prewarm type")
             .hint("Valid prewarm types are \"prefetch\", \"read\", and \"buffer\"."));

@@ -1,4 +1,4 @@
-//! `pgrowlocks`. There are no multixacts: `locker` is the last of a row's lockers.
+//! The `pgrowlocks` extension. There are no multixacts, so `locker` is the last of a row's lockers.
 
 use super::with_target;
 use redoubt_access::Locker;
@@ -13,7 +13,7 @@ use rustc_hash::FxHashMap;
 
 const PG_STAT_SCAN_TABLES: Oid = 3377;
 
-/// The function's rows.
+/// Returns the rows of the `pgrowlocks` function.
 pub fn locked_rows(scope: &StatementScope<'_>, oid: Oid) -> PgResult<Vec<Vec<Datum>>> {
     let (tx, user) = (scope.tx, scope.facts().user_oid());
     if tx.settings.bool(Parameter::InHotStandby) {

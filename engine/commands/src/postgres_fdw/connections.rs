@@ -1,4 +1,5 @@
-//! A session's connections, one for each user mapping. Their transactions and savepoints follow its own.
+//! A session's `postgres_fdw` connections, one per user mapping. Their remote transactions and savepoints mirror the
+//! local ones.
 
 use super::is_on;
 use crate::remote::{Answer, ConnectionInfo, EachRow, Remote};
@@ -17,9 +18,9 @@ use std::sync::Arc;
 pub struct Connections {
     all: RefCell<Vec<Connection>>,
     cursors: Cell<u64>,
-    /// The number of the first cursor since the last remote rollback.
+    /// The number of the first cursor opened since the last remote rollback.
     first_cursor_since_rollback: Cell<u64>,
-    /// Those of `dblink`, which follow no transaction.
+    /// The `dblink` connections, which are independent of local transactions.
     pub links: crate::dblink::Links,
 }
 
@@ -28,28 +29,30 @@ struct Connection {
     server: Oid,
     server_name: Arc<str>,
     info: ConnectionInfo,
-    /// Nothing once its transaction's state is unknown. The local transaction cannot commit then.
+    /// The connection, or `None` once the state of its transaction is unknown. The local transaction then cannot
+    /// commit.
     remote: Option<Remote>,
-    /// 0 outside a transaction, 1 inside, and one more for each savepoint.
+    /// The remote nesting depth: 0 outside a transaction, 1 inside one, plus one for each savepoint.
     depth: usize,
 }
 
 impl Connections {
-    /// Those of the session that a transaction belongs to.
+    /// Returns the connections of the session that a transaction belongs to.
     pub fn of(tx: Transaction<'_>) -> &Connections {
         tx.host.foreign_connections().downcast_ref().expect("the session keeps this type")
     }
 
-    /// Checks that the session can move to another instance. Connections of `postgres_fdw` are opened again there.
+    /// Checks that the session can move to another instance. `postgres_fdw` connections are no obstacle, because they
+    /// are reopened there.
     ///
     /// # Errors
-    /// The reason why it cannot.
+    /// Returns the reason why the session cannot move.
     pub fn check_may_move(&self) -> Result<(), &'static str> {
         let Connections { links, all: _, cursors: _, first_cursor_since_rollback: _ } = self;
         if links.is_empty() { Ok(()) } else { Err("dblink connection") }
     }
 
-    /// Commits on every server, just before the local commit.
+    /// Commits the remote transactions on all servers. Called just before the local commit.
     pub fn commit(&self) -> PgResult<()> {
         let mut all = self.all.borrow_mut();
         all.iter_mut().try_for_each(|connection| connection.remote().map(drop))?;
@@ -63,7 +66,7 @@ impl Connections {
         Ok(())
     }
 
-    /// Ends the subtransaction at `level`, or with 0 rolls the transaction back.
+    /// Commits or rolls back the remote subtransactions at `level`. Level 0 rolls back the whole transaction.
     pub fn end_level(&self, level: usize, commits: bool) {
         let mut all = self.all.borrow_mut();
         for connection in all.iter_mut().filter(|connection| connection.depth > level) {
@@ -86,7 +89,8 @@ impl Connections {
         self.all.borrow().iter().any(|connection| connection.depth > 0)
     }
 
-    /// The rows of `postgres_fdw_get_connections` 1.2. A connection is valid while its options are still the same.
+    /// Returns the rows of `postgres_fdw_get_connections` (version 1.2). A connection is valid as long as its options
+    /// are unchanged.
     pub fn list(&self, scope: &StatementScope<'_>, checks: bool) -> PgResult<Vec<[Datum; 6]>> {
         let (servers, mappings) =
             (scope.catalog().scan::<PgForeignServer>()?, scope.catalog().scan::<PgUserMapping>()?);
@@ -115,7 +119,7 @@ impl Connections {
         self.all.borrow_mut().iter_mut().map(row).collect()
     }
 
-    /// `postgres_fdw_disconnect`, from one server or all. Says whether a connection was closed.
+    /// Implements `postgres_fdw_disconnect`, for one server or for all. Returns whether any connection was closed.
     pub fn disconnect(&self, scope: &StatementScope<'_>, server: Option<&str>) -> PgResult<bool> {
         let servers = scope.catalog().scan::<PgForeignServer>()?;
         let oid = |name| {
@@ -136,7 +140,7 @@ impl Connections {
         Ok(closed > 0)
     }
 
-    /// False if a rollback to a savepoint may have closed this unfinished cursor.
+    /// Whether an unfinished cursor is known to be open. Returns false if a rollback to a savepoint may have closed it.
     pub(super) fn is_surely_open(&self, cursor: u64) -> bool {
         cursor >= self.first_cursor_since_rollback.get()
     }
@@ -145,7 +149,8 @@ impl Connections {
         self.cursors.replace(self.cursors.get() + 1)
     }
 
-    /// Runs a statement under the user mapping of `user`, or with 0 of the current user. `each` must not run SQL.
+    /// Runs a remote statement under the user mapping of `user`, where 0 means the current user. `each` must not run
+    /// SQL.
     pub(super) fn query(
         &self,
         scope: &StatementScope<'_>,
@@ -158,7 +163,7 @@ impl Connections {
         tx.txn().wait_for_observed()?;
         let mapping = mapping_of(scope, server.oid, user)?;
         let info = info_of(server, &mapping);
-        // Without a password, the other server would take the user for the account that this one runs as.
+        // Without a password, the other server would authenticate the user as the account that this server runs as.
         let needs_password = is_on(&info, "password_required") && !scope.catalog().is_superuser(user)?;
         let refusal = || PgError::new(code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED, "password is required");
         if needs_password && info.get("password").is_none() {
@@ -202,7 +207,7 @@ impl Connections {
 
 impl Connection {
     fn query(&mut self, sql: &str, each: Option<EachRow<'_>>) -> PgResult<Answer> {
-        // The rest may have values that a view or a policy hides from the user.
+        // Report only the first word. The rest may contain values that a view or a policy hides from the user.
         let verb = sql.split(' ').next().unwrap_or_default();
         self.remote()?.query_into(sql, each).map_err(|error| {
             error.context(format!("remote SQL command {verb} on server \"{}\"", self.server_name))
@@ -228,7 +233,8 @@ impl Connection {
     }
 }
 
-/// Begins a transaction whose scans all see the same: on the idle connection if that still works, else on a new one.
+/// Starts a remote transaction in which all scans use one snapshot. Reuses the idle connection if it still works,
+/// otherwise opens a new one.
 fn begin(
     tx: Transaction<'_>,
     idle: Option<Remote>,

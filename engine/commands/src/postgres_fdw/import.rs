@@ -9,7 +9,7 @@ use redoubt_functions::quote_literal;
 use redoubt_sql::tree::ImportForeignSchema;
 use redoubt_statement::scope::StatementScope;
 
-/// The name and the CREATE FOREIGN TABLE of each table that is to be imported.
+/// Returns the name and the CREATE FOREIGN TABLE statement of each table to import.
 pub(crate) fn table_definitions(
     scope: &StatementScope<'_>,
     server: &PgForeignServer,

@@ -1,4 +1,4 @@
-//! The validator of `postgres_fdw`.
+//! The option validator of `postgres_fdw`.
 
 use crate::options::check_foreign_names;
 use crate::remote::KEYWORDS;
@@ -7,7 +7,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, parse_bool};
 use redoubt_statement::transaction::Transaction;
 
-/// Checks the options of an object of `catalog`.
+/// Validates the options of an object in `catalog`.
 pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
     const SHARED: &str = "updatable, truncatable, fetch_size, batch_size, async_capable";
     let known = match catalog {

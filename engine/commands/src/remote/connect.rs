@@ -1,4 +1,5 @@
-//! Reaching another server, so that an attempt that is given up leaves no socket and no thread for long.
+//! Opens a socket to another server, in such a way that an abandoned attempt leaves no socket or thread behind for
+//! long.
 
 use super::transport::{Address, LOOK, until_done};
 use super::{check_patience, failure};
@@ -10,15 +11,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::time::Instant;
 
-/// The C library's resolver cannot be interrupted, so each look-up has a thread until it ends. Further ones wait.
+/// The maximum number of concurrent host name lookups. The C library's resolver cannot be interrupted, so each lookup
+/// occupies a thread until it finishes.
 const MAX_RESOLVERS: usize = 8;
-/// What Linux says when a connection is not made within the socket's timeout, at first and when asked again.
+/// Linux's error codes for a connection that is not established within the socket's timeout: on the first call, and on
+/// later calls.
 const EINPROGRESS: i32 = 115;
 const EALREADY: i32 = 114;
 
 static RESOLVERS: AtomicUsize = AtomicUsize::new(0);
 
-/// A socket to the first of the server's addresses that accepts.
+/// Connects to the first of the server's addresses that accepts the connection.
 pub(super) fn connect(address: &Address, deadline: Option<Instant>) -> PgResult<Socket> {
     let candidates = match address {
         Address::Unix(path) => vec![SockAddr::unix(path).map_err(failure)?],
@@ -34,10 +37,11 @@ pub(super) fn connect(address: &Address, deadline: Option<Instant>) -> PgResult<
     Err(failure(last_error))
 }
 
-/// The outer error is an interrupt or the deadline, after which no other address is tried.
+/// Connects to one address. The outer error is an interrupt or an expired deadline, after which no other address should
+/// be tried.
 fn connect_to(server: &SockAddr, deadline: Option<Instant>) -> PgResult<io::Result<Socket>> {
     let opened = Socket::new(server.domain(), Type::STREAM, None);
-    // The limit on writes holds for connecting too.
+    // The write timeout also applies to connecting.
     let socket = match opened.and_then(|socket| socket.set_write_timeout(Some(LOOK)).map(|()| socket)) {
         Ok(socket) => socket,
         failed => return Ok(failed),
@@ -74,7 +78,7 @@ fn resolve(host: &str, port: u16, deadline: Option<Instant>) -> PgResult<Vec<Soc
     until_done(deadline, || resolved.recv_timeout(LOOK).unwrap_or(Err(ErrorKind::WouldBlock.into())))
 }
 
-/// One of the [`MAX_RESOLVERS`].
+/// A permit for one of the [`MAX_RESOLVERS`] concurrent lookups.
 struct Resolver;
 
 impl Resolver {

@@ -1,11 +1,12 @@
-//! Connection strings, in libpq's two forms. Neither the environment nor files fill in what they leave out.
+//! Parses connection strings in libpq's key/value and URI formats. Missing values are not filled in from the
+//! environment or from files.
 
 use super::failure;
 use redoubt_error::{PgError, PgResult, code};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Those that say which server it is and how to reach it.
+/// The connection keywords that identify the server and how to connect to it.
 pub(crate) const KEYWORDS: &str = "service, passfile, channel_binding, connect_timeout, dbname, host, hostaddr, port, options, \
     application_name, keepalives, keepalives_idle, keepalives_interval, keepalives_count, tcp_user_timeout, sslmode, \
     sslcompression, sslcert, sslkey, sslrootcert, sslcrl, sslcrldir, sslsni, requirepeer, ssl_min_protocol_version, \
@@ -13,7 +14,7 @@ pub(crate) const KEYWORDS: &str = "service, passfile, channel_binding, connect_t
 const OTHER_KEYWORDS: &str =
     "user, password, sslpassword, fallback_application_name, client_encoding, replication";
 
-/// Key words that can only have these values when a connection is made.
+/// Keywords that are only partly supported, each with the values allowed when connecting.
 const LIMITED: &[(&str, &[&str])] = &[
     ("service", &[]),
     ("passfile", &[]),
@@ -29,12 +30,12 @@ const LIMITED: &[(&str, &[&str])] = &[
     ("target_session_attrs", &["any"]),
 ];
 
-/// Key words and their values.
+/// Connection keywords and their values.
 #[derive(Clone, Default, PartialEq)]
 pub struct ConnectionInfo(BTreeMap<String, String>);
 
 impl ConnectionInfo {
-    /// Reads `key=value ...` or a URI.
+    /// Parses `key=value ...` or a URI.
     pub fn parse(text: &str) -> PgResult<ConnectionInfo> {
         let uri = text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"));
         let pairs = uri.map_or_else(|| pairs(text), uri_pairs)?;
@@ -45,7 +46,7 @@ impl ConnectionInfo {
         }
     }
 
-    /// Of options as the catalogs keep them. Later ones win.
+    /// Builds connection info from `name=value` options as stored in the catalogs. Later options override earlier ones.
     pub(crate) fn of_options<'a>(options: impl Iterator<Item = &'a std::sync::Arc<str>>) -> ConnectionInfo {
         ConnectionInfo(
             options
@@ -55,19 +56,19 @@ impl ConnectionInfo {
         )
     }
 
-    /// An empty value is the same as none.
+    /// Sets a keyword. An empty value is the same as none.
     pub fn set(&mut self, key: &str, value: &str) {
         self.0.insert(key.into(), value.into());
     }
 
-    /// Sets a key word that has no value.
+    /// Sets a keyword unless it already has a value.
     pub fn set_default(&mut self, key: &str, value: &str) {
         if self.get(key).is_none() {
             self.set(key, value);
         }
     }
 
-    /// As `key='value' ...`, including the password.
+    /// Formats the info as `key='value' ...`, including the password.
     pub fn to_text(&self) -> String {
         let given = self.0.iter().filter(|(_, value)| !value.is_empty());
         let pairs =
@@ -75,12 +76,12 @@ impl ConnectionInfo {
         pairs.collect::<Vec<_>>().join(" ")
     }
 
-    /// A key word's value, unless it is empty.
+    /// Returns a keyword's value, or `None` if it is missing or empty.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Nothing for 0 or less.
+    /// Returns a keyword's integer value, or `None` if it is missing, zero or negative.
     pub(super) fn number(&self, key: &str) -> PgResult<Option<u32>> {
         let value = self.get(key).unwrap_or("0");
         let number = value.trim().parse::<i32>().map_err(|_| {
@@ -105,7 +106,7 @@ impl ConnectionInfo {
     }
 }
 
-/// libpq ends its messages with a line break.
+/// Builds a connection string syntax error. The message ends with a newline, as libpq's do.
 fn syntax(why: &str) -> PgError {
     PgError::new(code::SYNTAX_ERROR, format!("invalid connection string syntax: {why}\n"))
 }
@@ -136,7 +137,7 @@ fn pairs(text: &str) -> PgResult<Vec<(String, String)>> {
     Ok(pairs)
 }
 
-/// Any part may be missing, which a parser of URLs does not allow.
+/// Parses a connection URI into keywords and values. A general URL parser will not do, because any part may be missing.
 fn uri_pairs(text: &str) -> PgResult<Vec<(String, String)>> {
     let (text, query) = text.split_once('?').unwrap_or((text, ""));
     let (text, dbname) = text.split_once('/').unwrap_or((text, ""));

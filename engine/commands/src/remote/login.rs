@@ -1,4 +1,4 @@
-//! The client's side of logging in: trust, password, MD5 and SCRAM-SHA-256.
+//! Client-side authentication: trust, password, MD5 and SCRAM-SHA-256.
 
 use super::{ConnectionInfo, Fields, Remote, failure, reported, text, violation};
 use crate::scram::md5;
@@ -6,7 +6,7 @@ use pgwire::api::auth::sasl::scram::ScramClientAuth;
 use pgwire::messages::startup::{Password, SASLInitialResponse, SASLResponse, Startup};
 use redoubt_error::PgResult;
 
-/// Deriving a key cannot be interrupted.
+/// The highest SCRAM iteration count accepted from a server, because key derivation cannot be interrupted.
 const MAX_ITERATIONS: u32 = 1_000_000;
 
 impl Remote {
@@ -42,7 +42,7 @@ impl Remote {
         }
     }
 
-    /// RFC 5802, without channel binding.
+    /// Performs the SCRAM exchange (RFC 5802), without channel binding.
     fn prove(&mut self, password: &str) -> PgResult<()> {
         let client = ScramClientAuth::new(String::new(), password.into());
         let (first, exchange) = client.build_client_first().map_err(failure)?;
@@ -60,7 +60,8 @@ impl Remote {
     }
 }
 
-/// What pgwire does not check: the server's nonce continues ours, and the number of iterations is within bounds.
+/// Performs the checks that pgwire omits: the server's nonce must extend the client's, and the iteration count must be
+/// within bounds.
 fn is_valid_challenge(client_first: &str, challenge: &str) -> bool {
     fn attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
         message.split(',').find_map(|part| part.strip_prefix(name))

@@ -1,4 +1,4 @@
-//! A query's results one by one, and without waiting, as `dblink` needs them.
+//! Reads a query's results one statement at a time, optionally without blocking, as `dblink` requires.
 
 use super::{Fields, Remote, failure, reported, text, transport, violation};
 use pgwire::messages::copy::CopyFail;
@@ -7,25 +7,25 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{TupleStore, Work};
 use redoubt_functions::{Datum, memory};
 
-/// What came of one statement.
+/// The result of one remote statement.
 pub(crate) enum Outcome {
-    /// Texts and NULLs.
+    /// A result set whose values are text or NULL.
     Rows {
         columns: usize,
         rows: Box<TupleStore>,
     },
-    /// The tag of one without rows.
+    /// The command tag of a statement that returns no rows.
     Command(String),
     Failed(PgError),
 }
 
-/// What a server tells without being asked.
+/// The transaction status, parameter values and notifications that a server sends on its own initiative.
 #[derive(Default)]
 pub(crate) struct Reported {
     pub is_in_transaction: bool,
     pub date_style: String,
     pub interval_style: String,
-    /// Channel, process and payload of each; nothing if they are not kept.
+    /// The channel, process ID and payload of each notification received; `None` if notifications are not collected.
     pub notifications: Option<Vec<Vec<Datum>>>,
 }
 
@@ -53,17 +53,17 @@ impl Reported {
 }
 
 impl Remote {
-    /// Sends a query. [`Remote::next_outcome`] must have read all of the one before.
+    /// Sends a query. [`RemoteConnection::next_outcome`] must have read all results of the previous one.
     pub(crate) fn send_query(&mut self, sql: &str) -> PgResult<()> {
         if std::mem::replace(&mut self.is_busy, true) {
             return Err(failure("another command is already in progress"));
         }
-        // Nothing can follow half a message.
+        // After a partly sent message the connection is unusable, so shut it down on error.
         self.send(Query::new(sql.into()))
             .inspect_err(|_| drop(self.stream.socket().shutdown(std::net::Shutdown::Both)))
     }
 
-    /// Waits for the next statement's outcome; nothing after the last.
+    /// Waits for the next statement's result. Returns `None` after the last.
     pub(crate) fn next_outcome(&mut self, work: &Work) -> PgResult<Option<Outcome>> {
         let mut outcome = None;
         while self.is_busy {
@@ -100,9 +100,9 @@ impl Remote {
         Ok(outcome)
     }
 
-    /// Takes in what has arrived, and says whether [`Remote::next_outcome`] would wait.
+    /// Reads any input that has arrived, and returns whether [`RemoteConnection::next_outcome`] would block.
     pub(crate) fn poll(&mut self) -> PgResult<bool> {
-        // How much of the unread input is known not to end an outcome.
+        // The number of unread input bytes known not to contain the end of a result.
         let mut checked = 0;
         loop {
             self.whole_message()?;
@@ -126,7 +126,7 @@ impl Remote {
         }
     }
 
-    /// Asks the server to cancel what runs.
+    /// Sends a request to cancel the running statement.
     pub(crate) fn cancel(&self) {
         transport::cancel(&self.address, &self.cancel_key);
     }

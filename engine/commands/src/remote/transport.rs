@@ -1,4 +1,4 @@
-//! Sockets to other servers, and TLS over them.
+//! Sockets to other servers, with optional TLS.
 
 use super::connect::connect;
 use super::{CLEARING_UP, ConnectionInfo, attempt, failure, violation};
@@ -15,7 +15,7 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long an interrupt may go unnoticed.
+/// The socket timeout, which is how long an interrupt may go unnoticed.
 pub(super) const LOOK: Duration = Duration::from_millis(100);
 const TLS_REQUEST: u32 = 80_877_103;
 const CANCEL_REQUEST: u32 = 80_877_102;
@@ -96,19 +96,19 @@ pub(super) fn open(
     }
 }
 
-/// Asks the server to cancel a session's statement, and waits until it has taken the request.
+/// Sends a request to cancel a session's statement, and waits until the server has received it.
 pub(super) fn cancel(server: &SockAddr, key: &[u8]) {
     let request = [[16, CANCEL_REQUEST].map(u32::to_be_bytes).as_flattened(), key].concat();
     let send = || {
         let mut socket = Socket::new(server.domain(), Type::STREAM, None)?;
-        // The limit on writes holds for connecting too.
+        // The write timeout also applies to connecting.
         socket.set_write_timeout(Some(CLEARING_UP / 2))?;
         socket.set_read_timeout(Some(CLEARING_UP / 2))?;
         socket.connect(server)?;
         socket.write_all(&request)?;
         socket.read(&mut [0])
     };
-    // If it has failed, the statement's answer will be late, which the caller sees.
+    // Ignore a failure. The statement's response will then be late, which the caller detects.
     let _outcome = redoubt_buffer::blocking(send);
 }
 
@@ -167,7 +167,8 @@ fn certificates(path: &str) -> PgResult<Vec<CertificateDer<'static>>> {
     pem(path, |bytes| CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().ok())
 }
 
-/// Whoever owns a foreign server names the file, so the error says nothing of what is in it.
+/// Reads and parses a PEM file. The error reveals nothing about the file's contents, because any foreign server's owner
+/// can choose the path.
 fn pem<T>(path: &str, parse: impl FnOnce(&[u8]) -> Option<T>) -> PgResult<T> {
     const MAX_BYTES: u64 = 4 << 20;
     let file =
@@ -176,7 +177,7 @@ fn pem<T>(path: &str, parse: impl FnOnce(&[u8]) -> Option<T>) -> PgResult<T> {
         .ok_or_else(|| failure(format!("could not read PEM file \"{path}\"")))
 }
 
-/// Checks as much of the server's certificate as `sslmode` asks for.
+/// Verifies the server's certificate to the extent that `sslmode` requires.
 #[derive(Debug)]
 struct Verifier {
     trusted: Option<Vec<CertificateDer<'static>>>,

@@ -1,4 +1,4 @@
-//! CLUSTER: a table is written anew in the order of an index, which is remembered for the next time (PostgreSQL's
+//! CLUSTER: rewrites a table in the order of an index, and records that index for later runs (PostgreSQL's
 //! `cluster.c`).
 
 use super::full::move_table;
@@ -19,7 +19,7 @@ use redoubt_txn::LockMode;
 use redoubt_version::{Behavior, is_built_in};
 use std::sync::Arc;
 
-/// CLUSTER of one table.
+/// Implements CLUSTER for one table.
 pub fn cluster_table(
     tx: Transaction<'_>,
     verbose: bool,
@@ -50,7 +50,7 @@ pub fn cluster_table(
     order_by_index(tx, verbose, &table, &index)
 }
 
-/// Orders the partitions that the user owns, each by its part of the index.
+/// Clusters each partition that the user may maintain, by its own child index.
 fn cluster_partitions(tx: Transaction<'_>, verbose: bool, index: &Index) -> PgResult<()> {
     tx.check_outside("CLUSTER")?;
     check_clusterable(index)?;
@@ -67,7 +67,7 @@ fn cluster_partitions(tx: Transaction<'_>, verbose: bool, index: &Index) -> PgRe
     Ok(())
 }
 
-/// CLUSTER of all tables that have been clustered before, each in a transaction of its own.
+/// Clusters all previously clustered tables, each in its own transaction.
 pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
     steps.tx().check_outside("CLUSTER")?;
     steps.tx().ensure_transaction()?;
@@ -93,7 +93,7 @@ pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
         }
         steps.tx().lock_relation(&StatementScope::current(steps.tx())?, table, LockMode::AccessExclusive)?;
         let scope = StatementScope::current(steps.tx())?;
-        // It may have gone, or have been clustered otherwise, while the lock was waited for.
+        // The table or index may have been dropped, or another index chosen, during the lock wait.
         let Some(table) = scope.catalog().relation_by_oid(table)? else { continue };
         let Some(index) = scope.catalog().index_by_oid(index)? else { continue };
         drop(scope);
@@ -104,7 +104,7 @@ pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
     Ok(())
 }
 
-/// Whether a table that the statement does not name is clustered or passed over.
+/// Whether the user may cluster a table that the statement does not name explicitly. Otherwise it is skipped.
 fn may_cluster(scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
     let may = scope.catalog().may_maintain(scope.facts().user_oid(), &table.class)?;
     if !may && Behavior::MaintainPrivilege.is_on() {
@@ -113,7 +113,7 @@ fn may_cluster(scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
     Ok(may)
 }
 
-/// Remembers an index, or none, as the one that the table is clustered by (ALTER TABLE ... CLUSTER ON).
+/// Sets or clears the index that a table is clustered by (`ALTER TABLE ... CLUSTER ON`).
 pub(crate) fn set_clustered(tx: Transaction<'_>, table: Oid, index: Option<&Ident>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
@@ -154,7 +154,8 @@ fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &
         return compact_long_values(tx, table);
     }
     if is_built_in(table.oid) {
-        // The storage of catalogs is found by number, before there is a catalog to look into.
+        // A system catalog's storage is located by a fixed number before any catalog can be read, so it cannot be
+        // replaced.
         return Err(PgError::unsupported("CLUSTER of system catalogs"));
     }
     if verbose {
@@ -165,8 +166,8 @@ fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &
     move_table(tx, table.oid, Some(index.oid)).map(drop)
 }
 
-/// Rows name the places of their long values, so those move only with their table. A catalog's storage cannot move, and
-/// is vacuumed where it is, as by VACUUM FULL.
+/// Compacts a TOAST table by rewriting its owning table, since rows point directly to their TOASTed values. A system
+/// catalog's storage cannot be replaced, so it is vacuumed in place, as by VACUUM FULL.
 fn compact_long_values(tx: Transaction<'_>, toast: &Relation) -> PgResult<()> {
     let Some(owner) = StatementScope::current(tx)?.catalog().owner_of_toast(toast)? else { return Ok(()) };
     if owner.is_built_in() {
@@ -177,12 +178,12 @@ fn compact_long_values(tx: Transaction<'_>, toast: &Relation) -> PgResult<()> {
     move_table(tx, owner.oid, None).map(drop)
 }
 
-/// The lock that [`compact_long_values`] needs on a TOAST table's owner.
+/// Returns the lock mode that [`compact_toast_table`] needs on a TOAST table's owning table.
 fn lock_for_owner(toast: Oid) -> LockMode {
     if is_built_in(toast) { LockMode::ShareUpdateExclusive } else { LockMode::AccessExclusive }
 }
 
-/// The index of this name in the table's schema.
+/// Finds the table's index with this name.
 fn named_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<Arc<Index>> {
     let Some(found) = scope.catalog().relation_by_name(table.namespace, name.as_str())? else {
         let message = format!("index \"{}\" for table \"{}\" does not exist", name.name, table.name);
@@ -203,7 +204,7 @@ fn remembered_index(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Ar
     })
 }
 
-/// Whether the index has all rows, in an order.
+/// Checks that the index is valid, covers all rows, and has an order that CLUSTER can use.
 fn check_clusterable(index: &Index) -> PgResult<()> {
     let refuse = |message: String| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     let method = IndexMethod::by_oid(index.method);

@@ -1,4 +1,4 @@
-//! ANALYZE of what is inside values: elements of arrays, lexemes of `tsvector`, bounds and lengths of ranges.
+//! ANALYZE statistics on the contents of values: array elements, `tsvector` lexemes, and range bounds and lengths.
 
 use super::sample::Slot;
 use redoubt_error::PgResult;
@@ -14,10 +14,10 @@ const KIND_BOUNDS: i16 = 7;
 const TEXT_EQUAL: Oid = 98;
 const FLOAT8_LESS: Oid = 672;
 const ELEMENTS_PER_TARGET: usize = 10;
-/// A sample with more elements is thinned out, which bounds the time for sorting them.
+/// The maximum number of elements to sort. A larger sample is downsampled, to bound the time spent.
 const MAX_SORTED: usize = 1 << 20;
 
-/// The slots that a column has because of its type. `values` has no NULLs.
+/// Returns the type-specific statistics slots for a column. `values` must contain no NULLs.
 pub(super) fn slots(scope: &StatementScope<'_>, values: &[&Datum], target: usize) -> PgResult<Vec<Slot>> {
     Ok(match values.first() {
         Some(Datum::Array(first)) => match scope.catalog().sort_operators(first.elem_type)? {
@@ -83,7 +83,8 @@ fn thinned<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
     rows.into_iter().step_by(step.max(1)).collect()
 }
 
-/// The elements of the longest runs, in their order. Their shares of the rows are followed by the least and the greatest.
+/// Returns the most common elements in sort order, given runs of equal elements. Also returns their frequencies,
+/// followed by the minimum and maximum frequency.
 fn most_common<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Vec<T>, Vec<f64>)> {
     let mut runs = Vec::from_iter(runs.into_iter().enumerate());
     runs.sort_by_key(|(_, run)| std::cmp::Reverse(run.len()));
@@ -94,7 +95,7 @@ fn most_common<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Ve
     Some((runs.iter().map(|(_, run)| run[0]).collect(), shares.collect()))
 }
 
-/// A multirange counts as the range that covers it.
+/// Computes the bounds and length histograms of a range column. A multirange is treated as the range that covers it.
 fn of_ranges(values: &[&Datum], type_oid: Oid, order: ValueOrder, target: usize) -> Vec<Slot> {
     let joined = |from: &Span, to: &Span| Span { lower: from.lower.clone(), upper: to.upper.clone() };
     let mut by_lower = Vec::from_iter(values.iter().filter_map(|value| match value {
@@ -121,7 +122,7 @@ fn of_ranges(values: &[&Datum], type_oid: Oid, order: ValueOrder, target: usize)
     if count == 0 { vec![lengths] } else { vec![bounds, lengths] }
 }
 
-/// 1 for bounds that cannot be subtracted.
+/// Returns a range's length: infinity if it is unbounded, and 1 if its bounds cannot be subtracted.
 fn length(span: &Span) -> f64 {
     let Some(bounds) = span.lower.value().zip(span.upper.value()) else { return f64::INFINITY };
     match bounds {
@@ -137,7 +138,7 @@ fn length(span: &Span) -> f64 {
     }
 }
 
-/// Evenly spaced values from the first to the last. `count` is not 1.
+/// Returns `count` evenly spaced values, from the first to the last. `count` must not be 1.
 fn quantiles<T>(sorted: &[T], count: usize) -> impl Iterator<Item = &T> {
     (0..count).map(move |at| &sorted[at * (sorted.len() - 1) / (count - 1)])
 }

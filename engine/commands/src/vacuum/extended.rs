@@ -1,5 +1,5 @@
-//! ANALYZE for statistics objects: how many combinations their columns have, which are the most common, and how
-//! far some determine another. A key is a column, by its number, or an expression: -1 for the first, and so on.
+//! ANALYZE for extended statistics objects: distinct counts, most common value combinations, and functional
+//! dependencies. A key is identified by its column's attribute number or, for expressions, by -1, -2 and so on.
 
 use crate::ddl::tables::statistics::objects_on;
 use redoubt_catalog::Relation;
@@ -19,10 +19,10 @@ use redoubt_statement::stored_text::read_expression;
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// Longer values are in no list of common combinations.
+/// Values longer than this are excluded from lists of most common combinations.
 const WIDE_BYTES: usize = 1024;
 
-/// The statistics target that decides how large the sample is.
+/// Returns the highest statistics target of the columns and statistics objects, which determines the sample size.
 pub(super) fn highest_target(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -34,7 +34,8 @@ pub(super) fn highest_target(
     Ok(columns.iter().map(|column| column.target).chain(targets).fold(100, usize::max))
 }
 
-/// Writes the rows of `pg_statistic_ext_data` for a table's own rows, or for those of its whole tree.
+/// Computes and stores the `pg_statistic_ext_data` rows for a table's own rows or, if `inherited`, for its whole
+/// inheritance tree.
 pub(super) fn analyze_objects(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -77,7 +78,7 @@ pub(super) fn analyze_objects(
     Ok(())
 }
 
-/// The sample with a column for each of an object's keys.
+/// Projects the sample to one column for each of a statistics object's keys.
 fn keys_of(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -152,7 +153,7 @@ fn compute(
     })
 }
 
-/// An array of rows of `pg_statistic`, for the keys from `first` on.
+/// Returns an array of `pg_statistic` rows for the expression keys, which start at index `first`.
 fn of_expressions(
     scope: &StatementScope<'_>,
     desc: &TupleDesc,
@@ -184,7 +185,7 @@ fn most_common(
     let mut groups = Groups::by(
         (0..sample.rows.len()).map(|row| columns.iter().map(|(_, key)| key.of_row[row]).collect::<Vec<_>>()),
     );
-    // A count says something once its standard error, in a sample without replacement, is under a fifth of it.
+    // A count is significant if its standard error, for sampling without replacement, is below 20% of it.
     let (seen, all) = (sample.rows.len() as f64, sample.table_rows);
     let enough =
         if all > seen { seen * (all - seen) / (all - seen + 0.04 * seen * (all - 1.0)) } else { 0.0 };
@@ -214,7 +215,7 @@ pub(super) fn is_narrow(value: &Datum) -> bool {
     redoubt_access::value::encode_short(value, WIDE_BYTES).is_some()
 }
 
-/// A set of columns, and what is said about it.
+/// A set of columns, with the text of its statistic.
 type Item = (Vec<i16>, String);
 
 struct Survey<'a> {
@@ -226,7 +227,8 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
-    /// Looks at every set that is `set` and later columns. There are at most eight columns.
+    /// Computes statistics for every column set formed by adding later columns to `set`. There are at most eight
+    /// columns.
     fn extend(&mut self, set: &[i16], groups: &Groups) -> PgResult<()> {
         let later =
             self.columns.iter().position(|(attno, _)| Some(attno) == set.last()).map_or(0, |at| at + 1);
@@ -251,7 +253,7 @@ impl Survey<'_> {
     }
 }
 
-/// The rows of the sample, grouped.
+/// The sample's rows, grouped by equal values.
 struct Groups {
     of_row: Vec<usize>,
     sizes: Vec<usize>,
@@ -269,14 +271,15 @@ impl Groups {
         groups
     }
 
-    /// How many groups the whole table has, by the estimator of Haas and Stokes.
+    /// Estimates the number of groups in the whole table, using the Haas and Stokes estimator.
     fn in_table(&self, table_rows: f64) -> f64 {
         let (rows, seen) = (self.of_row.len() as f64, self.sizes.len() as f64);
         let once = self.sizes.iter().filter(|size| **size == 1).count() as f64;
         (rows * seen / (rows - once + once * rows / table_rows)).min(table_rows).max(seen)
     }
 
-    /// The share of rows whose group has a single value in another column.
+    /// Returns the degree of functional dependency: the fraction of rows whose group has a single value in the other
+    /// column.
     fn determine(&self, other: &Groups) -> f64 {
         let (mut values, mut agreeing) = (vec![None; self.sizes.len()], self.sizes.clone());
         for (&group, &value) in self.of_row.iter().zip(&other.of_row) {

@@ -1,5 +1,6 @@
-//! VACUUM FULL: what anybody may see of a table moves into new storage, so that the old one's free space is given back; for
-//! CLUSTER in the order of an index (PostgreSQL's `cluster_rel`). Versions keep their stamps: snapshots that are older than the move see what they saw.
+//! VACUUM FULL and CLUSTER's table rewrite (PostgreSQL's `cluster_rel`). All row versions that any snapshot may see are
+//! copied to new storage, in index order for CLUSTER, so that the old storage's free space is released. Versions keep
+//! their visibility information, so older snapshots see the same rows as before.
 
 use super::{Options, Target, inform, lock_target};
 use crate::ddl::index_builds::index_build::{report_scanned, tuple_of, with_sorted_keys};
@@ -16,25 +17,25 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::{Command, Param};
 
-/// Commands of `pg_stat_progress_cluster`.
+/// The command codes of `pg_stat_progress_cluster`.
 const CLUSTER: u32 = 1;
 const VACUUM_FULL: u32 = 2;
-/// How many rows are moved between two looks at whether the statement was cancelled.
+/// The number of rows copied between checks for interrupts.
 const ROWS_PER_CHECK: u64 = 1024;
 
-/// Phases of `pg_stat_progress_cluster`.
+/// The phase codes of `pg_stat_progress_cluster`.
 pub(crate) const SCANNING_HEAP: u32 = 1;
 const WRITING_NEW_HEAP: u32 = 4;
 const REBUILDING_INDEX: u32 = 6;
 
-/// What was moved.
+/// The counts of row versions copied by a rewrite, and the table's previous size.
 pub(super) struct Moved {
     live: u64,
     recently_dead: u64,
     old_pages: u32,
 }
 
-/// Vacuums one table into new storage; false if it was passed over.
+/// Runs VACUUM FULL on one table. Returns false if it was skipped.
 pub(super) fn vacuum_full(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<bool> {
     let Some(relation) = lock_target(tx, target, LockMode::AccessExclusive, options, "vacuum")? else {
         return Ok(false);
@@ -66,8 +67,8 @@ pub(super) fn vacuum_full(tx: Transaction<'_>, target: &Target, options: Options
     Ok(true)
 }
 
-/// Moves a table that the transaction has for itself into new storage, in the order of an index if one is named, and
-/// makes its indexes again.
+/// Copies an exclusively locked table to new storage, in the order of an index if one is given, and rebuilds its
+/// indexes.
 pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) -> PgResult<Moved> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
@@ -87,7 +88,7 @@ pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) ->
     Ok(moved)
 }
 
-/// Whether the session is inside VACUUM FULL.
+/// Whether the session is running VACUUM FULL.
 pub(super) fn is_under_way(tx: Transaction<'_>) -> bool {
     let progress = &tx.facts.backend.progress;
     progress.of(Command::Cluster).is_some() && progress.get(Param::CLUSTER_COMMAND) == i64::from(VACUUM_FULL)

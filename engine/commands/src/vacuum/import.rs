@@ -1,6 +1,8 @@
-//! Statistics that are given instead of sampled: `pg_restore_relation_stats`, `pg_restore_attribute_stats` and `pg_clear_*`.
+//! Sets statistics directly instead of by sampling: `pg_restore_relation_stats`, `pg_restore_attribute_stats` and
+//! `pg_clear_*`.
 //!
-//! Naming the wrong object is an error. A wrong statistic is a warning, and the others are kept, so that a restore goes on.
+//! Naming an invalid object is an error. An invalid statistic only causes a warning and the others are still stored, so
+//! that a restore can continue.
 
 mod arguments;
 
@@ -49,7 +51,8 @@ const OF_ATTRIBUTE: &[(&str, Oid)] = &[
     ("range_bounds_histogram", TEXT),
 ];
 
-/// Each `stakind`, with the arguments for its values and its numbers, in the order in which ANALYZE fills slots.
+/// Each `stakind` with the names of the arguments for its values and its numbers, in the order in which ANALYZE fills
+/// slots.
 const KINDS: [(i16, Option<&str>, Option<&str>); 7] = [
     (1, Some("most_common_vals"), Some("most_common_freqs")),
     (2, Some("histogram_bounds"), None),
@@ -59,28 +62,29 @@ const KINDS: [(i16, Option<&str>, Option<&str>); 7] = [
     (7, Some("range_bounds_histogram"), None),
     (6, Some("range_length_histogram"), Some("range_empty_frac")),
 ];
-/// After six columns, a row of `pg_statistic` has the slots' kinds, operators, collations, numbers and values.
+/// The index of the first slot column in `pg_statistic`. The slots' kinds, operators, collations, numbers and values
+/// follow in that order.
 const FIRST_SLOT: usize = 6;
 const SLOTS: usize = 5;
 
-/// `pg_restore_relation_stats`.
+/// Implements `pg_restore_relation_stats`.
 pub fn restore_relation(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     set_sizes(env, &Arguments::from_pairs(env, context, OF_RELATION, args)?)
 }
 
-/// `pg_clear_relation_stats`.
+/// Implements `pg_clear_relation_stats`.
 pub fn clear_relation(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let unknown = [Datum::Int4(0), Datum::Float4(-1.0), Datum::Int4(0), Datum::Int4(0)];
     set_sizes(env, &Arguments::in_order(env, OF_RELATION, &[args, &unknown].concat())).map(|_| Datum::Void)
 }
 
-/// `pg_restore_attribute_stats`.
+/// Implements `pg_restore_attribute_stats`.
 pub fn restore_attribute(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let given = Arguments::from_pairs(env, context, OF_ATTRIBUTE, args)?;
     let relation = lock_named(env, &given)?;
     let scope = StatementScope::current(env.tx)?;
     let (mut column, key) = find_column(&scope, &relation, &given, "modify")?;
-    // Statistics are of an index's expression, whatever type the index stores.
+    // For an index expression, statistics have the expression's type, not the type that the index stores.
     if let Some(index) = scope.catalog().index_by_oid(relation.oid)?
         && let Some(text) = &index.columns[column.attnum as usize - 1].expression
     {
@@ -112,7 +116,7 @@ pub fn restore_attribute(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum
     env.tx.txn().advance_command().map(|()| given.all_taken())
 }
 
-/// `pg_clear_attribute_stats`.
+/// Implements `pg_clear_attribute_stats`.
 pub fn clear_attribute(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let given = Arguments::in_order(env, OF_ATTRIBUTE, args);
     let relation = lock_named(env, &given)?;
@@ -151,7 +155,7 @@ fn set_sizes(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Datum> {
     env.tx.txn().advance_command().map(|()| given.all_taken())
 }
 
-/// Locks the relation as ANALYZE would, and the table first if it is an index.
+/// Locks the named relation in the same mode as ANALYZE. For an index, locks its table first.
 fn lock_named(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Arc<Relation>> {
     let part = |name| given.required(name)?.as_str().map(|name| Ident { name: name.into(), pos: 0 });
     let name = ObjectName { parts: vec![part("schemaname")?, part("relname")?] };
@@ -187,7 +191,7 @@ fn lock_named(env: &Env<'_>, given: &Arguments<'_>) -> PgResult<Arc<Relation>> {
     }
 }
 
-/// The column, and its key in `pg_statistic`.
+/// Returns the named column and its key in `pg_statistic`.
 fn find_column(
     scope: &StatementScope<'_>,
     relation: &Relation,
@@ -231,7 +235,7 @@ fn empty_row(key: &[Datum]) -> Vec<Datum> {
     row
 }
 
-/// The fields of one slot, unless the client has been warned.
+/// Returns the fields of one statistics slot, or `None` if its arguments are invalid and a warning was sent.
 fn read_slot(
     scope: &StatementScope<'_>,
     given: &Arguments<'_>,

@@ -1,4 +1,4 @@
-//! ANALYZE for indexes: statistics of their expressions, and how many rows a partial one has.
+//! ANALYZE for indexes: statistics on their expressions, and row counts of partial indexes.
 
 use super::sample::statistics_row;
 use crate::ddl::tables::rewrite::evaluator;
@@ -10,7 +10,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::statistics::sampling::{Column, Rows};
 use redoubt_statement::stored_text::read_expression;
 
-/// Stores the statistics of those of the index's `columns` that are expressions, and estimates its rows.
+/// Stores statistics for the expressions among an index's `columns`, and returns its estimated number of rows.
 pub(super) fn analyze_index(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -18,7 +18,7 @@ pub(super) fn analyze_index(
     columns: &[Column],
     sample: &Rows,
 ) -> PgResult<f64> {
-    // An index may be invalid because its expression fails.
+    // Skip an invalid index, which may be invalid because its expression fails.
     if sample.rows.is_empty() || !index.row.indisvalid {
         return Ok(sample.table_rows);
     }
@@ -38,7 +38,7 @@ pub(super) fn analyze_index(
     Ok(table_rows)
 }
 
-/// Rows of one column, computed as the table's owner.
+/// Evaluates an expression for each row, as the table's owner, and returns the results as single-column rows.
 fn evaluate(
     scope: &StatementScope<'_>,
     table: &Relation,

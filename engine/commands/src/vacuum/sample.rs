@@ -1,4 +1,5 @@
-//! ANALYZE: a random sample of a table's rows, and what it says, written to `pg_statistic` and `pg_class`.
+//! ANALYZE: takes a random sample of a table's rows, and writes the resulting statistics to `pg_statistic` and
+//! `pg_class`.
 
 use super::tree::{analyze_tree, schema_of};
 use super::{Options, Target, inform, lock_target};
@@ -21,11 +22,11 @@ use std::sync::Arc;
 
 /// `pg_class.oid` of `pg_statistic`.
 const PG_STATISTIC: Oid = 2619;
-/// `pg_statistic.stakind` of most common values, histogram and correlation.
+/// The `pg_statistic.stakind` codes for most common values, histogram and correlation.
 const KIND_COMMON: i16 = 1;
 const KIND_HISTOGRAM: i16 = 2;
 const KIND_CORRELATION: i16 = 3;
-/// Phases of `pg_stat_progress_analyze`.
+/// The phase codes of `pg_stat_progress_analyze`.
 const SAMPLING: u32 = 1;
 const SAMPLING_INHERITED: u32 = 2;
 const COMPUTING: u32 = 3;
@@ -44,7 +45,7 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         return Ok(());
     };
     if relation.oid == PG_STATISTIC {
-        // Statistics of statistics: its values are of all types at once. PostgreSQL skips it silently, too.
+        // Skip `pg_statistic` itself, whose value columns mix all types. PostgreSQL also skips it silently.
         return Ok(());
     }
     let began = std::time::Instant::now();
@@ -59,7 +60,7 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
             inform(tx, format!("analyzing \"{place}\" inheritance tree"));
         }
         let rows = analyze_tree(&scope, &relation, &columns, options)?;
-        // It has no pages, which PostgreSQL says so.
+        // A partitioned table has no pages, which PostgreSQL records as -1.
         scope.store().set_relation_size(relation.oid, -1, rows as f32, 0)?;
         if Behavior::DetailedStatistics.is_on() {
             tx.count_analyze((relation.database, relation.oid), 0.0, began.elapsed());
@@ -83,7 +84,7 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         );
     }
     backend.progress.set(Param::ANALYZE_PHASE, COMPUTING);
-    // What no row says is not known.
+    // An empty sample gives no column statistics.
     for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
         store_statistics(&scope, &relation, column, &rows, false)?;
     }
@@ -123,7 +124,7 @@ fn columns_to_analyze(tx: Transaction<'_>, relation: &Relation, asked: &[i16]) -
         .collect()
 }
 
-/// Keeps a column's statistics: those of the table's own rows, or those over the tables that inherit from it too.
+/// Computes and stores a column's statistics, for the table's own rows or, if `inherited`, including its descendants.
 pub(super) fn store_statistics(
     scope: &StatementScope<'_>,
     relation: &Relation,
@@ -134,7 +135,7 @@ pub(super) fn store_statistics(
     let attno = column.attno;
     let mut row = statistics_row(scope, (relation.oid, attno), &relation.desc, column, rows)?;
     row.stainherit = inherited;
-    // What the column's options say counts instead of the estimate, unless it is 0.
+    // The column's `n_distinct` option overrides the estimate, unless it is 0.
     let option = if inherited { "n_distinct_inherited=" } else { "n_distinct=" };
     let mut options = relation.attributes[attno as usize - 1].attoptions.iter().flatten();
     let said = options.find_map(|text| text.strip_prefix(option)?.parse::<f32>().ok());
@@ -142,7 +143,7 @@ pub(super) fn store_statistics(
     Ddl::new(scope.store(), &scope.path).replace_statistics(&row)
 }
 
-/// One of `pg_statistic`'s five places for statistics of whatever kind.
+/// One of the five general-purpose statistics slots of a `pg_statistic` row.
 #[derive(Default)]
 pub(super) struct Slot {
     kind: i16,

@@ -1,4 +1,4 @@
-//! ANALYZE of a table that others inherit from: what the rows of all of them say together
+//! ANALYZE of an inheritance tree, which computes statistics over the rows of a table and all its descendants
 //! (PostgreSQL's `acquire_inherited_sample_rows`).
 
 use super::sample::store_statistics;
@@ -13,14 +13,14 @@ use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, Rows};
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// The name of a relation's schema.
+/// Returns the name of a relation's schema.
 pub(super) fn schema_of(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<Arc<str>> {
     let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
     Ok(schema.map_or_else(|| "".into(), |schema| schema.nspname.clone()))
 }
 
-/// Gathers statistics over an inheritance tree, and says about how many rows there are; a table that has lost its
-/// children is marked as having none.
+/// Gathers statistics over an inheritance tree and returns its estimated number of rows. Clears `relhassubclass` if the
+/// table no longer has children.
 pub(super) fn analyze_tree(
     scope: &StatementScope<'_>,
     root: &Arc<Relation>,
@@ -61,7 +61,7 @@ pub(super) fn analyze_tree(
     Ok(rows.table_rows)
 }
 
-/// Draws rows from each table in proportion to its size, as rows of the root.
+/// Samples rows from each table in proportion to its size, and converts them to the root's row layout.
 fn sample_tree(
     scope: &StatementScope<'_>,
     root: &Relation,

@@ -1,6 +1,6 @@
-//! VACUUM's last step: it gives up the empty pages at a table's end.
+//! VACUUM's last step, which truncates the empty pages at a table's end.
 //!
-//! That needs an exclusive lock, so it is done in batches, and other sessions may use the table between them.
+//! That needs an exclusive lock, so it is done in batches, and other sessions can use the table between them.
 
 use std::time::{Duration, Instant};
 
@@ -10,16 +10,17 @@ use redoubt_error::PgResult;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 
-/// PostgreSQL's `REL_TRUNCATE_MINIMUM` and `REL_TRUNCATE_FRACTION`.
+/// The thresholds for attempting truncation (PostgreSQL's `REL_TRUNCATE_MINIMUM` and `REL_TRUNCATE_FRACTION`).
 const ENOUGH_PAGES: u32 = 1000;
 const ENOUGH_FRACTION: u32 = 16;
-/// Pages that go while the lock is held once.
+/// The maximum number of pages truncated per lock acquisition.
 const BATCH_PAGES: u32 = 1024;
-/// After a batch, the lock is asked for so many times and at this interval, as in PostgreSQL.
+/// How many times the lock is retried between batches, at `RETRY_INTERVAL`, as in PostgreSQL.
 const LOCK_RETRIES: u32 = 100;
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Truncates if nobody else is using the table, and enough pages are empty to be worth the lock. Returns how many have gone.
+/// Truncates the table's empty tail if no other session is using the table and enough pages are empty to justify the
+/// lock. Returns the number of pages removed.
 pub(super) fn truncate_tail(
     tx: Transaction<'_>,
     relation: &Relation,
@@ -33,7 +34,7 @@ pub(super) fn truncate_tail(
     let (txn, mut removed) = (tx.txn(), 0);
     let tag = LockTag::Relation { database: relation.database, relation: relation.oid };
     while removed < empty {
-        // This reads the pages into the pool before the table is locked.
+        // This also loads the pages into the buffer pool before the table is locked.
         let batch = heap.count_empty_tail(BATCH_PAGES.min(empty - removed))?;
         let retries = if removed == 0 { 0 } else { LOCK_RETRIES };
         let outcome = if batch == 0 { LockOutcome::NotAvailable } else { try_lock(tx, tag, retries)? };
@@ -41,8 +42,8 @@ pub(super) fn truncate_tail(
             break;
         }
         let cut = heap.truncate_empty_tail(batch)?;
-        // Readers take the locks that are held at the commit. They need none for this: the blocks stay readable there, and
-        // hold no row that any of their snapshots sees.
+        // Release the lock early, because readers take every lock that is still held at commit. They do not need this
+        // one: the blocks stay readable there, and contain no row visible to their snapshots.
         if outcome == LockOutcome::Acquired {
             txn.manager().locks().release_early(txn.backend(), tag, LockMode::AccessExclusive);
         }

@@ -1,5 +1,4 @@
-//! ALTER TABLE on columns: ADD COLUMN, DROP COLUMN, and what ALTER COLUMN says of defaults and NULLs; and DROP
-//! CONSTRAINT.
+//! ALTER TABLE subcommands: ADD COLUMN, DROP COLUMN, DROP CONSTRAINT, and ALTER COLUMN for defaults and NOT NULL.
 
 use super::identity::add_identities;
 use super::inherited_columns::drop_column_of_tree;
@@ -29,8 +28,8 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{read_generated, with_analysis};
 use redoubt_statement::transaction::Transaction;
 
-/// ADD COLUMN. Rows that are there show the default as it is now, and stay as they are; only a column that each row
-/// must compute for itself has them rewritten.
+/// Implements ADD COLUMN. Existing rows are not changed, and read as the default's current value. The table is
+/// rewritten only if the value must be computed separately for each row.
 pub(crate) fn add_table_column(
     tx: Transaction<'_>,
     table: Oid,
@@ -50,7 +49,7 @@ pub(crate) fn add_table_column(
     let mut new = new_column(&scope, column, at, &relation.name, &mut constraints)?;
     scope.check_type_usage([new.type_oid])?;
     let has_rows = relation.has_storage() && scope.open(table)?.heap.nblocks() > 0;
-    // Rows have nothing of a virtual column.
+    // A virtual column is not stored in rows.
     let has_rows = has_rows && new.generated != 'v';
     let mut computed =
         new.generated != '\0' || !constraints.serials.is_empty() || !constraints.identities.is_empty();
@@ -96,7 +95,7 @@ pub(crate) fn add_table_column(
     if may_need_toast { toast::settle(tx, table, &[], false) } else { Ok(()) }
 }
 
-/// Gives a column its values in the rows that are there, each row its own.
+/// Rewrites the table to compute a new column's value for each existing row.
 pub(crate) fn fill_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
@@ -113,7 +112,7 @@ pub(crate) fn fill_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgRes
     rebuild_indexes(tx, table)
 }
 
-/// DROP COLUMN.
+/// Implements DROP COLUMN.
 pub(crate) fn drop_column(
     tx: Transaction<'_>,
     table: Oid,
@@ -137,7 +136,7 @@ pub(crate) fn drop_column(
     }
 }
 
-/// DROP CONSTRAINT.
+/// Implements DROP CONSTRAINT.
 pub(crate) fn drop_constraint(
     tx: Transaction<'_>,
     table: Oid,
@@ -171,7 +170,7 @@ fn drop_part(tx: Transaction<'_>, part: ObjectAddress, behavior: DropBehavior) -
     Ok(())
 }
 
-/// SET DEFAULT, or with `None` DROP DEFAULT.
+/// Implements SET DEFAULT, or DROP DEFAULT if `expr` is `None`.
 pub(crate) fn set_column_default(
     tx: Transaction<'_>,
     table: Oid,
@@ -207,7 +206,7 @@ pub(crate) fn set_column_default(
     }
 }
 
-/// SET NOT NULL, where that is only a column's flag.
+/// Implements SET NOT NULL for the case in which it is only a column flag, not a constraint.
 pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()> {
     let relation = current(tx, table)?;
     let attnum = column_number(&relation, name)?;
@@ -219,7 +218,8 @@ pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident)
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attnotnull = true)
 }
 
-/// DROP NOT NULL. A constraint takes its children's along; a mere flag is this table's alone.
+/// Implements DROP NOT NULL. Dropping a constraint also drops the children's copies; clearing a plain flag affects only
+/// this table.
 pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
     let relation = current(tx, table)?;
     if only {
@@ -246,7 +246,8 @@ pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only:
     }
 }
 
-/// What the rows that are there get in a new column, by its own default or its type's; nothing is NULL.
+/// Returns the expression that gives existing rows their value in a new column: the column's default or else its
+/// type's. `None` means NULL.
 fn default_of_new(
     scope: &StatementScope<'_>,
     new: &NewColumn,
@@ -271,7 +272,7 @@ fn default_of_new(
     })
 }
 
-/// The number of a column that a user may change.
+/// Returns the attribute number of a column to be altered. Rejects system columns.
 pub(crate) fn column_number(relation: &Relation, name: &Ident) -> PgResult<i16> {
     if let Some((attnum, _)) = redoubt_catalog::ddl::system_column(name.as_str()) {
         assert!(attnum < 0);

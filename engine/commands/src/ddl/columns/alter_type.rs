@@ -26,7 +26,8 @@ use redoubt_statement::stored_text::{shape_of, store_expression, virtual_columns
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// The changes of type in one statement. Every USING sees the row as it was before the statement, and a table is rewritten once.
+/// The column type changes of one statement. Every USING expression sees the row as it was before the statement, and
+/// each table is rewritten once.
 #[derive(Default)]
 pub(crate) struct TypeChanges {
     tables: Vec<(Arc<Relation>, Vec<Change>)>,
@@ -35,12 +36,12 @@ pub(crate) struct TypeChanges {
 struct Change {
     attnum: i16,
     new: NewColumn,
-    /// What makes the new value; nothing for a generated column.
+    /// The expression that computes the new value; `None` for a generated column.
     cast: Option<Analyzed>,
 }
 
 impl Change {
-    /// Whether the column's index keys and operator classes stay what they are.
+    /// Whether the change leaves the column's index keys and operator classes unchanged.
     fn keeps_keys(&self, scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
         let (old, new) = (&table.desc.attrs[self.attnum as usize - 1], &self.new);
         let Some(cast) = &self.cast else { return Ok(false) };
@@ -51,7 +52,8 @@ impl Change {
 }
 
 impl TypeChanges {
-    /// Takes a command, if it changes the type of a column that no other here does.
+    /// Adds the command if it changes the type of a column that is not already in this set. Returns whether it was
+    /// added.
     pub(crate) fn add(
         &mut self,
         tx: Transaction<'_>,
@@ -70,7 +72,7 @@ impl TypeChanges {
             .map(|root| super::inherited_columns::tree_to_retype(tx, *root, name, only))
             .collect::<PgResult<Vec<_>>>()
             .map_err(|error| crate::ddl::revised_position(error.at(Some(name.pos))))?;
-        // A parent's row goes by a name that means nothing in its children.
+        // A whole-row reference uses the parent's name, which cannot be resolved in its children.
         let mut reads_row = false;
         for (at, table) in trees.concat().into_iter().enumerate() {
             crate::ddl::objects::lookup::check_child_owner(tx, table)?;
@@ -112,7 +114,7 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
     let columns: Vec<i16> = changes.iter().map(|change| change.attnum).collect();
     let mut needed = Conversion::None;
     for Change { attnum, mut new, cast } in changes {
-        // The same statement may have dropped it.
+        // The same statement may have dropped the column.
         column_number(&relation, &Ident { name: new.name.clone(), pos: 0 })?;
         let shown = scope.catalog().format_type(new.type_oid, Some(new.typmod), &scope.path)?;
         let default = default_as(&scope, &relation, attnum, &new, &shown)?;
@@ -128,7 +130,7 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
         {
             new.missing = Some(evaluate(&scope, &applied_to(value.clone(), missing))?);
         }
-        // If one column needs a rewrite, all are computed: a new row holds no value of an old type.
+        // If one column needs a rewrite, compute all changed columns, so that new rows contain no value of an old type.
         values.extend(is_stored.then_some((attnum, value)));
         desc = with_type(&desc, attnum, &new);
         adopted.push((attnum, new, default));
@@ -204,7 +206,7 @@ fn prepare(
     Ok(Change { attnum, new, cast })
 }
 
-/// The column as it will be.
+/// Returns the column's definition with its new type.
 fn column_of_type(
     scope: &StatementScope<'_>,
     relation: &Relation,
@@ -222,7 +224,7 @@ fn column_of_type(
     Ok(new)
 }
 
-/// The column's default or generation expression, cast to the new type.
+/// Returns the column's default or generation expression, cast to the new type.
 fn default_as(
     scope: &StatementScope<'_>,
     relation: &Relation,
@@ -244,10 +246,10 @@ fn default_as(
     cast.map(Some).ok_or_else(|| PgError::new(code::DATATYPE_MISMATCH, message))
 }
 
-/// What is over the column and can be made again.
+/// Adds to `parts` the objects that depend on the column and can be recreated.
 ///
 /// # Errors
-/// `0A000` when something else is.
+/// `0A000` if an object that cannot be recreated depends on it.
 fn parts_on_column(
     scope: &StatementScope<'_>,
     relation: &Relation,
@@ -309,7 +311,7 @@ fn parts_on_column(
     Ok(())
 }
 
-/// Changes the catalogs: the column's row, its default, its sequence.
+/// Records the new type in the catalogs: in the column's row, its default and its identity sequence.
 fn adopt_type(
     tx: Transaction<'_>,
     relation: &Relation,
@@ -362,7 +364,7 @@ fn no_cast(name: &Ident, using: bool, shown: &str) -> PgError {
     PgError::new(code::DATATYPE_MISMATCH, message).hint(hint)
 }
 
-/// A transform with a constant in the place of its column.
+/// Returns a conversion expression with its column reference replaced by a constant.
 fn applied_to(mut transform: Analyzed, value: &redoubt_functions::Datum) -> Analyzed {
     redoubt_analyze::visit::rewrite(&mut transform, 0, &mut |node, _| {
         if matches!(node, Analyzed::Var(_)) {

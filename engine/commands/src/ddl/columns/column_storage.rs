@@ -1,4 +1,4 @@
-//! STORAGE and COMPRESSION of columns. They apply to values that are stored from then on.
+//! The STORAGE and COMPRESSION settings of columns. A change applies only to values stored afterwards.
 
 use super::alter_column::column_number;
 use redoubt_catalog::ddl::Ddl;
@@ -9,7 +9,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::{Behavior, Leniency};
 
-/// `pg_attribute.attstorage`.
+/// Converts a storage mode's name to its `pg_attribute.attstorage` code.
 pub(crate) fn storage(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ident) -> PgResult<char> {
     let letter = match &*mode.name.to_ascii_lowercase() {
         "plain" => return Ok('p'),
@@ -54,7 +54,7 @@ pub(crate) fn set_compression(
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attcompression = letter)
 }
 
-/// `pg_attribute.attcompression`.
+/// Converts a compression method's name to its `pg_attribute.attcompression` code.
 pub(crate) fn compression(
     scope: &StatementScope<'_>,
     type_oid: Oid,
@@ -74,7 +74,7 @@ pub(crate) fn compression(
     }
 }
 
-/// Two definitions of one column may not name different methods.
+/// Merges the compression methods of two definitions of a column. Fails if they specify different methods.
 pub(crate) fn merge_compression(column: &mut redoubt_catalog::ddl::NewColumn, other: char) -> PgResult<()> {
     let detail = match (column.compression, other) {
         ('p', 'l') => "pglz versus lz4",

@@ -1,4 +1,4 @@
-//! Generated columns: SET EXPRESSION, what children inherit of them, and where they cannot be used.
+//! Generated columns: SET EXPRESSION, their inheritance rules, and checks for contexts that do not allow them.
 
 use super::alter_column::{column_number, fill_column};
 use super::new_column::add_defaults;
@@ -21,7 +21,7 @@ use redoubt_txn::LockMode;
 use redoubt_version::{Behavior, Leniency};
 use std::collections::BTreeSet;
 
-/// SET EXPRESSION. Stored values are computed again, and have to satisfy the constraints.
+/// Implements SET EXPRESSION. Stored values are recomputed and must satisfy the table's constraints.
 pub(crate) fn set_expression(
     tx: Transaction<'_>,
     table: Oid,
@@ -64,7 +64,7 @@ pub(crate) fn set_expression(
     keys.into_iter().try_for_each(|key| check_references(tx, key))
 }
 
-/// Locks both ends of the valid foreign keys from and to a column, and gives the keys.
+/// Locks both tables of each validated foreign key that involves a column, and returns the keys' OIDs.
 fn lock_foreign_keys(scope: &StatementScope<'_>, column: ObjectAddress) -> PgResult<Vec<Oid>> {
     let mut keys = Vec::new();
     let dependents = Ddl::new(scope.store(), &scope.path).dependents_of(column)?;
@@ -74,7 +74,7 @@ fn lock_foreign_keys(scope: &StatementScope<'_>, column: ObjectAddress) -> PgRes
         else {
             continue;
         };
-        // The part for one referenced partition does not hold by itself.
+        // A derived constraint for one referenced partition does not hold on its own, so use its top-most valid parent.
         while let Some(whole) =
             scope.catalog().constraint_by_oid(key.conparentid)?.filter(|whole| is_valid_key(whole))
         {
@@ -104,7 +104,7 @@ fn check_may_redefine(scope: &StatementScope<'_>, table: &Relation, name: &Ident
     Err(not_for_virtual("SET", place, table, name))
 }
 
-/// A column stops being generated in a whole tree or not at all.
+/// Checks that DROP EXPRESSION applies to a whole inheritance tree, not just to part of it.
 pub(crate) fn check_may_drop_expression(
     tx: Transaction<'_>,
     table: Oid,
@@ -126,7 +126,8 @@ pub(crate) fn check_may_drop_expression(
     Ok(())
 }
 
-/// Drops a column's default or generation expression. The latter is a part of its column, and could not be dropped alone.
+/// Drops a column's default or generation expression. A generation expression has an internal dependency on its column,
+/// which must be removed first.
 pub(crate) fn remove_expression(ddl: &Ddl<'_>, table: &Relation, attnum: i16) -> PgResult<()> {
     let Some(expression) = table.default_of(attnum) else { return Ok(()) };
     let expression = ObjectAddress::new(class::ATTRDEF, expression.oid);
@@ -153,7 +154,7 @@ pub(crate) fn has_virtual(table: &Relation, columns: &[i16]) -> bool {
     columns.iter().any(|attnum| *attnum > 0 && table.desc.attrs[*attnum as usize - 1].is_virtual())
 }
 
-/// `what` needs stored values.
+/// Fails if any of `columns` is virtual. `what` names the feature that needs stored values, for the error message.
 pub(crate) fn refuse_virtual(table: &Relation, columns: &[i16], what: &str) -> PgResult<()> {
     if !has_virtual(table, columns) {
         return Ok(());
@@ -171,7 +172,8 @@ impl IndexColumns {
     }
 }
 
-/// What a new child may say of a column that it inherits.
+/// Checks that a new child table's own definition of a column is compatible with whether the inherited column is
+/// generated.
 pub(crate) fn check_own_column(inherited: &NewColumn, own: &NewColumn, has_default: bool) -> PgResult<()> {
     let name = &own.name;
     let wrong = |message: String| PgError::new(code::INVALID_COLUMN_DEFINITION, message);
@@ -197,7 +199,7 @@ pub(crate) fn check_own_column(inherited: &NewColumn, own: &NewColumn, has_defau
     Err(wrong(format!("child column \"{name}\" specifies generation expression")).hint(hint))
 }
 
-/// Whether an existing table's column may begin to inherit.
+/// Checks that a column of an existing table can inherit from `parent`, as far as generation is concerned.
 pub(crate) fn check_adopted_column(parent: &PgAttribute, own: &PgAttribute) -> PgResult<()> {
     let must = match (parent.attgenerated != '\0', own.attgenerated != '\0') {
         (true, false) => "must",
@@ -224,7 +226,8 @@ fn check_same_kind(name: &str, kinds: [char; 2], code: SqlState) -> PgResult<()>
         .detail(format!("Parent column is {parent}, child column is {child}.")))
 }
 
-/// NEW's generated columns have no values yet when a BEFORE trigger's condition is tested.
+/// Rejects references to NEW's generated columns in a BEFORE trigger's WHEN condition, because they have not been
+/// computed at that point.
 pub(crate) fn check_before_condition(condition: &Analyzed, table: &Relation) -> PgResult<()> {
     let is_new = |expr: &Analyzed| matches!(expr, Analyzed::Param { number: 2, .. });
     let mut detail = None;

@@ -1,4 +1,4 @@
-//! Identity columns: integers that are NOT NULL and whose values come from a sequence that is a part of the column.
+//! Identity columns: NOT NULL integer columns whose values come from a sequence that is internal to the column.
 
 use super::alter_column::column_number;
 use super::serial::{OwnedSequence, make_owned_sequence};
@@ -15,17 +15,17 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// GENERATED ... AS IDENTITY as a statement says it.
+/// A `GENERATED ... AS IDENTITY` clause, as written in the statement.
 #[derive(Clone, Debug)]
 pub(crate) struct IdentitySpec {
-    /// The column's place.
+    /// The column's zero-based position in the table.
     pub at: usize,
-    /// What is said of the sequence.
+    /// The options for the sequence.
     pub options: Vec<SequenceOption>,
 }
 
 impl IdentitySpec {
-    /// The sequence's name, if it is said, and the other options.
+    /// Splits the options into the sequence's name, if given, and the rest.
     fn split(&self) -> (Option<&ObjectName>, Vec<SequenceOption>) {
         let mut name = None;
         let mut others = Vec::with_capacity(self.options.len());
@@ -39,7 +39,7 @@ impl IdentitySpec {
     }
 }
 
-/// Makes the sequences of identity columns that are there.
+/// Creates the sequences for identity columns that have already been added to the table.
 pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentitySpec]) -> PgResult<()> {
     for spec in specs {
         let (name, options) = spec.split();
@@ -53,12 +53,12 @@ pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentityS
     Ok(())
 }
 
-/// Whether a table has its identity columns in common with its partitions.
+/// Whether a table's identity columns are shared with its partitions.
 pub(crate) fn shares_identities(table: &Relation) -> bool {
     table.kind == 'p' && redoubt_version::Behavior::ExtendedPartitioning.is_on()
 }
 
-/// Runs a change of an identity column, and has the table's partitions follow. `action` is for messages.
+/// Runs a change to an identity column and propagates it to the table's partitions. `action` is used in error messages.
 pub(crate) fn with_partitions(
     tx: Transaction<'_>,
     table: Oid,
@@ -73,7 +73,7 @@ pub(crate) fn with_partitions(
         return Err(refusal("only the partitioned table").hint("Do not specify the ONLY keyword."));
     }
     if relation.class.relispartition && redoubt_version::Behavior::ExtendedPartitioning.is_on() {
-        // An upgraded cluster may have partitions with sequences of their own, which have to remain droppable.
+        // An upgraded cluster may have partitions with their own sequences, and it must remain possible to drop those.
         let (scope, mut has_own) = (StatementScope::current(tx)?, false);
         for column in &relation.attributes {
             has_own |= identity_sequence(&scope, &relation, column.attnum)?.is_some();
@@ -86,7 +86,7 @@ pub(crate) fn with_partitions(
     update_identities(tx, table)
 }
 
-/// Brings the identity columns of a table and its partitions in line with their parents'.
+/// Updates the identity columns of a table and its partitions to match their parents'.
 pub(crate) fn update_identities(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     if !redoubt_version::Behavior::ExtendedPartitioning.is_on() {
         return Ok(());
@@ -97,7 +97,8 @@ pub(crate) fn update_identities(tx: Transaction<'_>, table: Oid) -> PgResult<()>
     tree.iter().try_for_each(|(oid, _)| ddl.inherit_identities(*oid))
 }
 
-/// The table and column that an identity column has its sequence from: itself, or a partition's ancestor.
+/// Returns the table and column that own an identity column's sequence: the column itself or, for a partition, an
+/// ancestor's column.
 pub(crate) fn identity_owner(
     scope: &StatementScope<'_>,
     table: &Arc<Relation>,
@@ -117,7 +118,7 @@ pub(crate) fn identity_owner(
     }
 }
 
-/// ALTER COLUMN ... ADD GENERATED ... AS IDENTITY.
+/// Implements `ALTER COLUMN ... ADD GENERATED ... AS IDENTITY`.
 pub(crate) fn add_identity(
     tx: Transaction<'_>,
     table: Oid,
@@ -163,7 +164,7 @@ pub(crate) fn add_identity(
     add_identities(tx, table, &[spec])
 }
 
-/// ALTER COLUMN ... SET GENERATED, SET option, RESTART.
+/// Implements ALTER COLUMN's SET GENERATED, SET of a sequence option, and RESTART.
 pub(crate) fn set_identity(
     tx: Transaction<'_>,
     table: Oid,
@@ -187,7 +188,7 @@ pub(crate) fn set_identity(
     redefine_sequence(&scope, sequence, options, true)
 }
 
-/// ALTER COLUMN ... DROP IDENTITY.
+/// Implements `ALTER COLUMN ... DROP IDENTITY`.
 pub(crate) fn drop_identity(tx: Transaction<'_>, table: Oid, name: &Ident, if_exists: bool) -> PgResult<()> {
     let relation = current(tx, table)?;
     let attnum = column_number(&relation, name)?;
@@ -203,10 +204,10 @@ pub(crate) fn drop_identity(tx: Transaction<'_>, table: Oid, name: &Ident, if_ex
     set_letter(tx, table, attnum, '\0')?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let sequence = ObjectAddress::relation(sequence);
-    // A part cannot be dropped alone.
+    // Remove the internal dependency first, or the sequence could not be dropped on its own.
     ddl.forget_dependencies(sequence, Some(DependencyKind::Internal), None)?;
     ddl.drop_objects(&[sequence], Behavior::Restrict)?;
-    // Event triggers do not hear of it, as in PostgreSQL.
+    // As in PostgreSQL, the dropped sequence is not reported to event triggers.
     if let Some(journal) = &mut *tx.catalog.journal().lock() {
         journal.dropped.retain(|object| object.address != sequence);
     }
@@ -219,7 +220,7 @@ fn set_letter(tx: Transaction<'_>, table: Oid, attnum: i16, letter: char) -> PgR
     ddl.change_column(table, attnum, |row| row.attidentity = letter)
 }
 
-/// `pg_attribute.attidentity`.
+/// Returns the `pg_attribute.attidentity` code for ALWAYS or BY DEFAULT.
 pub(crate) fn letter(always: bool) -> char {
     if always { 'a' } else { 'd' }
 }

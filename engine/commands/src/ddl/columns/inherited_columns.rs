@@ -1,4 +1,4 @@
-//! ALTER TABLE on columns that other tables inherit: ADD, DROP, ALTER TYPE and RENAME reach them all.
+//! Propagates ADD COLUMN, DROP COLUMN, ALTER TYPE and RENAME COLUMN to the tables that inherit the column.
 
 use super::alter_column::{add_table_column, column_number, fill_column};
 use super::identity::{shares_identities, update_identities};
@@ -25,7 +25,8 @@ use redoubt_sql::tree::{
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// ADD COLUMN. Tables that inherit get the column too; one that has such a column keeps it, as an inherited one.
+/// Implements ADD COLUMN for a table and its descendants. A descendant that already has such a column keeps it, and it
+/// is marked as inherited.
 pub(crate) fn add_column_to_tree(
     tx: Transaction<'_>,
     table: Oid,
@@ -80,7 +81,7 @@ pub(crate) fn add_column_to_tree(
     Ok(())
 }
 
-/// Numbers the partitions' rows in a new identity column.
+/// Fills a new identity column in the existing rows of all partitions.
 fn fill_partitions(tx: Transaction<'_>, table: Oid, column: &Ident) -> PgResult<()> {
     update_identities(tx, table)?;
     for (oid, _) in locked_tree(tx, table, false)? {
@@ -126,14 +127,14 @@ fn inherit_column(
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |own| {
         (own.attislocal, own.attinhcount, own.attcompression) = (false, 1, row.attcompression);
         (own.attstorage, own.attndims) = (row.attstorage, row.attndims);
-        // All rows show the default, so none has to be read for the constraint.
+        // Every row reads as the non-null default, so no scan is needed to verify NOT NULL.
         own.attnotnull |= row.attnotnull && own.atthasmissing;
     })?;
     drop(scope);
     children.iter().try_for_each(|child| inherit_column(tx, child.oid, row, definition))
 }
 
-/// A column as the statement that would add it to another table.
+/// Builds the column definition that would add this column to another table.
 pub(crate) fn definition_of_column(
     tx: Transaction<'_>,
     table: &Relation,
@@ -150,7 +151,7 @@ pub(crate) fn definition_of_column(
         None => None,
     };
     let mut kinds = Vec::new();
-    // A constraint with a name is passed on by itself.
+    // A named NOT NULL constraint is propagated separately.
     if row.attnotnull && !Behavior::NamedNotNull.is_on() {
         kinds.push(ColumnConstraintKind::NotNull);
     }
@@ -175,7 +176,7 @@ pub(crate) fn definition_of_column(
     })
 }
 
-/// DROP COLUMN of a column that is there: it goes from all tables that have it from this one alone.
+/// Drops an existing column from a table and from every descendant that only inherits it from that table.
 pub(crate) fn drop_column_of_tree(
     tx: Transaction<'_>,
     table: Oid,
@@ -216,7 +217,7 @@ fn columns_to_drop(
             columns_to_drop(tx, child.oid, name, only, found)?;
             continue;
         }
-        // It has the column from somewhere else as well, or keeps it.
+        // The child keeps the column, because it has it from another source too or because of ONLY.
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).change_column(child.oid, own.attnum, |row| {
             row.attinhcount -= 1;
@@ -235,8 +236,7 @@ fn columns_to_drop(
     Ok(())
 }
 
-/// The tables in which a column changes its type along with that of `table`.
-/// The tables in which a column changes its type along with that of `table`.
+/// Returns the tables in which a column's type must change along with its type in `table`.
 pub(crate) fn tree_to_retype(
     tx: Transaction<'_>,
     table: Oid,
@@ -264,7 +264,7 @@ pub(crate) fn tree_to_retype(
     Ok(tree.into_iter().map(|(oid, _)| oid).collect())
 }
 
-/// RENAME COLUMN, in all tables that inherit the column.
+/// Implements RENAME COLUMN for a table and all tables that inherit the column.
 pub(crate) fn rename_column_in_tree(
     tx: Transaction<'_>,
     table: Oid,

@@ -1,4 +1,4 @@
-//! Which changes of a column's type leave its stored values, and its index keys, as they are (PostgreSQL's
+//! Determines which column type changes leave the stored values and the index keys unchanged (PostgreSQL's
 //! `ATColumnChangeRequiresRewrite` and `CheckIndexCompatible`).
 
 use redoubt_analyze::query::{Call, Expr};
@@ -6,9 +6,9 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Env, Oid, types};
 use redoubt_statement::scope::StatementScope;
 
-/// The functions that apply the modifiers of `varchar` and `varbit`.
+/// The OIDs of the functions that apply the type modifiers of `varchar` and `varbit`.
 const LENGTHS: [Oid; 2] = [669, 1687];
-/// Those of `timestamp`, `timestamptz`, `time` and `timetz`.
+/// The OIDs of the functions that apply the precision of `timestamp`, `timestamptz`, `time` and `timetz`.
 const PRECISIONS: [Oid; 4] = [1961, 1967, 1968, 1969];
 const MAX_PRECISION: i32 = 6;
 const NUMERIC_LENGTH: Oid = 1703;
@@ -18,18 +18,18 @@ const TIME_ZONE_CASTS: [Oid; 2] = [2027, 2028];
 const CITEXT_CASTS: [&str; 2] = ["citext:citext(text)", "citext:citext(varchar)"];
 const CASTS_FROM_CITEXT: &str = "citext:citext_to_";
 
-/// What a change of type does to a column's values, from least to most.
+/// The effect of a type change on a column's stored values, ordered from least to most work.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Conversion {
-    /// Reading the column under its new type gives the new values.
+    /// The stored values can be read as the new type without change.
     None,
-    /// The values stay, but are stored in another way. PostgreSQL needs no rewrite for these.
+    /// The values are the same but are stored differently. PostgreSQL needs no rewrite in this case.
     Representation,
-    /// They have to be computed or checked.
+    /// The values must be computed or checked.
     Value,
 }
 
-/// What it takes to give a column the values that `transform` computes.
+/// Returns the kind of conversion needed to give a column the values that `transform` computes.
 pub(crate) fn conversion(scope: &StatementScope<'_>, transform: &Expr, attnum: i16) -> PgResult<Conversion> {
     let stored_as = |expr: &Expr| -> PgResult<Oid> {
         let base = scope.catalog().type_info_must(base_of(scope, expr.ty().type_oid)?)?;
@@ -78,12 +78,12 @@ fn changes_no_value(scope: &StatementScope<'_>, call: &Call) -> PgResult<bool> {
     let (old, new) = (value.ty().typmod, call.ty.typmod);
     let has_more_room = (0..=new).contains(&old);
     Ok(match call.proc_oid {
-        // The scale is the low half of the modifier.
+        // The scale is in the low 16 bits of the type modifier.
         NUMERIC_LENGTH => has_more_room && old as u16 == new as u16,
         INTERVAL_LENGTH => new >= 0 && interval_resolution(new) >= interval_resolution(old),
         oid if PRECISIONS.contains(&oid) => has_more_room || new == MAX_PRECISION,
         oid if LENGTHS.contains(&oid) => has_more_room,
-        // The values of these last two keep their old tags; see `ReadAs`.
+        // After these last two kinds of cast, stored values keep their old tags; see `ReadAs`.
         oid if TIME_ZONE_CASTS.contains(&oid) => {
             scope.env().settings().timezone.constant_offset_s() == Some(0)
         }
@@ -91,14 +91,15 @@ fn changes_no_value(scope: &StatementScope<'_>, call: &Call) -> PgResult<bool> {
     })
 }
 
-/// The smallest field that an interval's modifier keeps, and the digits of seconds. Greater is finer.
+/// Returns the smallest field and the number of fractional second digits that an interval's type modifier allows. A
+/// greater result means a finer resolution.
 fn interval_resolution(typmod: i32) -> (Option<usize>, i32) {
-    /// The bits of YEAR, MONTH, DAY, HOUR, MINUTE and SECOND in the high half.
+    /// The bit numbers of YEAR, MONTH, DAY, HOUR, MINUTE and SECOND in the modifier's high 16 bits.
     const FIELD_BITS: [u32; 6] = [2, 1, 3, 10, 11, 12];
     (FIELD_BITS.iter().rposition(|bit| typmod & (1 << (16 + bit)) != 0), (typmod & 0xffff).min(MAX_PRECISION))
 }
 
-/// Whether a type is a domain that checks its values, itself or by a domain below it.
+/// Whether a type is a domain with constraints, either its own or those of an underlying domain.
 fn has_constraints(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<bool> {
     let row = &scope.catalog().type_must(type_oid)?.row;
     Ok(row.typtype == 'd'

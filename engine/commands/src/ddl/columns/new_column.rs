@@ -1,4 +1,4 @@
-//! A column as CREATE TABLE and ALTER TABLE ADD COLUMN describe it: its type, and what its constraints ask for.
+//! Interprets a column definition in CREATE TABLE or ALTER TABLE ADD COLUMN: its type and its constraints.
 
 use super::identity::IdentitySpec;
 use super::serial::serial_type;
@@ -20,28 +20,29 @@ use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-/// What stands behind columns and between them, sorted by what it becomes.
+/// The column constraints and table constraints of a statement, grouped by kind.
 #[derive(Default)]
 pub(crate) struct Constraints {
-    /// Defaults and generation expressions, by the column's place.
+    /// Default and generation expressions, each with its column's position.
     pub defaults: Vec<(usize, Expr)>,
-    /// Serial columns: places and integer types.
+    /// The position and integer type of each serial column.
     pub serials: Vec<(usize, Oid)>,
     /// Identity columns.
     pub identities: Vec<IdentitySpec>,
-    /// CHECK.
+    /// CHECK constraints.
     pub checks: Vec<CheckSpec>,
-    /// NOT NULL, where that is a constraint with a name.
+    /// NOT NULL constraints, in versions where they are named constraints.
     pub not_nulls: Vec<NotNullSpec>,
-    /// PRIMARY KEY and UNIQUE.
+    /// PRIMARY KEY and UNIQUE constraints.
     pub keys: Vec<KeySpec>,
-    /// EXCLUDE.
+    /// EXCLUDE constraints.
     pub exclusions: Vec<TableConstraint>,
-    /// FOREIGN KEY.
+    /// FOREIGN KEY constraints.
     pub foreign_keys: Vec<ForeignKeySpec>,
 }
 
-/// A column, whose constraints are added to `constraints`. `at` is its place among the table's columns.
+/// Interprets a column definition and adds its constraints to `constraints`. `at` is the column's position in the
+/// table.
 pub(crate) fn new_column(
     scope: &StatementScope<'_>,
     column: &ColumnDef,
@@ -85,7 +86,7 @@ pub(crate) fn new_column(
     Ok(new)
 }
 
-/// Adds the defaults and generation expressions of columns that are there, given by their places.
+/// Adds default and generation expressions to existing columns, which are identified by position.
 pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, Expr)]) -> PgResult<()> {
     for (at, raw) in defaults {
         let scope = StatementScope::current(tx)?;
@@ -98,7 +99,7 @@ pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, 
         })?;
         let is_null = matches!(&expr, redoubt_analyze::query::Expr::Const { value, .. } if value.is_null());
         if attribute.generated == 0 && is_null && !crate::ddl::is_domain(&scope, attribute.type_oid)? {
-            // DEFAULT NULL is no default.
+            // DEFAULT NULL is the same as having no default.
             continue;
         }
         scope.check_expression_types(raw, &expr)?;
@@ -112,10 +113,10 @@ pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, 
     Ok(())
 }
 
-/// The collation of a column of a type: its own, or the one that is said.
+/// Returns a column's collation: the specified one, or else its type's default.
 ///
 /// # Errors
-/// `42804` for types that have none; `42704`.
+/// `42804` if the type is not collatable, `42704` if the collation does not exist.
 pub(crate) fn column_collation(
     scope: &StatementScope<'_>,
     type_oid: Oid,
@@ -124,7 +125,7 @@ pub(crate) fn column_collation(
     let own = scope.catalog().type_info_must(type_oid)?.collation;
     let Some(name) = said else { return Ok(own) };
     if own == 0 {
-        // The tree does not keep where the key word stands; usually it is just before the name.
+        // The parse tree does not record the COLLATE keyword's position; it is usually just before the name.
         let position = name.pos().checked_sub("COLLATE ".len());
         let name = scope.catalog().format_type(type_oid, None, &scope.path)?;
         let message = format!("collations are not supported by type {name}");
@@ -133,7 +134,7 @@ pub(crate) fn column_collation(
     with_analysis(scope, |context| resolve_collation(name, context))
 }
 
-/// What a column's constraints have said so far.
+/// The clauses seen so far in a column definition, used to detect conflicts.
 #[derive(Default)]
 struct Said {
     serial: bool,
@@ -156,7 +157,7 @@ impl Said {
         let serial = self.serial;
         let again = |what: &str| {
             let message = format!("multiple {what} for column \"{}\" of table \"{table}\"", column.name.name);
-            // A serial column's own clauses stand nowhere in the text.
+            // A serial column's implicit clauses have no position in the statement.
             let position = (!serial).then_some(constraint.pos);
             Err(PgError::new(code::SYNTAX_ERROR, message).at(position))
         };
@@ -216,7 +217,7 @@ impl Said {
         Ok(())
     }
 
-    /// A column has its value from one source.
+    /// Checks that a column has at most one of a default, an identity and a generation expression.
     fn check_exclusive(&self, new: &NewColumn, column: &ColumnDef, table: &str) -> PgResult<()> {
         let has_default = self.default || self.serial;
         let both = match (has_default, new.identity != '\0', new.generated != '\0') {
@@ -231,7 +232,7 @@ impl Said {
             use ColumnConstraintKind as K;
             matches!(constraint.kind, K::Default(_) | K::Identity { .. } | K::Generated { .. })
         });
-        // A serial column's default comes last, and stands nowhere in the text.
+        // A serial column's implicit default comes last and has no position in the statement.
         let position = sources.nth(1).map(|second| second.pos);
         Err(PgError::new(code::SYNTAX_ERROR, message).at(position))
     }
@@ -262,7 +263,7 @@ fn conflicting_null(column: &ColumnDef, table: &str) -> PgError {
 }
 
 impl Constraints {
-    /// Adds what others say.
+    /// Appends the constraints of `other`.
     pub(crate) fn add(&mut self, other: Constraints) {
         self.defaults.extend(other.defaults);
         self.serials.extend(other.serials);
@@ -273,7 +274,7 @@ impl Constraints {
         self.foreign_keys.extend(other.foreign_keys);
     }
 
-    /// Takes a constraint of the table.
+    /// Adds a table constraint.
     pub(crate) fn take(&mut self, constraint: &TableConstraint) -> PgResult<()> {
         let name = constraint.name.as_ref().map(|name| name.name.clone());
         let attributes = constraint.attributes;

@@ -1,5 +1,5 @@
-//! Constraints and indexes that must be made again because a column under them changes its type, or that another
-//! table is to have too: kept as the statements that make them (PostgreSQL's `ATPostAlterTypeCleanup`).
+//! Recreates constraints and indexes after a column's type changes, and copies them to other tables. They are saved as
+//! the statements that create them (PostgreSQL's `ATPostAlterTypeCleanup`).
 
 use crate::ddl::constraints::add_constraint::add_constraint;
 use crate::ddl::indexes::create_index::make_index;
@@ -23,26 +23,26 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// What is to be made again.
+/// The constraints and indexes to drop and recreate.
 #[derive(Default)]
 pub(crate) struct Recreated {
     constraints: Vec<(PgConstraint, TableConstraint, Option<Arc<str>>)>,
     indexes: Vec<CreateIndex>,
-    /// The indexes as they were, with their comments.
+    /// The original indexes with their comments, for restoring comments and flags on the new ones.
     marks: Vec<(Arc<Index>, Option<Arc<str>>)>,
-    /// Checks of domains, which stay: their SQL is analyzed again for the new type.
+    /// Domain CHECK constraints. They are not dropped; their SQL is reanalyzed for the new type.
     domain_checks: Vec<(Oid, TableShape, Arc<str>)>,
     addresses: Vec<ObjectAddress>,
 }
 
 impl Recreated {
-    /// Takes a constraint.
+    /// Adds a constraint to be recreated.
     pub(crate) fn add_constraint(&mut self, scope: &StatementScope<'_>, oid: Oid) -> PgResult<()> {
         let address = ObjectAddress::new(class::CONSTRAINT, oid);
         if self.addresses.contains(&address) {
             return Ok(());
         }
-        // The definition is kept as text, in which both tables must keep their names.
+        // The definition is saved as text, so lock both tables to keep them from being renamed.
         scope.lock_listed(redoubt_txn::LockMode::AccessExclusive, || {
             let key = scope.catalog().constraint_by_oid(oid)?.filter(|row| row.contype == 'f');
             Ok(key.map_or_else(Vec::new, |row| vec![row.conrelid, row.confrelid]))
@@ -58,7 +58,7 @@ impl Recreated {
         if row.contype != 'f' {
             self.note_marks(scope, row.conindid)?;
         }
-        // The parts of a key go and come with it.
+        // A derived constraint is dropped and recreated along with its parent.
         if row.conparentid != 0 {
             return self.add_constraint(scope, row.conparentid);
         }
@@ -69,7 +69,7 @@ impl Recreated {
         Ok(())
     }
 
-    /// Takes an index that is no constraint's.
+    /// Adds an index to be recreated. It must not belong to a constraint.
     pub(crate) fn add_index(&mut self, scope: &StatementScope<'_>, index: &Index) -> PgResult<()> {
         let address = ObjectAddress::relation(index.oid);
         if self.addresses.contains(&address) {
@@ -93,7 +93,7 @@ impl Recreated {
         Ok(())
     }
 
-    /// Drops them all.
+    /// Drops all the collected objects.
     pub(crate) fn drop_all(&self, tx: Transaction<'_>) -> PgResult<()> {
         let scope = StatementScope::current(tx)?;
         for (row, ..) in &self.constraints {
@@ -105,14 +105,14 @@ impl Recreated {
         Ok(())
     }
 
-    /// Makes them all again: keys first, then what needs them.
+    /// Recreates all the collected objects: keys first, then the objects that depend on them.
     pub(crate) fn make_all(mut self, tx: Transaction<'_>) -> PgResult<()> {
         self.constraints.sort_by_key(|(row, ..)| match row.contype {
             'p' | 'u' => 0,
             'f' => 2,
             _ => 1,
         });
-        // A foreign key may rest on a unique index.
+        // Create the indexes first, because a foreign key may depend on a unique index.
         self.indexes.iter().try_for_each(|create| tx.recreating(|| make_index(tx, create)).map(drop))?;
         for (row, constraint, comment) in &self.constraints {
             tx.recreating(|| add_constraint(tx, row.conrelid, constraint, false))?;
@@ -135,7 +135,7 @@ impl Recreated {
         for (old, comment) in &self.marks {
             let scope = StatementScope::current(tx)?;
             let indexes = scope.catalog().indexes_of(&*scope.relation(old.table)?)?;
-            // A partition's index gets a name that is made up anew.
+            // A partition's index gets a newly generated name, so it may have to be matched by definition.
             let is_like = |new: &&Arc<Index>| {
                 new.row.indkey == old.row.indkey
                     && new.row.indisunique == old.row.indisunique
@@ -172,7 +172,7 @@ impl Recreated {
     }
 }
 
-/// The statement that makes an index's constraint again, on any table with such columns.
+/// Returns the definition of an index-backed constraint, for creating it on any table with the same columns.
 pub(crate) fn copied_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<TableConstraint> {
     let mut constraint = parsed_constraint(scope, row)?;
     if let TableConstraintKind::Exclude { elements, where_clause, .. } = &mut constraint.kind
@@ -183,14 +183,15 @@ pub(crate) fn copied_constraint(scope: &StatementScope<'_>, row: &PgConstraint) 
     Ok(constraint)
 }
 
-/// The same for an index.
+/// Returns the definition of an index, for creating it on any table with the same columns.
 pub(crate) fn copied_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
     let mut create = parsed_index(scope, index)?;
     copy_expressions(index, create.columns.iter_mut(), &mut create.where_clause)?;
     Ok(create)
 }
 
-/// Puts the stored expressions in the place of their SQL, whose names may mean something else by now.
+/// Replaces the parsed SQL expressions with the index's stored ones, because names in the SQL may now resolve
+/// differently.
 fn copy_expressions<'a>(
     index: &Index,
     elements: impl Iterator<Item = &'a mut IndexElement>,
@@ -207,7 +208,7 @@ fn copy_expressions<'a>(
     Ok(())
 }
 
-/// A constraint as ADD CONSTRAINT would say it, under its own name.
+/// Returns a constraint's definition as ADD CONSTRAINT would specify it, including its name.
 fn parsed_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<TableConstraint> {
     let text = definition_of_constraint(scope, row)?;
     let name = quote_identifier(&row.conname);
@@ -226,7 +227,7 @@ fn parsed_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult
     Ok(constraint)
 }
 
-/// An index as CREATE INDEX would say it, under its own name.
+/// Returns an index's definition as a CREATE INDEX statement, including its name.
 fn parsed_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
     let text = definition_of_index(scope, index)?;
     match parsed(&text)? {
@@ -250,20 +251,20 @@ fn unreadable(text: &str) -> PgError {
     PgError::internal(format!("a definition cannot be read back: {text}"))
 }
 
-/// `name=value` as an option of a statement.
+/// Converts a stored `name=value` string to a statement option.
 fn option_of(text: &str) -> DefElem {
     let (name, value) = text.split_once('=').unwrap_or((text, "true"));
     let name = Ident { name: name.into(), pos: 0 };
     DefElem { namespace: None, name, value: Some(DefValue::String(value.into())), pos: 0 }
 }
 
-/// A name that no text has, of a relation that is there.
+/// Builds the qualified name of an existing relation, with no position in the statement's text.
 pub(crate) fn name_of(schema: &str, relation: &str) -> ObjectName {
     let part = |name: &str| Ident { name: name.into(), pos: 0 };
     ObjectName { parts: vec![part(schema), part(relation)] }
 }
 
-/// The comment on an object.
+/// Returns the comment on an object.
 pub fn comment_on(scope: &StatementScope<'_>, object: ObjectAddress) -> PgResult<Option<Arc<str>>> {
     let key = [Datum::Oid(object.object), Datum::Oid(object.class), Datum::Int4(object.sub)];
     let rows = scope.catalog().probe::<PgDescription>(index_oids::DESCRIPTION_OBJECT, &key)?;

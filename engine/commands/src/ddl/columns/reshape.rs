@@ -1,5 +1,5 @@
-//! What follows when a relation gains or loses a column. A stored value of its row type has the fields that the type had
-//! when it was written, and is brought up to date.
+//! Updates stored values of a relation's row type when the relation gains or loses a column. Such a value has the
+//! fields that the type had when it was written, so it must be converted.
 
 use crate::ddl::tables::alter_table::current;
 use crate::ddl::tables::rewrite::{Versions, rebuild_index, rebuild_indexes, rewrite_rows};
@@ -14,7 +14,7 @@ use redoubt_txn::LockMode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Runs `change`, which adds columns to these relations.
+/// Runs `change`, which adds columns to these relations, and then converts the stored values of their row types.
 pub(crate) fn reshaping<T>(
     tx: Transaction<'_>,
     relations: &[Oid],
@@ -26,7 +26,7 @@ pub(crate) fn reshaping<T>(
     Ok(result)
 }
 
-/// The same when objects have been dropped: a cascade may take columns from any relation.
+/// Converts stored values of row types after objects were dropped. A cascade may drop columns of any relation.
 pub(crate) fn after_drop(tx: Transaction<'_>, dropped: &[ObjectAddress]) -> PgResult<()> {
     let columns = dropped.iter().filter(|object| object.class == class::RELATION && object.sub > 0);
     for oid in BTreeSet::from_iter(columns.map(|column| column.object)) {
@@ -58,7 +58,7 @@ fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
     rebuild_row_indexes(tx, before.oid)
 }
 
-/// Builds the indexes again whose keys are rows of a relation that has other columns now.
+/// Rebuilds the indexes whose keys are of the row type of a relation whose columns have changed.
 pub(crate) fn rebuild_row_indexes(tx: Transaction<'_>, relation: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let indexes = || indexes_of_rows(&scope, &*scope.relation(relation)?);
@@ -75,7 +75,7 @@ pub(crate) fn rebuild_row_indexes(tx: Transaction<'_>, relation: Oid) -> PgResul
     Ok(())
 }
 
-/// The same for those that enforce a constraint on the text of an enum whose label was renamed.
+/// Rebuilds the indexes that enforce a constraint on an enum's text form, after one of its labels was renamed.
 pub(crate) fn rebuild_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let indexes = || constraints_on_text(&scope, enum_type);
@@ -84,7 +84,7 @@ pub(crate) fn rebuild_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgRe
     })?;
     for index in indexes()? {
         let table = scope.relation(index.table)?;
-        // No row moves, so only what still has to write or check this index is in the way.
+        // No rows move, so this conflicts only with statements that still have to write to or check this index.
         if tx.is_writing_to(table.oid) || !index.row.indimmediate {
             crate::ddl::tables::truncate::check_not_in_use(tx, &table, "REINDEX TABLE")?;
         }

@@ -1,4 +1,4 @@
-//! Serial columns: integers that are NOT NULL and whose default is the next value of a sequence of their own.
+//! Serial columns: NOT NULL integer columns whose default is the next value of a sequence that they own.
 
 use super::new_column::add_defaults;
 use crate::ddl::sequences::sequence::{SequenceToMake, make_sequence};
@@ -12,7 +12,7 @@ use redoubt_sql::tree::{Expr, ObjectName, SequenceOption, TypeName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// The integer type behind a serial type's name; none for other types.
+/// Returns the integer type that a serial type name denotes, or `None` for other types.
 ///
 /// # Errors
 /// `0A000` for arrays of serial.
@@ -33,20 +33,20 @@ pub(crate) fn serial_type(name: &TypeName) -> PgResult<Option<Oid>> {
     Ok(Some(found))
 }
 
-/// A sequence that belongs to a column, to be made.
+/// The definition of a sequence to be created and owned by a column.
 pub(crate) struct OwnedSequence<'a> {
     pub oid: Option<Oid>,
-    /// The column's place.
+    /// The column's zero-based position in the table.
     pub at: usize,
-    /// Its name, if the statement says one.
+    /// The sequence's name, if the statement gives one.
     pub name: Option<&'a ObjectName>,
     pub options: &'a [SequenceOption],
     pub type_oid: Oid,
-    /// It is a part of an identity column.
+    /// Whether the sequence belongs to an identity column.
     pub for_identity: bool,
 }
 
-/// Makes the sequences of serial columns, given by their places and types, and the columns' defaults.
+/// Creates the sequences and defaults of serial columns, which are given by position and type.
 pub(crate) fn add_serials(
     tx: Transaction<'_>,
     table: Oid,
@@ -72,7 +72,7 @@ pub(crate) fn add_serials(
     Ok(())
 }
 
-/// Makes a column's sequence, which goes with the column, and gives its name.
+/// Creates a sequence owned by a column, so that it is dropped with the column, and returns its name.
 pub(crate) fn make_owned_sequence(
     scope: &StatementScope<'_>,
     relation: &Relation,
@@ -110,7 +110,7 @@ pub(crate) fn make_owned_sequence(
     Ok(name)
 }
 
-/// `nextval('schema.sequence'::regclass)`.
+/// Builds the expression `nextval('schema.sequence'::regclass)`.
 fn next_value(sequence: &str) -> PgResult<Expr> {
     redoubt_sql::parse_expression(&format!("pg_catalog.nextval({}::regclass)", quote_literal(sequence)))
 }

@@ -14,8 +14,8 @@ use redoubt_sql::tree::TableConstraint;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// Adds a constraint to a table that the transaction has locked; its rows must obey it. A key that is for `only`
-/// a partitioned table waits for its partitions' indexes to be attached, as in dumps.
+/// Adds a constraint to a table that the transaction has locked, and checks the existing rows. A key added to `only` a
+/// partitioned table is incomplete until the partitions' indexes are attached, as dumps do.
 pub(crate) fn add_constraint(
     tx: Transaction<'_>,
     table: Oid,
@@ -27,7 +27,7 @@ pub(crate) fn add_constraint(
     if let [spec] = &constraints.not_nulls[..] {
         return super::not_null::add_not_null(tx, table, spec, only);
     }
-    // A CHECK may be one that is inherited already.
+    // Skip the name check for a CHECK constraint, which may be merged with an inherited one.
     if let Some(name) = constraint.name.as_ref().filter(|_| constraints.checks.is_empty()) {
         let scope = StatementScope::current(tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);

@@ -1,4 +1,4 @@
-//! ALTER CONSTRAINT, and the validation of a foreign key with its parts in partitions.
+//! ALTER CONSTRAINT, and validation of a foreign key together with its derived constraints on partitions.
 
 use super::foreign_key::check_references;
 use super::not_null::set_inheritance;
@@ -15,7 +15,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 
-/// Says whether and when a foreign key is checked, or whether a NOT NULL is inherited.
+/// Changes a foreign key's enforcement or deferrability, or whether a NOT NULL constraint is inherited.
 pub(crate) fn alter_constraint(
     tx: Transaction<'_>,
     table: Oid,
@@ -76,7 +76,7 @@ pub(crate) fn alter_constraint(
     }
 }
 
-/// Checks the rows of all partitions that have not been, and marks the key and its parts valid.
+/// Checks the rows of all partitions not yet validated, and marks the foreign key and its derived constraints valid.
 pub(crate) fn validate_foreign_key(tx: Transaction<'_>, key: &PgConstraint) -> PgResult<()> {
     lock_with_partitions(tx, key.conrelid, LockMode::ShareUpdateExclusive)?;
     for part in with_parts(&StatementScope::current(tx)?, key.oid)?.iter().filter(|part| !part.convalidated) {
@@ -89,7 +89,7 @@ pub(crate) fn validate_foreign_key(tx: Transaction<'_>, key: &PgConstraint) -> P
     Ok(())
 }
 
-/// A key that is NOT ENFORCED has no triggers, and is never valid.
+/// Makes a foreign key ENFORCED or NOT ENFORCED. An unenforced key has no triggers and is never valid.
 fn set_enforcement(tx: Transaction<'_>, key: &PgConstraint, enforced: bool) -> PgResult<()> {
     let mode = if enforced { LockMode::ShareRowExclusive } else { LockMode::AccessExclusive };
     lock_with_partitions(tx, key.confrelid, mode)?;
@@ -123,7 +123,7 @@ fn lock_with_partitions(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgRe
     Ok(())
 }
 
-/// A constraint and those derived from it, each after its parent.
+/// Returns a constraint and all constraints derived from it, parents before children.
 fn with_parts(scope: &StatementScope<'_>, constraint: Oid) -> PgResult<Vec<PgConstraint>> {
     let whole = scope.catalog().constraint_by_oid(constraint)?.map(|row| (*row).clone());
     Ok(whole.into_iter().chain(scope.catalog().constraints_below(constraint)?).collect())

@@ -12,25 +12,25 @@ use redoubt_statement::stored_text::{comparable, shape_of, store_expression, wit
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// CHECK as a statement says it.
+/// A CHECK constraint as written in the statement.
 #[derive(Clone, Debug)]
 pub(crate) struct CheckSpec {
-    /// CONSTRAINT name.
+    /// The name from the CONSTRAINT clause, if any.
     pub name: Option<Arc<str>>,
     /// The condition.
     pub expr: Expr,
-    /// NO INHERIT.
+    /// Whether NO INHERIT was specified.
     pub no_inherit: bool,
-    /// NOT VALID and the like.
+    /// Attributes such as NOT VALID.
     pub attributes: ConstraintAttributes,
-    /// Where it is in the statement.
+    /// The constraint's position in the statement's text.
     pub pos: usize,
-    /// How many parents it comes from; 0 for one of the table's own.
+    /// The number of parents it is inherited from; 0 for a locally defined constraint.
     pub inherited_count: i32,
 }
 
-/// Adds CHECK constraints to a table that the transaction has locked. With `check` its rows must satisfy those
-/// that are not NOT VALID.
+/// Adds CHECK constraints to a table that the transaction has locked. If `check` is set, existing rows are verified,
+/// except for NOT VALID constraints.
 pub(crate) fn add_checks(tx: Transaction<'_>, table: Oid, specs: &[CheckSpec], check: bool) -> PgResult<()> {
     let own = specs.iter().filter(|spec| spec.inherited_count == 0);
     let mut named: Vec<String> = own.filter_map(|spec| Some(spec.name.as_ref()?.to_string())).collect();
@@ -95,7 +95,7 @@ fn add_check(
     Ddl::new(scope.store(), &scope.path).create_constraint(&NewConstraint {
         columns: columns_as_named(&expr),
         no_inherit: spec.no_inherit || spec.attributes.no_inherit,
-        // A table that has no rows yet satisfies everything.
+        // A new, empty table satisfies any constraint.
         validated: enforced && (validate || !check),
         enforced,
         is_local: spec.inherited_count == 0,
@@ -110,8 +110,8 @@ fn add_check(
     Ok(name)
 }
 
-/// A constraint of this name that parents and children have in common is one (PostgreSQL's
-/// `MergeWithExistingConstraint`); false if there is none yet.
+/// Merges a CHECK constraint with an existing one of the same name, when one of them is inherited (PostgreSQL's
+/// `MergeWithExistingConstraint`). Returns false if no constraint has that name.
 fn merge_check(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -152,7 +152,7 @@ fn merge_check(
     if validate {
         check_rows_satisfy(scope.tx, table, name, text)?;
     }
-    // What a partition has in common with its parent is the parent's.
+    // A constraint that a partition shares with its parent counts as purely inherited.
     let partition = table.class.relispartition;
     ddl.change_constraint(old.oid, |row| {
         row.conislocal = !partition && (row.conislocal || !from_parent);
@@ -164,7 +164,7 @@ fn merge_check(
     Ok(true)
 }
 
-/// The columns of a condition, in the order in which it names them.
+/// Returns the columns that a condition references, in order of first appearance.
 fn columns_as_named(expr: &redoubt_analyze::query::Expr) -> Vec<i16> {
     let mut columns = Vec::new();
     redoubt_analyze::visit::visit(expr, 0, &mut |node, _| {
@@ -179,7 +179,7 @@ fn columns_as_named(expr: &redoubt_analyze::query::Expr) -> Vec<i16> {
     columns
 }
 
-/// Tells the client that a table's own constraint and its parent's have become one.
+/// Sends the notice that a table's constraint was merged with an inherited one.
 pub(crate) fn note_merge(tx: Transaction<'_>, name: &str) {
     tx.note(code::SUCCESSFUL_COMPLETION, format!("merging constraint \"{name}\" with inherited definition"));
 }

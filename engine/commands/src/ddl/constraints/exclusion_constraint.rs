@@ -1,4 +1,4 @@
-//! EXCLUDE: a constraint, its operators, and the index in which rows look for others that they exclude.
+//! Exclusion constraints: their operators, and the index used to search for conflicting rows.
 
 use crate::ddl::indexes::create_index::{
     check_column_count, check_indexable, method_lacks, method_of, new_index,
@@ -20,7 +20,8 @@ use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-/// Adds an exclusion constraint to a table that the transaction has locked. With `fill` its rows must obey it.
+/// Adds an exclusion constraint to a table that the transaction has locked. If `fill` is set, existing rows are indexed
+/// and must satisfy it.
 pub(crate) fn add_exclusion(
     tx: Transaction<'_>,
     table: Oid,
@@ -83,7 +84,7 @@ pub(crate) fn add_exclusion(
     if fill || relation.kind == 'p' { fill_new_index(tx, &relation, index, fill) } else { Ok(()) }
 }
 
-/// The constraint's index as CREATE INDEX would say it.
+/// Builds the CREATE INDEX statement for the constraint's index.
 fn index_of(constraint: &TableConstraint, table: &Relation) -> CreateIndex {
     let TableConstraintKind::Exclude { method, elements, index, where_clause } = &constraint.kind else {
         unreachable!("the caller has looked");
@@ -114,7 +115,7 @@ fn index_of(constraint: &TableConstraint, table: &Relation) -> CreateIndex {
     }
 }
 
-/// Columns that are not there are said to be missing in a key, as for other constraints.
+/// Checks that the key columns exist, with the same error message as for other key constraints.
 fn check_columns(create: &CreateIndex, table: &Relation) -> PgResult<()> {
     for element in &create.columns {
         if let Expr::Column(column) = &element.expr
@@ -128,8 +129,7 @@ fn check_columns(create: &CreateIndex, table: &Relation) -> PgResult<()> {
     Ok(())
 }
 
-/// The operator by which rows exclude each other in one column: if one excludes the other, so does the other the one,
-/// and the index can look for it.
+/// Resolves the exclusion operator for one column. It must be commutative and supported by the index's operator family.
 fn operator_of(
     scope: &StatementScope<'_>,
     table: &Relation,

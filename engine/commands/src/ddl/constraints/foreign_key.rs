@@ -17,39 +17,38 @@ use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// FOREIGN KEY as a statement says it.
+/// A FOREIGN KEY constraint as written in the statement.
 #[derive(Clone, Debug)]
 pub(crate) struct ForeignKeySpec {
-    /// CONSTRAINT name.
+    /// The name from the CONSTRAINT clause, if any.
     pub name: Option<Arc<str>>,
     /// The referencing columns.
     pub columns: Vec<Ident>,
-    /// What they refer to.
+    /// The REFERENCES clause.
     pub references: References,
-    /// DEFERRABLE, NOT VALID and the like.
+    /// Attributes such as DEFERRABLE and NOT VALID.
     pub attributes: ConstraintAttributes,
 }
 
-/// Equality is strategy 3 of a B-tree.
+/// The B-tree strategy number for equality.
 const EQUAL: i16 = 3;
 
-/// The operators that compare one column of a foreign key with the column it refers to.
+/// The equality operators for one column of a foreign key and the column that it references.
 struct Equalities {
     referenced_referencing: Oid,
     referenced: Oid,
     referencing: Oid,
 }
 
-/// Adds a foreign key to a table that the transaction has locked, and returns its OID. With `check` the table's rows
-/// must have their keys in the referenced table, unless it is NOT VALID. Partitions are given theirs by
-/// [`share_foreign_key`].
+/// Adds a foreign key to a table that the transaction has locked, and returns its OID. If `check` is set, existing rows
+/// are verified unless the key is NOT VALID. [`propagate_foreign_key`] adds the key to partitions.
 pub(crate) fn add_foreign_key(
     tx: Transaction<'_>,
     table: Oid,
     spec: &ForeignKeySpec,
     check: bool,
 ) -> PgResult<Oid> {
-    // Both tables' rows must stay as they are until the constraint is there for all.
+    // Neither table's rows may change until the constraint is visible to all transactions.
     let scope = StatementScope::current(tx)?;
     let own = scope.find_relation(&spec.references.table)?;
     let referenced = match own.filter(|found| found.oid == table) {
@@ -124,10 +123,10 @@ fn name_of_key(catalog: &CatalogView<'_>, table: &Relation, spec: &ForeignKeySpe
     catalog.choose_constraint_name(&table.name, Some(&addition), "fkey", table.namespace, &[])
 }
 
-/// Whether every row of a foreign key's table has its key in the referenced table.
+/// Verifies that every row of a foreign key's table has a matching row in the referenced table.
 ///
 /// # Errors
-/// `23503` when one has not.
+/// `23503` if a row has none.
 pub(crate) fn check_references(tx: Transaction<'_>, constraint: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let row = scope.catalog().constraint_by_oid(constraint)?;
@@ -154,7 +153,7 @@ pub(crate) fn check_references(tx: Transaction<'_>, constraint: Oid) -> PgResult
     Err(error.detail(format!("Key {key}is not present in table \"{}\".", referenced.name)))
 }
 
-/// `(a, b)=(1, 2) ` for the referencing columns, or nothing for somebody who may not read them.
+/// Formats the referencing columns as `(a, b)=(1, 2) `. Returns an empty string if the user may not read them.
 pub(crate) fn key_text(scope: &StatementScope<'_>, row: &PgConstraint, values: &[Datum]) -> PgResult<String> {
     let (table, columns) = (scope.relation(row.conrelid)?, row.conkey.as_deref().unwrap_or_default());
     if !scope.tx.may_read(scope, table.oid, columns)? {
@@ -169,7 +168,8 @@ pub(crate) fn key_text(scope: &StatementScope<'_>, row: &PgConstraint, values: &
     Ok(format!("({})=({}) ", names.join(", "), texts.join(", ")))
 }
 
-/// A query for the referencing rows' keys that are `present` in the referenced table, or that are not.
+/// Builds a query for the referencing keys that have a match in the referenced table or, if `present` is false, that
+/// have none.
 pub(crate) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present: bool) -> PgResult<String> {
     let (table, referenced) = (&*scope.relation(row.conrelid)?, &*scope.relation(row.confrelid)?);
     let only = |relation: &Relation| if relation.kind == 'p' { "" } else { "ONLY " };
@@ -200,7 +200,7 @@ pub(crate) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present:
     Ok(format!("{select} LEFT OUTER JOIN {other} ON ({pairs}) WHERE pk.{first} IS {test} AND ({is_set})"))
 }
 
-/// What PostgreSQL cannot do with a partitioned table's foreign key either.
+/// Builds the error for an operation on a partitioned table's foreign key that PostgreSQL does not support either.
 pub(crate) fn impossible(table: &Relation, what: &str, referenced: &str) -> PgError {
     let message = format!(
         "cannot {what} on partitioned table \"{}\" referencing relation \"{referenced}\"",
@@ -229,7 +229,7 @@ fn check_tables(table: &Relation, referenced: &Relation) -> PgResult<()> {
     Err(PgError::new(code::INVALID_TABLE_DEFINITION, format!("constraints on {word}")))
 }
 
-/// The numbers of a foreign key's columns in one of its tables.
+/// Resolves a foreign key's column names to attribute numbers in one of its tables.
 fn key_columns(table: &Relation, names: &[Ident]) -> PgResult<Vec<i16>> {
     const MAX_KEY_COLUMNS: usize = 32;
     if names.len() > MAX_KEY_COLUMNS {
@@ -251,7 +251,7 @@ fn key_columns(table: &Relation, names: &[Ident]) -> PgResult<Vec<i16>> {
     names.iter().map(number).collect()
 }
 
-/// The unique index that a foreign key refers to, and the columns in the order of the constraint.
+/// Returns the unique index that a foreign key references, and the referenced columns in the constraint's order.
 fn referenced_key(
     catalog: &CatalogView<'_>,
     table: &Relation,
@@ -321,7 +321,7 @@ fn equalities(
     let at = index.columns.iter().position(|column| column.attnum == other);
     let at = at.ok_or_else(|| PgError::internal("a foreign key's index has other columns"))?;
     let column = &index.columns[at];
-    // A temporal key is searched by its own operators.
+    // A temporal key uses its own exclusion operators instead of B-tree equality.
     let member = referenced
         .exclusion_operators(index.oid)
         .map(|all| catalog.strategy_in_family(all[at], column.opfamily));
@@ -367,7 +367,7 @@ fn equalities(
     refuse(code::DATATYPE_MISMATCH, format!("are of incompatible types: {from} and {to}"))
 }
 
-/// Whether a referencing column's values become, by themselves, such as the referenced column's index has.
+/// Whether a referencing column's type can be implicitly coerced to the input type of the referenced column's index.
 fn coerces_implicitly(catalog: &CatalogView<'_>, from: Oid, referenced: Oid, input: Oid) -> PgResult<bool> {
     if matches!(
         input,
@@ -396,7 +396,7 @@ fn action_letter(action: ReferentialAction) -> char {
     }
 }
 
-/// What a generated column's key cannot be changed to.
+/// Rejects referential actions that would modify a generated column, and foreign keys on virtual columns.
 fn check_generated(table: &Relation, columns: &[i16], references: &References) -> PgResult<()> {
     if columns.iter().all(|attnum| table.desc.attrs[*attnum as usize - 1].generated == 0) {
         return Ok(());
@@ -413,7 +413,7 @@ fn check_generated(table: &Relation, columns: &[i16], references: &References) -
     Err(PgError::new(code::SYNTAX_ERROR, message))
 }
 
-/// The columns that ON DELETE SET NULL or SET DEFAULT names.
+/// Returns the columns listed in ON DELETE SET NULL or SET DEFAULT.
 fn set_columns(table: &Relation, columns: &[i16], references: &References) -> PgResult<Option<Vec<i16>>> {
     if references.on_delete_columns.is_empty() {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! CHECK and NOT NULL constraints that other tables inherit: what ALTER TABLE does to them reaches all of these.
+//! Propagates ALTER TABLE's changes to CHECK and NOT NULL constraints to the tables that inherit them.
 
 use super::add_constraint::add_constraint;
 use super::check_constraint::{CheckSpec, add_checks};
@@ -18,7 +18,7 @@ use redoubt_statement::stored_text::copied;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::{Behavior, Leniency};
 
-/// ADD CONSTRAINT. Tables that inherit get a CHECK constraint too.
+/// Implements ADD CONSTRAINT. A CHECK constraint is also added to the table's descendants.
 pub(crate) fn add_constraint_to_tree(
     tx: Transaction<'_>,
     table: Oid,
@@ -50,13 +50,13 @@ pub(crate) fn add_constraint_to_tree(
     let is_new = |row: &PgConstraint| before.constraints.iter().all(|known| known.oid != row.oid);
     match after.checks().find(|row| is_new(row)) {
         Some(row) => pass_check_on(tx, row, true),
-        // It was inherited already, and so have the children.
+        // The constraint was merged with an inherited one, which the children already have.
         None => Ok(()),
     }
 }
 
-/// Gives a table's CHECK constraint to the tables that inherit from it. With `check` their rows are looked at,
-/// unless the constraint is NOT VALID.
+/// Adds a table's CHECK constraint to its descendants. If `check` is set, their rows are verified, unless the
+/// constraint is NOT VALID.
 pub(crate) fn pass_check_on(tx: Transaction<'_>, row: &PgConstraint, check: bool) -> PgResult<()> {
     let text = row.conbin.as_deref().unwrap_or_default();
     let spec = CheckSpec {
@@ -76,7 +76,7 @@ pub(crate) fn pass_check_on(tx: Transaction<'_>, row: &PgConstraint, check: bool
         let known = child.checks().any(|own| own.conname == row.conname);
         add_checks(tx, child.oid, std::slice::from_ref(&spec), check)?;
         let child = current(tx, child.oid)?;
-        // What was there already has been passed on before.
+        // If the child already had the constraint, so do its descendants.
         if let Some(own) = child.checks().find(|own| own.conname == row.conname).filter(|_| !known) {
             pass_check_on(tx, own, check)?;
         }
@@ -84,7 +84,7 @@ pub(crate) fn pass_check_on(tx: Transaction<'_>, row: &PgConstraint, check: bool
     Ok(())
 }
 
-/// DROP CONSTRAINT of a constraint that is there.
+/// Drops an existing constraint, along with the copies that descendants inherit only from it.
 pub(crate) fn drop_constraint_of_tree(
     tx: Transaction<'_>,
     table: &Relation,
@@ -109,7 +109,7 @@ pub(crate) fn drop_constraint_of_tree(
     let mut found = Vec::new();
     constraints_to_drop(tx, constraint, only, &mut found)?;
     let scope = StatementScope::current(tx)?;
-    // The children's have no dependency that would bring them along.
+    // Drop the children's copies explicitly, because no dependency cascades to them.
     let dropped = crate::ddl::objects::drop::drop_unused(&scope, |ddl| {
         ddl.drop_objects(&found, behavior_of(behavior))
     })?;
@@ -117,7 +117,7 @@ pub(crate) fn drop_constraint_of_tree(
     Ok(())
 }
 
-/// Before a check or NOT NULL is dropped from ONLY a table.
+/// Checks that a CHECK or NOT NULL constraint may be dropped from this table with ONLY.
 pub(crate) fn check_may_drop_from_only(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     if table.kind != 'p'
         || !tx.refuses(Leniency::DropFromOnlyPartitioned)
@@ -144,7 +144,7 @@ fn constraints_to_drop(
         return Ok(());
     }
     for child in locked_children(tx, constraint.conrelid)? {
-        // It may have been reached through a sibling meanwhile.
+        // Reload the child, which may have been changed through a sibling in the meantime.
         let child = current(tx, child.oid)?;
         let own = child.matching_constraint(&table, constraint).ok_or_else(|| {
             let message = format!(
@@ -167,7 +167,7 @@ fn constraints_to_drop(
     Ok(())
 }
 
-/// VALIDATE CONSTRAINT, of all tables that inherit it.
+/// Implements VALIDATE CONSTRAINT for a table and all tables that inherit the constraint.
 pub(crate) fn validate_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
     let relation = current(tx, table)?;
     let inherited =
@@ -185,7 +185,7 @@ pub(crate) fn validate_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, on
     })
 }
 
-/// RENAME CONSTRAINT, in all tables that inherit it.
+/// Implements RENAME CONSTRAINT for a table and all tables that inherit the constraint.
 pub(crate) fn rename_check_in_tree(
     tx: Transaction<'_>,
     table: Oid,

@@ -1,4 +1,4 @@
-//! PRIMARY KEY and UNIQUE: a constraint and the index that enforces it.
+//! PRIMARY KEY and UNIQUE constraints, and the indexes that enforce them.
 
 use super::not_null::{NotNullSpec, check_fits_key, pass_not_null_on, store_local};
 use super::temporal_key;
@@ -18,20 +18,20 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
 
-/// PRIMARY KEY or UNIQUE as a statement says it.
+/// A PRIMARY KEY or UNIQUE constraint as written in the statement.
 #[derive(Clone, Debug)]
 pub(crate) struct KeySpec {
-    /// CONSTRAINT name.
+    /// The name from the CONSTRAINT clause, if any.
     pub name: Option<Arc<str>>,
-    /// PRIMARY KEY.
+    /// Whether this is a PRIMARY KEY.
     pub primary: bool,
     /// The key's columns.
     pub columns: Vec<Ident>,
-    /// How the index is to be.
+    /// The options for the constraint's index.
     pub index: IndexConstraint,
-    /// DEFERRABLE and the like.
+    /// Attributes such as DEFERRABLE.
     pub attributes: ConstraintAttributes,
-    /// Where it is in the statement.
+    /// The constraint's position in the statement's text.
     pub pos: usize,
 }
 
@@ -40,7 +40,7 @@ impl KeySpec {
         if self.primary { "primary key" } else { "unique" }
     }
 
-    /// Whether two ask for the same index, so that one will do.
+    /// Whether two constraints need identical indexes, so that one index suffices.
     fn is_same_index(&self, other: &KeySpec) -> bool {
         let names = |columns: &[Ident]| columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>();
         names(&self.columns) == names(&other.columns)
@@ -52,7 +52,7 @@ impl KeySpec {
     }
 }
 
-/// Brings the primary key to the front, and drops what asks for an index that there is going to be anyway.
+/// Moves the primary key to the front, and removes constraints whose index would duplicate another's.
 ///
 /// # Errors
 /// `42P16` for two primary keys.
@@ -67,7 +67,7 @@ pub(crate) fn settle_keys(specs: Vec<KeySpec>, table: &str) -> PgResult<Vec<KeyS
     for spec in others {
         match settled.iter_mut().find(|known| known.is_same_index(&spec)) {
             Some(known) if known.name.is_none() => known.name = spec.name,
-            // Two that are both named are two constraints only if the names differ from each other.
+            // Two named constraints are kept separate only if their names differ.
             Some(known) if spec.name.is_none() || spec.name == known.name => {}
             _ => settled.push(spec),
         }
@@ -75,7 +75,8 @@ pub(crate) fn settle_keys(specs: Vec<KeySpec>, table: &str) -> PgResult<Vec<KeyS
     Ok(settled)
 }
 
-/// Adds a key to a table that the transaction has locked. With `fill` its rows, or its partitions', are indexed.
+/// Adds a key constraint to a table that the transaction has locked. If `fill` is set, the existing rows of the table
+/// or its partitions are indexed.
 pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: bool) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
@@ -96,7 +97,7 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
         true => require_values(&scope, &relation, &spec.columns)?,
         false => Vec::new(),
     };
-    // NOT NULL has changed the table's description.
+    // Reload the table, because setting NOT NULL has changed its descriptor.
     let relation = scope.relation(table)?;
     let (name, new) = key_index(&scope, &relation, spec)?;
     let exclusion_operators = period.then(|| temporal_key::operators(&scope, &new)).transpose()?;
@@ -124,7 +125,7 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
     Ok(())
 }
 
-/// Makes the columns of a primary key NOT NULL, and gives those that were not.
+/// Marks the columns of a primary key NOT NULL, and returns those that were nullable before.
 fn require_values(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -133,7 +134,7 @@ fn require_values(
     let ddl = Ddl::new(scope.store(), &scope.path);
     let mut changed = Vec::new();
     for column in columns {
-        // The index refuses system columns.
+        // System columns are rejected when the index is created.
         let Some(at) = table.desc.position(column.as_str()) else { continue };
         check_fits_key(table, column.as_str())?;
         if table.desc.attrs[at].not_null || changed.contains(&column.name) {
@@ -150,7 +151,7 @@ fn require_values(
     Ok(changed)
 }
 
-/// USING INDEX: an index that is there already becomes the constraint's.
+/// Implements USING INDEX: attaches an existing index to the new constraint.
 fn adopt_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<()> {
     let wanted = spec.index.existing_index.as_ref().expect("the caller has looked");
     let index = usable_index(scope, table, wanted, spec)?;
@@ -200,7 +201,8 @@ fn adopt_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> 
     })
 }
 
-/// In ALTER TABLE (`altering`) nobody says where a missing column is named.
+/// Checks that a key's columns exist and are not repeated. In ALTER TABLE (`altering`), the error for a missing column
+/// has no position.
 fn check_key_columns(table: &Relation, spec: &KeySpec, altering: bool) -> PgResult<()> {
     check_column_count(spec.columns.len() + spec.index.include.len())?;
     for (at, column) in spec.columns.iter().chain(&spec.index.include).enumerate() {
@@ -222,7 +224,7 @@ fn check_key_columns(table: &Relation, spec: &KeySpec, altering: bool) -> PgResu
     Ok(())
 }
 
-/// The constraint's name, and its index.
+/// Returns the constraint's name and the definition of its index.
 fn key_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<(String, NewIndex)> {
     let names = |columns: &[Ident]| columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>();
     let method = if spec.index.without_overlaps { GIST } else { BTREE };
@@ -256,7 +258,7 @@ fn key_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> Pg
     Ok((name, new))
 }
 
-/// The index that USING INDEX names, if a constraint can have it.
+/// Returns the index named by USING INDEX, after checking that it can back a constraint.
 fn usable_index(
     scope: &StatementScope<'_>,
     table: &Relation,

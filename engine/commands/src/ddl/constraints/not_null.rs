@@ -1,7 +1,8 @@
-//! NOT NULL as a constraint with a name. A column has at most one, and has `attnotnull` exactly as long as it has that.
-//! Parents and children match theirs by column, so the names may differ.
+//! Named NOT NULL constraints. A column has at most one, and `attnotnull` is set exactly when it has one. Parent and
+//! child constraints are matched by column, so their names may differ.
 //!
-//! Dropping, validating, renaming and attaching are shared with CHECK (`inherited_constraints.rs`, `inheritance.rs`).
+//! The code for dropping, validating, renaming and attaching is shared with CHECK constraints
+//! (`inherited_constraints.rs`, `inheritance.rs`).
 
 use super::inherited_constraints::validate_in_tree;
 use crate::ddl::columns::alter_column::column_number;
@@ -23,7 +24,7 @@ use std::sync::Arc;
 const INHERIT_HINT: &str = "You might need to make the existing constraint inheritable using ALTER TABLE ... ALTER CONSTRAINT ... INHERIT.";
 const VALIDATE_HINT: &str = "You might need to validate it using ALTER TABLE ... VALIDATE CONSTRAINT.";
 
-/// NOT NULL as a statement declares it.
+/// A NOT NULL constraint as declared in a statement.
 #[derive(Clone, Debug)]
 pub(crate) struct NotNullSpec {
     pub name: Option<Arc<str>>,
@@ -32,7 +33,7 @@ pub(crate) struct NotNullSpec {
     pub not_valid: bool,
 }
 
-/// Whether a table gets a constraint for itself or from a parent.
+/// Whether a table's constraint is defined locally or inherited from a parent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
     Local,
@@ -40,12 +41,12 @@ enum Origin {
 }
 
 impl NotNullSpec {
-    /// One without a name or attributes.
+    /// Returns an unnamed constraint with no attributes.
     pub(crate) fn plain(column: &Arc<str>) -> Self {
         NotNullSpec { name: None, column: column.clone(), no_inherit: false, not_valid: false }
     }
 
-    /// A copy of a table's constraint, if that is a NOT NULL.
+    /// Returns the specification of an existing constraint, or `None` if it is not a NOT NULL constraint.
     pub(crate) fn of(table: &Relation, row: &PgConstraint) -> Option<Self> {
         Some(NotNullSpec {
             name: Some(row.conname.clone()),
@@ -68,7 +69,7 @@ impl NotNullSpec {
             [column_number(table, &Ident { name: self.column.clone(), pos: 0 })? as usize - 1])
     }
 
-    /// Joins another declaration for the same column. `conflict` is how the error names the two.
+    /// Merges another declaration for the same column into this one. `conflict` describes the two in the error message.
     fn merge(&mut self, other: NotNullSpec, conflict: &str) -> PgResult<()> {
         let message = match (&self.name, &other.name) {
             _ if self.no_inherit != other.no_inherit => {
@@ -86,7 +87,7 @@ impl NotNullSpec {
     }
 }
 
-/// The constraint that a column's definition declares or implies.
+/// Returns the NOT NULL constraint that a column definition declares or implies.
 pub(crate) fn declared_by(column: &ColumnDef, is_serial: bool) -> PgResult<Option<NotNullSpec>> {
     let plain = || NotNullSpec::plain(&column.name.name);
     let mut found = is_serial.then(plain);
@@ -108,12 +109,12 @@ pub(crate) fn declared_by(column: &ColumnDef, is_serial: bool) -> PgResult<Optio
     Ok(found)
 }
 
-/// Gives a new table the constraints that it declares, those of its primary key, and those of its parents.
+/// Creates a new table's NOT NULL constraints: those declared, those implied by its primary key, and those inherited.
 pub(crate) fn define_not_nulls(tx: Transaction<'_>, table: Oid, constraints: &Constraints) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
     let in_key = constraints.keys.iter().filter(|key| key.primary).flat_map(|key| &key.columns);
-    // Unknown columns are for the key to report.
+    // Unknown columns are reported when the key is created.
     let in_key = in_key.filter(|column| table.desc.position(column.as_str()).is_some());
     let mut specs: Vec<NotNullSpec> = Vec::new();
     for spec in
@@ -142,7 +143,7 @@ pub(crate) fn define_not_nulls(tx: Transaction<'_>, table: Oid, constraints: &Co
     Ok(())
 }
 
-/// Writes the constraint and the column's flag, and returns the declaration with its name.
+/// Stores the constraint and sets the column's `attnotnull`. Returns the specification with the name filled in.
 fn store(
     tx: Transaction<'_>,
     table: &Relation,
@@ -166,12 +167,13 @@ fn store(
     Ok(NotNullSpec { name: Some(new.name), ..spec.clone() })
 }
 
-/// Adds a constraint to one table. The caller checks its rows, and calls [`pass_not_null_on`] with the result.
+/// Adds a constraint to one table. The caller must check the table's rows, and call [`propagate_not_null`] with the
+/// result.
 pub(crate) fn store_local(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec) -> PgResult<NotNullSpec> {
     store(tx, &*current(tx, table)?, spec, Origin::Local, 0)
 }
 
-/// Gives a table's new constraint to the tables that inherit from it.
+/// Adds a table's new constraint to its descendants.
 pub(crate) fn pass_not_null_on(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec) -> PgResult<()> {
     if spec.no_inherit {
         return Ok(());
@@ -179,7 +181,7 @@ pub(crate) fn pass_not_null_on(tx: Transaction<'_>, table: Oid, spec: &NotNullSp
     locked_children(tx, table)?.iter().try_for_each(|child| add(tx, child.oid, spec, Origin::Parent))
 }
 
-/// ADD CONSTRAINT ... NOT NULL.
+/// Implements `ADD CONSTRAINT ... NOT NULL`.
 pub(crate) fn add_not_null(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, only: bool) -> PgResult<()> {
     let is_new = current(tx, table)?.not_null_constraint(&spec.column).is_none();
     if only && is_new && !spec.no_inherit && !locked_children(tx, table)?.is_empty() {
@@ -227,7 +229,7 @@ fn add_origin(tx: Transaction<'_>, row: &PgConstraint, origin: Origin) -> PgResu
     })
 }
 
-/// SET NOT NULL. With ONLY on a parent, the constraint is NO INHERIT.
+/// Implements SET NOT NULL. With ONLY on a parent table, the constraint is NO INHERIT.
 pub(crate) fn set_not_null(tx: Transaction<'_>, table: Oid, column: &Ident, only: bool) -> PgResult<()> {
     let relation = current(tx, table)?;
     column_number(&relation, column)?;
@@ -238,7 +240,8 @@ pub(crate) fn set_not_null(tx: Transaction<'_>, table: Oid, column: &Ident, only
     set(tx, table, &NotNullSpec { no_inherit, ..NotNullSpec::plain(&column.name) }, Origin::Local, only)
 }
 
-/// Unlike [`add`], it validates a constraint that it finds.
+/// Sets NOT NULL on a table and its descendants. Unlike [`add_recursively`], it validates a constraint that already
+/// exists.
 fn set(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, origin: Origin, only: bool) -> PgResult<()> {
     check_child_owner(tx, table)?;
     let table = current(tx, table)?;
@@ -259,7 +262,7 @@ fn set(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, origin: Origin, only
         .try_for_each(|child| set(tx, child.oid, &stored, Origin::Parent, false))
 }
 
-/// ALTER CONSTRAINT ... INHERIT and NO INHERIT.
+/// Implements `ALTER CONSTRAINT ... INHERIT` and `NO INHERIT`.
 pub(crate) fn set_inheritance(
     tx: Transaction<'_>,
     table: &Relation,
@@ -300,7 +303,7 @@ pub(crate) fn set_inheritance(
     Ok(())
 }
 
-/// Refuses a column whose constraint is NOT VALID.
+/// Fails if the column's NOT NULL constraint is NOT VALID.
 pub(crate) fn check_valid(table: &Relation, column: &str) -> PgResult<()> {
     let Some(row) = table.not_null_constraint(column).filter(|row| !row.convalidated) else { return Ok(()) };
     let message =
@@ -308,7 +311,7 @@ pub(crate) fn check_valid(table: &Relation, column: &str) -> PgResult<()> {
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(VALIDATE_HINT))
 }
 
-/// Refuses a column whose constraint is too weak for a primary key.
+/// Fails if the column's NOT NULL constraint is NO INHERIT or NOT VALID, and so cannot support a primary key.
 pub(crate) fn check_fits_key(table: &Relation, column: &str) -> PgResult<()> {
     let (name, mark, hint) = match table.not_null_constraint(column) {
         Some(row) if row.connoinherit => (&row.conname, "NO INHERIT", INHERIT_HINT),
@@ -323,7 +326,7 @@ pub(crate) fn check_fits_key(table: &Relation, column: &str) -> PgResult<()> {
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).detail(detail).hint(hint))
 }
 
-/// A primary key for ONLY a parent needs its children's columns to be NOT NULL already.
+/// Checks that the children's columns are already NOT NULL, as a primary key on ONLY the parent requires.
 pub(crate) fn check_children_fit_key(tx: Transaction<'_>, table: Oid, columns: &[Ident]) -> PgResult<()> {
     let table = current(tx, table)?;
     for column in
@@ -341,7 +344,7 @@ pub(crate) fn check_children_fit_key(tx: Transaction<'_>, table: Oid, columns: &
     Ok(())
 }
 
-/// Clears `attnotnull`, unless an index or the column's identity needs it.
+/// Clears `attnotnull`. Fails if the column is in a primary key or replica identity index, or is an identity column.
 pub(crate) fn allow_nulls(tx: Transaction<'_>, table: &Relation, column: &PgAttribute) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     for index in scope.catalog().indexes_of(table)? {

@@ -1,5 +1,5 @@
-//! WITHOUT OVERLAPS and PERIOD. A temporal key is an exclusion constraint over a GiST index: `=` in all columns but
-//! the last, `&&` in that.
+//! WITHOUT OVERLAPS and PERIOD. A temporal key is an exclusion constraint on a GiST index that uses `&&` for the last
+//! column and `=` for the others.
 
 use super::key_constraint::KeySpec;
 use redoubt_catalog::ddl::NewIndex;
@@ -9,7 +9,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{References, ReferentialAction};
 use redoubt_statement::scope::StatementScope;
 
-/// Whether the columns of a key, which exist, can be WITHOUT OVERLAPS.
+/// Checks that a key's columns are suitable for WITHOUT OVERLAPS. The columns must already be known to exist.
 pub(crate) fn check_key(catalog: &CatalogView<'_>, table: &Relation, spec: &KeySpec) -> PgResult<()> {
     let period = spec.columns[spec.columns.len() - 1].as_str();
     let is_range = match table.desc.position(period) {
@@ -35,13 +35,13 @@ pub(crate) fn check_key(catalog: &CatalogView<'_>, table: &Relation, spec: &KeyS
     Ok(())
 }
 
-/// The operators by which rows of a temporal key exclude each other.
+/// Returns the exclusion operator for each column of a temporal key.
 pub(crate) fn operators(scope: &StatementScope<'_>, index: &NewIndex) -> PgResult<Vec<Oid>> {
     let catalog = scope.catalog();
     let operator = |at: usize| {
         let class = catalog.opclass_by_oid(index.columns[at].opclass)?;
         let class = class.ok_or_else(|| PgError::internal("a key column has no operator class"))?;
-        // GiST has no fixed strategy numbers.
+        // Look the operators up by name, because GiST has no fixed strategy numbers.
         let (name, meaning) =
             if at + 1 == index.key_columns { ("&&", "overlaps") } else { ("=", "equality") };
         for member in catalog.operators_of_family(class.opcfamily)?.iter() {
@@ -60,7 +60,8 @@ pub(crate) fn operators(scope: &StatementScope<'_>, index: &NewIndex) -> PgResul
     (0..index.key_columns).map(operator).collect()
 }
 
-/// Both sides of a foreign key have a PERIOD, or neither. `index` is the referenced key's, once that is known.
+/// Checks that either both sides of a foreign key use PERIOD or neither does. `index` is the referenced key's index, if
+/// already known.
 pub(crate) fn check_periods(references: &References, index: Option<&Index>) -> PgResult<()> {
     let is_temporal = index.map(|index| index.row.indisexclusion);
     let to_period = if references.columns.is_empty() { is_temporal } else { Some(references.to_period) };

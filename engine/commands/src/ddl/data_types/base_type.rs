@@ -1,7 +1,7 @@
-//! Shell types, and base types over functions of the server (PostgreSQL's `DefineType`).
+//! Shell types, and base types defined with the server's built-in functions (PostgreSQL's `DefineType`).
 //!
-//! Values of such a type are those of the built-in type that its input function reads, so that nothing else has to know
-//! how they look.
+//! A value of such a type is represented as the built-in type that its input function parses, so no other code needs to
+//! know a new representation.
 
 use crate::ddl::objects::definition::{Definition, function_name, needs};
 use crate::ddl::place_for;
@@ -24,16 +24,17 @@ fn invalid(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 
-/// What a function of a type must look like.
+/// The signature required of one of a type's support functions.
 struct Role {
-    /// What messages call it.
+    /// The function's description in error messages.
     words: &'static str,
-    /// Argument types, one list for each form that it may have.
+    /// The accepted lists of argument types.
     forms: Vec<Vec<Oid>>,
     result: Oid,
 }
 
-/// `CREATE TYPE name`, and `CREATE TYPE name (INPUT = ...)` for a shell that is there.
+/// Implements `CREATE TYPE name`, which creates a shell type, and `CREATE TYPE name (INPUT = ...)`, which completes
+/// one.
 pub(crate) fn create_base_type(
     scope: &StatementScope<'_>,
     name: &ObjectName,
@@ -67,7 +68,7 @@ pub(crate) fn create_base_type(
     ddl.define_base_type(&row)
 }
 
-/// What a type definition may say.
+/// The attributes allowed in a type definition, each with its canonical name.
 const ATTRIBUTES: &[(&str, &str)] = &[
     ("like", "like"),
     ("internallength", "internallength"),
@@ -91,7 +92,7 @@ const ATTRIBUTES: &[(&str, &str)] = &[
     ("collatable", "collatable"),
 ];
 
-/// A type definition's parts.
+/// The attributes given in a base type's definition.
 struct Said<'a>(Definition<'a>);
 
 impl Said<'_> {
@@ -137,7 +138,7 @@ impl Said<'_> {
         check_same_values(&[input?.as_ref(), output?.as_ref(), receive?.as_ref(), send?.as_ref()])
     }
 
-    /// Everything but the functions.
+    /// Sets all attributes in `row` except the support functions.
     fn layout(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
         (row.typlen, row.typbyval, row.typalign, row.typstorage) = (-1, false, 'i', 'p');
         if let Some(like) = self.0.type_name("like", scope)? {
@@ -211,10 +212,10 @@ impl Said<'_> {
     }
 }
 
-/// The function of this name with exactly these argument types.
+/// Finds the function with this name and exactly these argument types.
 ///
 /// # Errors
-/// `3F000` for a schema that does not exist; those of reading pages.
+/// `3F000` if the schema does not exist, or an error from reading the catalogs.
 pub(crate) fn function_with(
     scope: &StatementScope<'_>,
     name: &ObjectName,
@@ -231,7 +232,7 @@ pub(crate) fn function_with(
     Ok(found.cloned())
 }
 
-/// A function that a type definition names.
+/// Looks up and validates a support function named in a type definition.
 fn type_function(scope: &StatementScope<'_>, option: &DefElem, role: &Role) -> PgResult<Arc<PgProc>> {
     let name = function_name(option)?;
     let mut found = Vec::new();
@@ -259,9 +260,9 @@ fn type_function(scope: &StatementScope<'_>, option: &DefElem, role: &Role) -> P
     Ok(function)
 }
 
-/// All functions of a type must be about the same values.
+/// Checks that all of a type's functions operate on the same built-in representation.
 fn check_same_values(functions: &[Option<&Arc<PgProc>>]) -> PgResult<()> {
-    // A library's type brings its own code, which its input function stands for.
+    // An extension's type has its own implementation, identified by its input function.
     if functions[0]
         .is_some_and(|input| matches!(extension::code(&input.prosrc), Some(extension::Code::Input(..))))
     {
@@ -280,7 +281,7 @@ fn check_same_values(functions: &[Option<&Arc<PgProc>>]) -> PgResult<()> {
     Ok(())
 }
 
-/// What `TypeCreate` checks.
+/// Performs the checks of PostgreSQL's `TypeCreate` on size, alignment and storage.
 fn check_layout(row: &PgType) -> PgResult<()> {
     let (length, align) = (row.typlen, row.typalign);
     if length < -2 || length == 0 {
@@ -315,7 +316,7 @@ fn not_recognized(what: &str, text: &str) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, format!("{what} \"{text}\" not recognized"))
 }
 
-/// Bytes, or -1 for `variable` (`defGetTypeLength`).
+/// Parses INTERNALLENGTH: a size in bytes, or -1 for `variable` (PostgreSQL's `defGetTypeLength`).
 fn internal_length(option: &DefElem) -> PgResult<i16> {
     let refuse = |text: &str| {
         let message = format!("invalid argument for {}: \"{text}\"", option.name.name);
@@ -332,7 +333,7 @@ fn internal_length(option: &DefElem) -> PgResult<i16> {
     }
 }
 
-/// ALTER TYPE ... SET (...)
+/// Implements `ALTER TYPE ... SET (...)`.
 pub(crate) fn alter(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
     use redoubt_sql::tree::{ObjectRef, ObjectType};
     const CHANGEABLE: [&str; 7] =

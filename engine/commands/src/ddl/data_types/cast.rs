@@ -19,7 +19,7 @@ fn wrong(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 
-/// CREATE CAST.
+/// Implements CREATE CAST.
 pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -50,7 +50,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
         }
         CastMethod::InOut => None,
     };
-    // A function of more arguments applies a length to values of the type.
+    // A cast from a type to itself is allowed only as a length coercion, whose function has more than one argument.
     if source == target && function.as_ref().is_none_or(|function| function.pronargs < 2) {
         return Err(wrong("source data type and target data type are the same"));
     }
@@ -89,7 +89,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
     ddl.create_object(&row, row.oid, &ObjectTies { needs: &needs, ..ObjectTies::default() })
 }
 
-/// DROP CAST.
+/// Implements DROP CAST.
 pub fn drop_cast(
     tx: Transaction<'_>,
     source: &TypeName,
@@ -116,7 +116,7 @@ pub fn drop_cast(
     Ok(())
 }
 
-/// A cast belongs to whoever owns one of its types.
+/// Checks that the current role owns the source or the target type.
 fn check_may_cast(scope: &StatementScope<'_>, source: Oid, target: Oid) -> PgResult<()> {
     let owns = |oid| check_object_owner(scope, ObjectAddress::type_(oid), false).is_ok();
     if owns(source) || owns(target) {
@@ -165,7 +165,7 @@ fn cast_function(
     Ok(found)
 }
 
-/// Whether the bits of one type's values can be those of another's.
+/// Checks that a cast WITHOUT FUNCTION is allowed: the user is a superuser and the types are binary-compatible.
 fn check_binary_cast(tx: Transaction<'_>, from: &Type, to: &Type) -> PgResult<()> {
     if !tx.facts.superuser() {
         let message = "must be superuser to create a cast WITHOUT FUNCTION";
@@ -195,10 +195,10 @@ fn check_binary_cast(tx: Transaction<'_>, from: &Type, to: &Type) -> PgResult<()
     Ok(())
 }
 
-/// The cast from one type to another.
+/// Finds the cast from one type to another.
 ///
 /// # Errors
-/// `42704` when there is none; those of reading pages.
+/// `42704` if there is none, or an error from reading the catalogs.
 pub(crate) fn cast_between(scope: &StatementScope<'_>, source: Oid, target: Oid) -> PgResult<ObjectAddress> {
     let catalog = scope.catalog();
     if let Some(cast) = catalog.cast(source, target)? {

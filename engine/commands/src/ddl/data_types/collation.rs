@@ -1,4 +1,4 @@
-//! CREATE COLLATION, and REFRESH of the version of a collation or a database.
+//! CREATE COLLATION, and REFRESH VERSION for collations and databases.
 
 use crate::ddl::databases::database::no_database;
 use crate::ddl::objects::comment::commented_by_name;
@@ -61,12 +61,13 @@ pub(crate) fn create(
     ddl.create_object(&row, oid, &ObjectTies { namespace, owner, ..ObjectTies::default() })
 }
 
-/// The order that `redoubt.collation_version` asks for.
+/// Returns the collation version selected by `redoubt.collation_version`, if any.
 pub(crate) fn chosen_version(scope: &StatementScope<'_>) -> Option<Version> {
     Version::of_libc(scope.tx.settings.borrow().text(Parameter::CollationVersion))
 }
 
-/// The order of a new collation of `libc`: unless one is chosen, that of this database's built-in ones.
+/// Returns the version for a new `libc` collation: the configured one, or else that of this database's built-in
+/// collations.
 fn new_version(scope: &StatementScope<'_>) -> PgResult<Version> {
     let built_in = scope.catalog().collation_by_oid(collation::ENGLISH[0])?;
     let built_in = built_in.and_then(|row| Version::of_libc(row.collversion.as_deref()?));
@@ -94,7 +95,8 @@ pub(crate) fn refresh_database(scope: &StatementScope<'_>, name: &str) -> PgResu
     Ddl::new(scope.store(), &scope.path).change_database(row.oid, |row| row.datcollversion = version)
 }
 
-/// `collprovider` or `datlocprovider`; `of` says which.
+/// Converts a provider's name to its `collprovider` or `datlocprovider` code. `of` is `collation` or `locale`, for the
+/// error message.
 pub(crate) fn provider_named(name: &str, of: &str) -> PgResult<char> {
     match name.to_ascii_lowercase().as_str() {
         "libc" => Ok('c'),
@@ -106,7 +108,7 @@ pub(crate) fn provider_named(name: &str, of: &str) -> PgResult<char> {
     }
 }
 
-/// The spelling in which a locale of the provider `icu` or `builtin` is stored.
+/// Returns the canonical form in which a locale of the `icu` or `builtin` provider is stored.
 pub(crate) fn standard_locale(scope: &StatementScope<'_>, provider: char, name: &str) -> PgResult<Arc<str>> {
     if provider == 'b' {
         return collation::builtin_locale(name).map(Arc::from);
@@ -140,7 +142,7 @@ pub(crate) fn standard_locale(scope: &StatementScope<'_>, provider: char, name: 
     Ok(tag.into())
 }
 
-/// ICU4X cannot compile tailoring rules.
+/// Rejects ICU tailoring rules, which ICU4X cannot compile.
 pub(crate) fn check_rules(provider: char, rules: Option<&str>) -> PgResult<()> {
     match rules {
         None => Ok(()),
@@ -152,7 +154,8 @@ pub(crate) fn check_rules(provider: char, rules: Option<&str>) -> PgResult<()> {
     }
 }
 
-/// Classes that compare by code point cannot find strings that are equal and not the same.
+/// Rejects a nondeterministic collation for operator classes that compare by code point, because they cannot match
+/// equal strings that differ in their bytes.
 pub(crate) fn check_class_serves(
     scope: &StatementScope<'_>,
     class: &PgOpclass,
@@ -206,7 +209,7 @@ fn read<'a>(tx: Transaction<'_>, options: &'a [DefElem]) -> PgResult<Definition<
     Ok(definition)
 }
 
-/// The row that options describe, without identity and version.
+/// Builds a `pg_collation` row from the options, without its OID, name, owner and version.
 fn described(scope: &StatementScope<'_>, definition: &Definition<'_>) -> PgResult<PgCollation> {
     let provider = provider_named(definition.text("provider")?.as_deref().unwrap_or("libc"), "collation")?;
     let locale = |name: &str, of: char| match definition.text(name)?.or(definition.text("locale")?) {

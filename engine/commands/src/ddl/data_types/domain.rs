@@ -23,13 +23,13 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-/// CHECK of a domain.
+/// A domain's CHECK constraint.
 struct DomainCheck<'a> {
     name: Option<Arc<str>>,
     expr: &'a RawExpr,
 }
 
-/// CREATE DOMAIN.
+/// Implements CREATE DOMAIN.
 pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -60,7 +60,7 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
     let mut objects = Vec::new();
     let default = match said.default {
         Some(raw) => domain_default(&scope, &place.name, base, typmod, raw, &mut objects)?,
-        // A domain over a domain has its default, and one over a base type that type's.
+        // Without a default of its own, a domain inherits that of the underlying domain or base type.
         None => match (&base_type.row.typdefaultbin, &base_type.row.typdefault) {
             (None, Some(text)) => {
                 let value = Datum::Text(text.clone());
@@ -123,7 +123,7 @@ fn drop_not_null(ddl: &Ddl<'_>, domain: Oid) -> PgResult<()> {
     ddl.change_type(domain, |row| row.typnotnull = false)
 }
 
-/// A default as the catalogs keep it, and as SQL; nothing for NULL.
+/// Analyzes a domain's default and returns it in stored form and as SQL. Returns `None` for a NULL default.
 fn domain_default(
     scope: &StatementScope<'_>,
     name: &str,
@@ -150,7 +150,7 @@ fn domain_default(
     Ok(Some((store_expression(scope, &expr)?, redoubt_analyze::deparse_expr(&expr, None, context)?.into())))
 }
 
-/// Adds a CHECK constraint; returns its name and its text.
+/// Adds a CHECK constraint to a domain, and returns its name and stored expression.
 fn add_domain_check(
     tx: Transaction<'_>,
     domain: Oid,
@@ -169,7 +169,7 @@ fn add_domain_check(
         };
         with_analysis(&scope, |context| analyze_check(check.expr, &shape, context)).map_err(unplaced)
     };
-    // VALUE is of the type that the domain is over. Unlike in PostgreSQL, a domain over an enum has the enum's operators.
+    // VALUE has the domain's underlying type. Unlike in PostgreSQL, a domain over an enum can use the enum's operators.
     let expr = match analyzed(row.row.typbasetype) {
         Err(error)
             if error.code() == code::UNDEFINED_FUNCTION
@@ -205,7 +205,7 @@ fn add_domain_check(
     Ok((name, text))
 }
 
-/// ALTER DOMAIN.
+/// Implements ALTER DOMAIN.
 pub fn alter_domain(tx: Transaction<'_>, name: &ObjectName, command: &AlterDomainCommand) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -288,7 +288,7 @@ fn domain_constraint(scope: &StatementScope<'_>, domain: Oid, name: &str) -> PgR
     }
 }
 
-/// ALTER DOMAIN ... RENAME CONSTRAINT.
+/// Implements `ALTER DOMAIN ... RENAME CONSTRAINT`.
 pub(crate) fn rename_domain_constraint(
     tx: Transaction<'_>,
     name: &ObjectName,
@@ -310,11 +310,11 @@ pub(crate) fn rename_domain_constraint(
     ddl.change_constraint(found.oid, |row| row.conname = new.into())
 }
 
-/// What the constraints of CREATE DOMAIN say.
+/// The default and constraints specified in CREATE DOMAIN.
 #[derive(Default)]
 struct Said<'a> {
     default: Option<&'a RawExpr>,
-    /// `Some(false)` is NOT NULL.
+    /// `Some(true)` for NULL, `Some(false)` for NOT NULL, `None` if neither was specified.
     null: Option<bool>,
     not_null_name: Option<&'a Ident>,
     checks: Vec<DomainCheck<'a>>,

@@ -1,4 +1,4 @@
-//! Whether the rows that use a domain obey what it is to ask for from now on (`validateDomainConstraint`).
+//! Verifies that existing values of a domain satisfy a new constraint (PostgreSQL's `validateDomainConstraint`).
 
 use crate::ddl::tables::row_check::{any_row_fails, qualified, query_latest, schema_of};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
@@ -10,21 +10,21 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 
-/// What no value may do.
+/// The kind of constraint violation to search for.
 pub(crate) enum Violation<'a> {
-    /// Be NULL.
+    /// A NULL value.
     Null,
-    /// Fail a condition about `value`.
+    /// A value that fails this SQL condition on `value`.
     Check(&'a str),
 }
 
-/// A column of a domain: its table, and its place.
+/// A table column whose type is the domain.
 struct Column {
     table: Oid,
     attnum: i16,
 }
 
-/// Looks through every table that has a column of the domain, or of a domain over it.
+/// Searches for violations in every table that has a column of the domain, or of a domain over it.
 pub(crate) fn check_rows_of_domain(
     tx: Transaction<'_>,
     domain: Oid,
@@ -78,7 +78,8 @@ pub(crate) fn check_rows_of_domain(
     Ok(())
 }
 
-/// Columns of a type, and of domains over it. `inside` a composite or array type nobody can look.
+/// Collects the columns of a type and of domains over it. `inside` means that the domain is nested in a composite or
+/// array type; such columns cannot be checked and cause an error.
 fn columns_of_type(
     scope: &StatementScope<'_>,
     type_oid: Oid,

@@ -15,7 +15,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use redoubt_version::Behavior;
 
-/// What the definition says, by the names of its attributes.
+/// The attributes given in a range type's definition.
 #[derive(Default)]
 struct Definition {
     subtype: Option<TypeName>,
@@ -61,7 +61,7 @@ fn set_once<T>(place: &mut Option<T>, value: T, option: &DefElem) -> PgResult<()
     }
 }
 
-/// A name, which the grammar reads as that of a type.
+/// Returns an option's value as a type name, which is how the grammar parses any name here.
 fn type_name(option: &DefElem) -> PgResult<TypeName> {
     let syntax = |message: String| PgError::new(code::SYNTAX_ERROR, message);
     match &option.value {
@@ -104,7 +104,7 @@ pub(crate) fn create_range(
     let multirange = match &definition.multirange {
         None => None,
         Some(name) => {
-            // That the name is taken is said before that nothing may be made in its schema.
+            // A duplicate name is reported before missing privileges on the schema.
             if let Some(schema) = scope.schema_of(name)? {
                 let found = catalog.type_by_name(schema, name.last().as_str())?;
                 if found.is_some_and(|found| found.row.typelem == 0) {
@@ -157,7 +157,7 @@ pub(crate) fn create_range(
     Ddl::new(scope.store(), &scope.path).create_range(&new).map(|_| ())
 }
 
-/// The function that tells how far apart two bounds are.
+/// Looks up and validates the `subtype_diff` function, which computes the distance between two bounds.
 fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: Oid) -> PgResult<Oid> {
     let catalog = scope.catalog();
     let schemas = match scope.schema_of(name)? {
@@ -188,7 +188,7 @@ fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: O
     Ok(row.oid)
 }
 
-/// Refuses a collation that the range would not follow.
+/// Rejects a collation that the range's comparisons would not follow.
 fn check_collation(scope: &StatementScope<'_>, range: &PgRange) -> PgResult<()> {
     let catalog = scope.catalog();
     let family = catalog.opclass_by_oid(range.rngsubopc)?.map_or(0, |class| class.opcfamily);

@@ -1,5 +1,5 @@
-//! CREATE and DROP TRANSFORM. Only a language's handler would call the functions, and those of SQL and PL/pgSQL take
-//! values as they are, as in PostgreSQL.
+//! CREATE and DROP TRANSFORM. The functions would be called only by a language handler, and as in PostgreSQL the
+//! handlers for SQL and PL/pgSQL do not use transforms.
 
 use crate::ddl::objects::drop::{behavior_of, is_missing};
 use crate::ddl::objects::find_object::find_object;
@@ -83,7 +83,7 @@ pub(crate) fn find(scope: &StatementScope<'_>, name: &TransformName) -> PgResult
     existing(scope, type_of(&name.type_name, scope)?, &row_named(scope, &name.language)?)
 }
 
-/// Notes the types of TRANSFORM FOR TYPE in a new function's row, and gives their transforms.
+/// Records the types of TRANSFORM FOR TYPE in a new function's `pg_proc` row, and returns their transforms.
 pub(crate) fn apply(
     scope: &StatementScope<'_>,
     types: &[TypeName],
@@ -105,7 +105,7 @@ fn existing(scope: &StatementScope<'_>, type_oid: Oid, language: &PgLanguage) ->
     found.ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("{words} does not exist")))
 }
 
-/// The transform, if there is one, and what messages call it.
+/// Returns the transform, if it exists, and its description for error messages.
 fn look_up(
     scope: &StatementScope<'_>,
     type_oid: Oid,
@@ -118,7 +118,7 @@ fn look_up(
     Ok((found.map(|row| ObjectAddress::new(class::TRANSFORM, row.oid)), words))
 }
 
-/// A function of the current role that makes `result` of a value of type `internal`.
+/// Looks up a transform function. The current role must own it, and it must take `internal` and return `result`.
 fn function(scope: &StatementScope<'_>, named: &ObjectRef, result: Oid) -> PgResult<Oid> {
     let address = find_object(scope, ObjectType::Function, named)?;
     check_object_owner(scope, address, false)?;

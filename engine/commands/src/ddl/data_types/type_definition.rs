@@ -1,4 +1,4 @@
-//! CREATE TYPE, ALTER TYPE of enums, and what all types have in common: names, owners, schemas.
+//! CREATE TYPE, ALTER TYPE for enums, and the RENAME, OWNER TO and SET SCHEMA commands common to all types.
 
 use super::base_type::create_base_type;
 use super::domain::rename_domain_constraint;
@@ -21,7 +21,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 
-/// CREATE TYPE.
+/// Implements CREATE TYPE.
 pub fn create_type(tx: Transaction<'_>, create: &CreateType) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -58,7 +58,7 @@ fn create_composite(scope: &StatementScope<'_>, name: &ObjectName, columns: &[Co
     Ddl::new(scope.store(), &scope.path).create_relation(&relation).map(|_| ())
 }
 
-/// An attribute of a composite type.
+/// Interprets the definition of a composite type's attribute.
 fn attribute(scope: &StatementScope<'_>, column: &ColumnDef) -> PgResult<NewColumn> {
     let type_name = column.type_name.as_ref();
     let type_name = type_name.ok_or_else(|| PgError::internal("an attribute has a type"))?;
@@ -78,7 +78,7 @@ fn attribute(scope: &StatementScope<'_>, column: &ColumnDef) -> PgResult<NewColu
     Ok(new)
 }
 
-/// ALTER TYPE ... ADD VALUE and RENAME VALUE.
+/// Implements `ALTER TYPE ... ADD VALUE` and `RENAME VALUE`.
 pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -113,7 +113,8 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
                 Some((neighbour, true)) => NewEnumLabel::After(neighbour),
             };
             ddl.add_enum_label(address.object, label, place)?;
-            // No index can outlive a label that is taken back only together with its type.
+            // If the label can only be rolled back together with its type, no index can outlive it, so it needs no
+            // tracking.
             let ends_with_type = tx.subtransactions() == 0 && tx.catalog.is_new_enum(address.object);
             if !ends_with_type && let Some(added) = scope.catalog().enum_by_label(address.object, label)? {
                 tx.catalog.note_new_label(added.oid);
@@ -123,8 +124,8 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
     }
 }
 
-/// The type that ALTER TYPE or ALTER DOMAIN names, which the current role owns. The row type of a table is
-/// changed with the table.
+/// Finds the type named in ALTER TYPE or ALTER DOMAIN and checks that the current role owns it. Rejects a table's row
+/// type, which must be altered through the table.
 fn own_type(scope: &StatementScope<'_>, object: ObjectType, name: &ObjectName) -> PgResult<Oid> {
     let address = find_type_object(scope, object, name)?;
     check_object_owner(scope, address, false)?;
@@ -154,7 +155,7 @@ fn own_type(scope: &StatementScope<'_>, object: ObjectType, name: &ObjectName) -
     Ok(address.object)
 }
 
-/// ALTER TYPE and ALTER DOMAIN ... RENAME.
+/// Implements the RENAME forms of ALTER TYPE and ALTER DOMAIN.
 pub fn rename_in_type(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     let name = &rename.target.name;
     match (rename.object, &rename.subname) {
@@ -172,7 +173,7 @@ pub fn rename_in_type(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     }
 }
 
-/// ALTER TYPE and ALTER DOMAIN ... RENAME TO.
+/// Implements RENAME TO for types and domains.
 fn rename_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, new: &Ident) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -180,7 +181,7 @@ fn rename_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, new: 
     Ddl::new(scope.store(), &scope.path).rename_type(oid, new.as_str())
 }
 
-/// ALTER TYPE and ALTER DOMAIN ... OWNER TO.
+/// Implements OWNER TO for types and domains.
 pub fn alter_type_owner(
     tx: Transaction<'_>,
     object: ObjectType,
@@ -211,7 +212,7 @@ pub fn alter_type_owner(
     ddl.change_type_owner(oid, owner)
 }
 
-/// Who is given an object must be one who could have made it.
+/// Checks that an object's new owner has the CREATE privilege on its schema.
 pub(crate) fn check_owner_may_create(scope: &StatementScope<'_>, owner: Oid, schema: Oid) -> PgResult<()> {
     if scope.facts().superuser() {
         return Ok(());
@@ -226,7 +227,7 @@ pub(crate) fn check_owner_may_create(scope: &StatementScope<'_>, owner: Oid, sch
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
-/// ALTER TYPE and ALTER DOMAIN ... SET SCHEMA.
+/// Implements SET SCHEMA for types and domains.
 pub fn move_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, schema: &Ident) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -241,7 +242,7 @@ pub fn move_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, sch
     ddl.move_type(oid, schema)
 }
 
-/// ALTER TYPE ... RENAME ATTRIBUTE.
+/// Implements `ALTER TYPE ... RENAME ATTRIBUTE`.
 fn rename_attribute(
     tx: Transaction<'_>,
     name: &ObjectName,
@@ -269,7 +270,7 @@ fn rename_attribute(
     ddl.rename_column(relation.oid, at as i16 + 1, new.as_str())
 }
 
-/// The same error without a position: PostgreSQL tells none for the parts of types.
+/// Returns the error without its position, because PostgreSQL reports none for the parts of a type definition.
 pub(crate) fn unplaced(error: PgError) -> PgError {
     let fields = error.fields();
     let mut plain = PgError::new(fields.code, fields.message.clone());

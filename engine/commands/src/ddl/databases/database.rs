@@ -1,8 +1,8 @@
 //! CREATE and DROP DATABASE (PostgreSQL's src/backend/commands/dbcommands.c).
 //!
-//! Who connects to a database holds its lock (`RowExclusive`) until it stands in the register of sessions; who
-//! copies it (`Share`) or drops it (`AccessExclusive`) looks into the register with the lock in hand. So nobody comes
-//! in between.
+//! A connecting session holds the database's lock (`RowExclusive`) until it is in the session registry. A command that
+//! copies (`Share`) or drops (`AccessExclusive`) the database checks the registry while holding the lock. So no session
+//! can connect between the check and the command.
 
 use super::database_options::{DatabaseOptions, NewDatabaseOptions, built_in_version};
 use super::tablespace;
@@ -19,18 +19,19 @@ use redoubt_txn::{LockMode, LockTag, LockWait};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long others are given to leave a database before the statement fails (`CountOtherDBBackends`).
+/// How long a statement waits for other sessions to leave a database before it fails (PostgreSQL's
+/// `CountOtherDBBackends`).
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The server's other sessions, which must leave a database before it is copied, renamed or dropped.
 pub trait OtherSessions {
-    /// Waits until none is in the database, `patience` at most; says how many have stayed.
+    /// Waits up to `timeout` until no other session is connected to the database. Returns the number that remain.
     fn wait_until_left(&self, database: Oid, patience: Duration) -> PgResult<usize>;
-    /// Asks all in the database to end, if the current user may ask that of each.
+    /// Terminates all sessions connected to the database, provided that the current user may terminate each of them.
     fn terminate(&self, database: Oid) -> PgResult<()>;
 }
 
-/// The lock of a database.
+/// Returns the lock tag for a database.
 pub fn database_lock(database: Oid) -> LockTag {
     LockTag::Object { database: 0, class: class::DATABASE, object: database, sub: 0 }
 }
@@ -39,7 +40,7 @@ pub(crate) fn no_database(name: &str) -> PgError {
     PgError::new(code::UNDEFINED_DATABASE, format!("database \"{name}\" does not exist"))
 }
 
-/// CREATE DATABASE.
+/// Implements CREATE DATABASE.
 pub fn create_database(
     tx: Transaction<'_>,
     others: &dyn OtherSessions,
@@ -68,7 +69,7 @@ pub fn create_database(
     wait_until_left(tx, others, template.oid, || {
         format!("source database \"{}\" is being accessed by other users", template.datname)
     })?;
-    // Whoever was there has left, but his last commit may not be durable, and so not seen, yet.
+    // The template's sessions have left, but their last commits may not be durable, and so not visible, yet.
     tx.facts.backend.depend_on(tx.facts.shared.engine.txns().last_commit());
     let scope = StatementScope::current(tx)?;
     let is_empty = redoubt_catalog::is_empty_database(scope.store(), template.oid)?;
@@ -96,7 +97,7 @@ pub fn create_database(
     version.map_or(Ok(()), |version| set_collation_version(scope.store(), oid, version.name()))
 }
 
-/// The template's row, its lock held so that nobody connects to it or drops it.
+/// Locks the template so that no session can connect to it or drop it, and returns its row.
 fn lock_template(tx: Transaction<'_>, name: &str) -> PgResult<Arc<PgDatabase>> {
     let missing = || {
         let message = format!("template database \"{name}\" does not exist");
@@ -114,7 +115,7 @@ fn lock_template(tx: Transaction<'_>, name: &str) -> PgResult<Arc<PgDatabase>> {
     Ok(row)
 }
 
-/// A database by its name, locked; looked up again when the lock is held.
+/// Finds a database by name and locks it. Repeats the lookup once the lock is held.
 pub(crate) fn lock_database(
     tx: Transaction<'_>,
     name: &str,
@@ -132,7 +133,7 @@ pub(crate) fn lock_database(
     }
 }
 
-/// Waits for a while until no other session is connected to a database; `message` is what to say if some stay.
+/// Waits briefly until no other session is connected to a database. Fails with `message` if any remain.
 pub(crate) fn wait_until_left(
     tx: Transaction<'_>,
     others: &dyn OtherSessions,
@@ -151,7 +152,7 @@ pub(crate) fn wait_until_left(
     Err(PgError::new(code::OBJECT_IN_USE, message()).detail(detail))
 }
 
-/// DROP DATABASE.
+/// Implements DROP DATABASE.
 pub fn drop_database(
     tx: Transaction<'_>,
     others: &dyn OtherSessions,
@@ -204,7 +205,7 @@ pub fn drop_database(
     redoubt_buffer::blocking(|| drop_database_storage(scope.store(), row.oid))
 }
 
-/// ALTER DATABASE ... with options.
+/// Implements ALTER DATABASE with a list of options.
 pub fn alter_database(tx: Transaction<'_>, name: &Ident, options: &[DefElem]) -> PgResult<()> {
     let options = DatabaseOptions::read(options)?;
     tx.ensure_transaction()?;
@@ -223,7 +224,7 @@ pub fn alter_database(tx: Transaction<'_>, name: &Ident, options: &[DefElem]) ->
     })
 }
 
-/// ALTER DATABASE ... RENAME TO.
+/// Implements `ALTER DATABASE ... RENAME TO`.
 pub fn rename_database(
     tx: Transaction<'_>,
     others: &dyn OtherSessions,
@@ -251,7 +252,7 @@ pub fn rename_database(
     Ddl::new(scope.store(), &scope.path).rename_database(row.oid, new_name.as_str())
 }
 
-/// ALTER DATABASE ... SET TABLESPACE. No page moves, but nobody may be making a relation meanwhile.
+/// Implements `ALTER DATABASE ... SET TABLESPACE`. No pages move, but no session may create a relation concurrently.
 pub fn move_database(
     tx: Transaction<'_>,
     others: &dyn OtherSessions,
@@ -277,7 +278,7 @@ pub fn move_database(
         .set_database_tablespace(row.oid, tablespace::for_database(&scope, to, &row)?)
 }
 
-/// ALTER DATABASE ... OWNER TO.
+/// Implements `ALTER DATABASE ... OWNER TO`.
 pub fn alter_database_owner(tx: Transaction<'_>, name: &Ident, owner: &RoleSpec) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;

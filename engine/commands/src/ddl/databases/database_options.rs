@@ -11,7 +11,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// What both statements can say.
+/// The options accepted by both CREATE DATABASE and ALTER DATABASE.
 #[derive(Debug, Default)]
 pub(crate) struct DatabaseOptions {
     pub is_template: Option<bool>,
@@ -19,7 +19,7 @@ pub(crate) struct DatabaseOptions {
     pub connection_limit: Option<i32>,
 }
 
-/// What CREATE DATABASE can say.
+/// The options of CREATE DATABASE.
 #[derive(Debug, Default)]
 pub(crate) struct NewDatabaseOptions {
     pub changes: DatabaseOptions,
@@ -29,12 +29,12 @@ pub(crate) struct NewDatabaseOptions {
     /// `LC_COLLATE` and `LC_CTYPE`.
     collate: Option<String>,
     ctype: Option<String>,
-    /// `datlocprovider`.
+    /// The `datlocprovider` code.
     provider: Option<char>,
     icu_locale: Option<String>,
     icu_rules: Option<String>,
     builtin_locale: Option<String>,
-    /// LOCALE, where it stands for those of the providers too.
+    /// The LOCALE option, in versions where it also sets the ICU or builtin provider's locale.
     locale: Option<String>,
     version: Option<String>,
 }
@@ -55,7 +55,7 @@ fn check_once(options: &[DefElem]) -> PgResult<()> {
 }
 
 impl DatabaseOptions {
-    /// ALTER DATABASE's.
+    /// Parses the options of ALTER DATABASE.
     pub(crate) fn read(options: &[DefElem]) -> PgResult<Self> {
         check_once(options)?;
         let mut read = DatabaseOptions::default();
@@ -70,7 +70,8 @@ impl DatabaseOptions {
         Ok(read)
     }
 
-    /// Takes an option; false for one that is not among them. DEFAULT is what is so without the option.
+    /// Applies one option. Returns false if it is not one of these options. DEFAULT selects the value that applies when
+    /// the option is omitted.
     fn take(&mut self, option: &DefElem) -> PgResult<bool> {
         let said = option.value.is_some();
         match option.name.as_str() {
@@ -97,7 +98,7 @@ impl DatabaseOptions {
 }
 
 impl NewDatabaseOptions {
-    /// CREATE DATABASE's.
+    /// Parses the options of CREATE DATABASE.
     pub(crate) fn read(options: &[DefElem]) -> PgResult<Self> {
         check_once(options)?;
         let mut read = NewDatabaseOptions::default();
@@ -133,8 +134,8 @@ impl NewDatabaseOptions {
         Ok(read)
     }
 
-    /// The template's row with the new database's locale. Another one than the template's could put its indexes out of
-    /// order, so that is for copies of a template that `is_empty`.
+    /// Returns a copy of the template's row with the new database's locale. A different locale could invalidate the
+    /// order of the template's indexes, so it is allowed only if the template `is_empty`.
     pub(crate) fn locale(
         &self,
         scope: &StatementScope<'_>,
@@ -192,7 +193,7 @@ impl NewDatabaseOptions {
         row.datcollversion = self.version.as_deref().map(Arc::from).or(row.datcollversion);
         if !is_empty && row.collation()?.collator != template.collation()?.collator {
             let message = "new collation version is incompatible with that of the template database";
-            // Release 0.5.0 took any version and kept the template's order. It had none of glibc's.
+            // Release 0.5.0 accepted any version and kept the template's sort order. It had no glibc sort orders.
             if row.collation()?.version().as_deref() != Some(Version::Icu.name()) {
                 let error = PgError::new(code::INVALID_PARAMETER_VALUE, message);
                 return Err(error.hint("Use template0 as template."));
@@ -203,7 +204,7 @@ impl NewDatabaseOptions {
         Ok(row)
     }
 
-    /// `datlocale`.
+    /// Returns the new database's `datlocale`.
     fn provider_locale(
         &self,
         scope: &StatementScope<'_>,
@@ -234,13 +235,15 @@ impl NewDatabaseOptions {
     }
 }
 
-/// Whether a new database has its template's order of a language. A copy keeps that even if the template is empty.
+/// Whether a new database uses the same linguistic collator as its template. If so, it keeps the template's sort order
+/// even if the template is empty.
 fn has_order_of(row: &PgDatabase, template: &PgDatabase) -> PgResult<bool> {
     let collator = template.collation()?.collator;
     Ok(collator.is_some() && row.collation()?.collator == collator)
 }
 
-/// The order that the built-in collations of `libc` get in a copy of an empty template, unless they keep theirs.
+/// Returns the version for the built-in `libc` collations in a copy of an empty template, or `None` if they keep their
+/// version.
 pub(crate) fn built_in_version(
     scope: &StatementScope<'_>,
     row: &PgDatabase,
@@ -253,7 +256,7 @@ pub(crate) fn built_in_version(
     Ok(own.and_then(|name| Version::of_libc(&name)).or(chosen_version(scope)).or(Some(Version::Glibc228)))
 }
 
-/// All is UTF-8; by name or by its number.
+/// Checks that the encoding, given by name or number, is UTF-8, the only one supported.
 fn check_encoding(said: Option<&str>) -> PgResult<()> {
     let Some(name) = said else { return Ok(()) };
     let known = Encoding::named(name).map(Encoding::number);
@@ -267,7 +270,7 @@ fn check_encoding(said: Option<&str>) -> PgResult<()> {
     }
 }
 
-/// Pages are always copied through the log.
+/// Checks the STRATEGY option. Only `wal_log` is supported, because pages are always copied through the log.
 fn check_strategy(said: Option<&str>) -> PgResult<()> {
     match said.map(str::to_ascii_lowercase).as_deref() {
         None | Some("wal_log") => Ok(()),

@@ -1,4 +1,5 @@
-//! ALTER DATABASE and ALTER ROLE ... SET and RESET: what a session starts with (PostgreSQL's `pg_db_role_setting.c`).
+//! SET and RESET in ALTER DATABASE and ALTER ROLE, which store default settings for new sessions (PostgreSQL's
+//! `pg_db_role_setting.c`).
 
 use super::database::{check_database_owner, lock_database, no_database};
 use crate::ddl::roles::role::{denied, may_create_roles, role_oid};
@@ -16,14 +17,14 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// The setting of a role that `redoubt import` has made and may make anew, with all the powers of its namesake on the source.
-/// So only a superuser may store it.
+/// The setting that marks a role which `redoubt import` created and may recreate with all the privileges of the
+/// same-named role on the source. For that reason only a superuser may set it.
 pub const UNFINISHED_IMPORT: &str = "redoubt_import.unfinished";
 
-/// ALTER DATABASE ... SET and RESET.
+/// Implements `ALTER DATABASE ... SET` and `RESET`.
 pub fn alter_database_set(tx: Transaction<'_>, name: &Ident, setting: &SetStatement) -> PgResult<()> {
     tx.ensure_transaction()?;
-    // Held against those who drop the database meanwhile.
+    // The lock prevents a concurrent DROP DATABASE.
     let row = lock_database(tx, name.as_str(), LockMode::AccessShare)?;
     let row = row.ok_or_else(|| no_database(name.as_str()))?;
     let scope = StatementScope::current(tx)?;
@@ -31,7 +32,7 @@ pub fn alter_database_set(tx: Transaction<'_>, name: &Ident, setting: &SetStatem
     keep_setting(&scope, row.oid, 0, setting)
 }
 
-/// ALTER ROLE ... SET and RESET.
+/// Implements `ALTER ROLE ... SET` and `RESET`.
 pub fn alter_role_set(
     tx: Transaction<'_>,
     role: Option<&RoleSpec>,
@@ -84,7 +85,7 @@ fn check_may_set_for_role(scope: &StatementScope<'_>, role: Oid) -> PgResult<()>
     Ok(())
 }
 
-/// Changes the list of `name=value` kept for a database and a role (0 for all).
+/// Updates the stored `name=value` list for a database and a role. An OID of 0 means all databases or all roles.
 fn keep_setting(
     scope: &StatementScope<'_>,
     database: Oid,
@@ -95,7 +96,7 @@ fn keep_setting(
     let rows: Vec<PgDbRoleSetting> = scope.catalog().probe(index::DB_ROLE_SETTING, &key)?;
     let kept = rows.into_iter().find_map(|row| row.setconfig).unwrap_or_default();
     if kept.is_empty() && matches!(setting.action, SetAction::Default { .. } | SetAction::Reset { .. }) {
-        // As in PostgreSQL, the name is not looked at.
+        // As in PostgreSQL, the parameter's name is not validated in this case.
         return Ok(());
     }
     let kept = changed_settings_list(scope.tx, kept, setting)?;
@@ -105,7 +106,8 @@ fn keep_setting(
     Ddl::new(scope.store(), &scope.path).set_settings(database, role, &kept)
 }
 
-/// A list of `name=value` after SET or RESET, as `pg_db_role_setting` and `pg_proc.proconfig` keep them.
+/// Applies a SET or RESET to a `name=value` list, as stored in `pg_db_role_setting` and `pg_proc.proconfig`, and
+/// returns the new list.
 pub(crate) fn changed_settings_list(
     tx: Transaction<'_>,
     mut list: Vec<Arc<str>>,
@@ -116,7 +118,7 @@ pub(crate) fn changed_settings_list(
         SetAction::FromCurrent { name } => (name, Some(tx.settings.show(name)?)),
         SetAction::Default { name } | SetAction::Reset { name } => (name, None),
         SetAction::ResetAll => {
-            // What only a superuser may set only a superuser may take away.
+            // Keep the settings that the current role may not set, because it may not reset them either.
             let stays = |assignment: &Arc<str>| {
                 let name = assignment.split_once('=').map_or(&**assignment, |(name, _)| name);
                 tx.may_set_restricted(name).and_then(|may| tx.settings.check_may_set(name, may)).is_err()
@@ -136,7 +138,8 @@ pub(crate) fn changed_settings_list(
         }
     };
     if name.contains('=') {
-        // It would be read back as the parameter before the sign, which the role may have no right to set.
+        // The text before the `=` would be read back as the parameter's name, and the role may not be allowed to set
+        // that parameter.
         return Err(PgError::new(
             code::INVALID_NAME,
             format!("invalid configuration parameter name \"{name}\""),
@@ -157,7 +160,7 @@ pub(crate) fn changed_settings_list(
         return Err(denied(format!("permission denied to set parameter \"{name}\"")));
     }
     let is_it = |assignment: &Arc<str>| {
-        // It may be stored under the name that it had before an upgrade.
+        // The parameter may be stored under the name that it had before an upgrade.
         assignment.split_once('=').is_some_and(|(stored, _)| {
             stored.eq_ignore_ascii_case(name) || known.is_some() && Parameter::by_name(stored) == known
         })

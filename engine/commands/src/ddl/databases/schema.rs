@@ -1,4 +1,4 @@
-//! CREATE SCHEMA, alone or with the statements that make what is in it.
+//! CREATE SCHEMA, optionally with embedded statements that create objects in the schema.
 
 use crate::ddl::objects::move_object::check_may_become;
 use crate::ddl::roles::role::role_oid;
@@ -12,7 +12,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-/// Makes a schema and what is said to be in it, each element by `run`.
+/// Creates a schema, and calls `run` for each of its embedded statements.
 pub fn create_schema(
     tx: Transaction<'_>,
     create: &CreateSchema,
@@ -47,7 +47,7 @@ pub fn create_schema(
     create_elements(tx, create, schema, &name, owner, run)
 }
 
-/// Runs the statements inside, as the schema's owner and with the schema first in the search path.
+/// Runs the embedded statements as the schema's owner, with the schema first in the search path.
 fn create_elements(
     tx: Transaction<'_>,
     create: &CreateSchema,
@@ -68,7 +68,7 @@ fn create_elements(
         }
         elements.push(&**utility);
     }
-    // What others refer to comes first.
+    // Create objects before the ones that may refer to them.
     elements.sort_by_key(|utility| match utility {
         UtilityStatement::CreateSequence(_) => 0,
         UtilityStatement::CreateTable(_) => 1,
@@ -84,7 +84,7 @@ fn create_elements(
     result
 }
 
-/// Whether the current role may make schemas in the database.
+/// Checks that the current role has the CREATE privilege on the database.
 pub(crate) fn check_may_create_in_database(scope: &StatementScope<'_>) -> PgResult<()> {
     if scope.tx.may_in_database(scope, Privileges::CREATE)? {
         return Ok(());
@@ -93,7 +93,7 @@ pub(crate) fn check_may_create_in_database(scope: &StatementScope<'_>) -> PgResu
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
-/// An element that names a schema must name this one.
+/// Checks that an embedded statement names no schema other than the one being created.
 fn check_schema_of(utility: &UtilityStatement, name: &str) -> PgResult<()> {
     let said: Option<&ObjectName> = match utility {
         UtilityStatement::CreateSequence(create) => Some(&create.name),

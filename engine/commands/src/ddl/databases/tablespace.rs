@@ -1,4 +1,5 @@
-//! Tablespaces. They are names with owners and privileges: all pages are on the one volume.
+//! Tablespaces. They are only names with owners and privileges, because all pages are stored on the cluster's single
+//! volume.
 
 use crate::ddl::objects::named_object::{
     bare, check_administrator, check_may_use, is_free, row_named, skipping,
@@ -31,7 +32,7 @@ pub(crate) fn create(
 ) -> PgResult<()> {
     tx.check_outside("CREATE TABLESPACE")?;
     check_administrator(tx, "create", "a tablespace", name)?;
-    // An empty one is what pg_dumpall gets from here.
+    // Accept an empty location, because pg_dumpall produces one when it dumps this server.
     if !location.is_empty() && !location.starts_with('/') {
         return Err(PgError::new(
             code::INVALID_OBJECT_DEFINITION,
@@ -105,7 +106,8 @@ pub(crate) fn remove(tx: Transaction<'_>, name: &Ident, if_exists: bool) -> PgRe
     skipping(tx, if_exists, removed)
 }
 
-/// Puts a relation where a statement says; a new one, where its partitioned table is or `default_tablespace` says.
+/// Assigns a relation to the specified tablespace. If none is specified, uses that of its partitioned parent, or else
+/// `default_tablespace`.
 pub(crate) fn place(tx: Transaction<'_>, relation: Oid, said: Option<&Ident>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(relation)?;
@@ -130,7 +132,8 @@ pub(crate) fn place(tx: Transaction<'_>, relation: Oid, said: Option<&Ident>) ->
     Ddl::new(scope.store(), &scope.path).set_tablespace(relation.oid, stored)
 }
 
-/// The same for a new table. The catalogs cannot tell a partitioned one's choice of the default from no choice.
+/// Like [`assign_tablespace`], for a new table. May reject naming the default tablespace for a partitioned table,
+/// because the catalogs cannot distinguish that from naming none.
 pub(crate) fn place_table(tx: Transaction<'_>, table: Oid, said: Option<&Ident>) -> PgResult<()> {
     if let Some(name) = said.filter(|_| tx.refuses(Leniency::PartitionedDefaultTablespace)) {
         let scope = StatementScope::current(tx)?;
@@ -144,7 +147,7 @@ pub(crate) fn place_table(tx: Transaction<'_>, table: Oid, said: Option<&Ident>)
     place(tx, table, said)
 }
 
-/// The clause that puts another index where this one is.
+/// Returns the name for a TABLESPACE clause that puts another index in the same tablespace as this one.
 pub(crate) fn clause_of(scope: &StatementScope<'_>, index: Oid) -> PgResult<Option<Ident>> {
     let oid = Some(scope.relation(index)?.class.reltablespace)
         .filter(|oid| *oid != 0)
@@ -194,7 +197,7 @@ pub(crate) fn move_all(
     Ok(())
 }
 
-/// Whether the current role may move relations into a tablespace.
+/// Checks that the current role may move relations into a tablespace.
 pub(crate) fn check_may_place(tx: Transaction<'_>, name: &Ident) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -204,7 +207,7 @@ pub(crate) fn check_may_place(tx: Transaction<'_>, name: &Ident) -> PgResult<()>
     }
 }
 
-/// The tablespace that a statement names for a database which has the relations of `source`.
+/// Resolves and validates the tablespace named for a database that has the relations of `source`.
 pub(crate) fn for_database(scope: &StatementScope<'_>, name: &Ident, source: &PgDatabase) -> PgResult<Oid> {
     let oid = row_named::<PgTablespace>(scope, name)?.oid;
     if oid == source.dattablespace {
@@ -229,12 +232,12 @@ pub(crate) fn for_database(scope: &StatementScope<'_>, name: &Ident, source: &Pg
     Ok(oid)
 }
 
-/// That of the current database.
+/// Returns the current database's default tablespace.
 fn of_database(scope: &StatementScope<'_>) -> PgResult<Oid> {
     Ok(scope.catalog().database_by_oid(scope.facts().database)?.map_or(PG_DEFAULT, |row| row.dattablespace))
 }
 
-/// `pg_class.reltablespace`.
+/// Returns the `pg_class.reltablespace` value for a tablespace, which is 0 for the database's default.
 fn stored(scope: &StatementScope<'_>, tablespace: Oid) -> PgResult<Oid> {
     match tablespace {
         _ if tablespace == of_database(scope)? => Ok(0),

@@ -11,19 +11,19 @@ use redoubt_version::Behavior;
 /// The parameters of an extension, or of one of its versions.
 #[derive(Clone)]
 pub struct Control {
-    /// The version that is installed unless another is asked for.
+    /// The version to install when none is specified.
     pub default_version: Option<String>,
-    /// Its comment when it is installed.
+    /// The comment set on the extension when it is installed.
     pub comment: Option<String>,
-    /// The only schema that it can be in.
+    /// The schema in which the extension must be installed, if it is fixed.
     pub schema: Option<String>,
-    /// The extensions that must be installed before.
+    /// The extensions that must be installed first.
     pub requires: Vec<String>,
-    /// Whether SET SCHEMA works.
+    /// Whether SET SCHEMA is allowed.
     pub relocatable: bool,
-    /// Whether its scripts need a superuser.
+    /// Whether only a superuser may run the extension's scripts.
     pub superuser: bool,
-    /// Whether they run as one for whoever has CREATE on the database.
+    /// Whether any role with CREATE on the database may install the extension. Its scripts then run as a superuser.
     pub trusted: bool,
     /// The required extensions that must stay in their schemas.
     pub(super) no_relocate: Vec<String>,
@@ -32,7 +32,7 @@ pub struct Control {
     pub(super) encoding: Option<Encoding>,
 }
 
-/// A version's control file overrides the extension's.
+/// The kind of control file. A version's secondary file overrides the extension's primary one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ControlFile {
     Primary,
@@ -54,7 +54,7 @@ impl Control {
         encoding: None,
     };
 
-    /// With what a file says.
+    /// Applies the settings in a control file's text, and returns the result.
     pub(super) fn read(mut self, text: &str, file: &str, kind: ControlFile) -> PgResult<Control> {
         let syntax = |message| PgError::new(code::SYNTAX_ERROR, message);
         for Assignment { name, value } in includes::assignments(text, file.as_ref(), 0)? {

@@ -1,4 +1,4 @@
-//! Installing and updating an extension, after those that it requires.
+//! Installs and updates extensions, installing the extensions that they require first.
 
 use super::control::{Control, check_version};
 use super::package::{Package, Source};
@@ -15,15 +15,15 @@ use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// One CREATE EXTENSION or ALTER EXTENSION UPDATE.
+/// The state of one CREATE EXTENSION or ALTER EXTENSION UPDATE.
 #[derive(Clone, Copy)]
 pub(super) struct Installation<'a> {
     pub tx: Transaction<'a>,
     pub run_utility: RunUtility<'a>,
-    /// The schema that the statement names.
+    /// The schema specified in the statement.
     pub schema: Option<&'a str>,
     pub cascade: bool,
-    /// The extensions that are being created, each requiring the next. None in an update.
+    /// The chain of extensions being created, each required by the previous one. Empty in an update.
     pub creating: &'a [&'a str],
 }
 
@@ -40,7 +40,7 @@ impl Installation<'_> {
         let schema = self.target_schema(package, &control)?;
         let required = self.required(&control)?;
         let objects_owner = self.script_user(package, &control, "create")?;
-        // The scheduler reads its tables as a superuser, so nobody else may drop them and put others in their place.
+        // The scheduler reads pg_cron's tables as a superuser, so no other role may be able to drop and replace them.
         let owner = if package.name == "pg_cron" { objects_owner } else { self.tx.facts.user_oid() };
         let scope = StatementScope::current(self.tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
@@ -113,7 +113,7 @@ impl Installation<'_> {
         path.windows(2).try_for_each(|step| self.step(package, extension.oid, Some(step[0]), step[1]))
     }
 
-    /// Runs one script, under the parameters of the version that it leads to.
+    /// Runs one installation or update script, using the control parameters of its target version.
     fn step(self, package: &Package, oid: Oid, from: Option<&str>, to: &str) -> PgResult<()> {
         let (tx, control) = (self.tx, package.control_of(to)?);
         let required = self.required(&control)?;
@@ -132,7 +132,7 @@ impl Installation<'_> {
         let text = package.script(&file, &control)?;
         let script = Script::new(&scope, (file, text), &extension, &required)?;
         if user == tx.facts.user_oid() {
-            // Or the search path would pass over the schema, and the objects would be temporary.
+            // Without USAGE, the search path would skip the schema and the objects would be created as temporary.
             scope.check_schema_usage(extension.extnamespace)?;
         }
         drop(scope);
@@ -181,14 +181,16 @@ impl Installation<'_> {
         installed(&StatementScope::current(self.tx)?, name)?.ok_or(missing)
     }
 
-    /// Whether the current role has the script run by the privileges of `rds_superuser`. A script from files may do anything.
+    /// Whether the current role may install the extension through the privileges of `rds_superuser`. That excludes
+    /// untrusted extensions loaded from files, whose scripts could do anything.
     fn is_for_administrator(self, package: &Package, control: &Control) -> PgResult<bool> {
         let is_built_in = !matches!(package.source, Source::Directory(_));
         let is_offered = control.trusted || is_built_in && package.name != "file_fdw";
         Ok(is_offered && !self.tx.facts.superuser() && self.tx.is_administrator()?)
     }
 
-    /// Who runs the script and so owns its objects, if the current role may have it run.
+    /// Checks that the current role may run the script, and returns the role that runs it and owns the objects that it
+    /// creates.
     fn script_user(self, package: &Package, control: &Control, verb: &str) -> PgResult<Oid> {
         let scope = StatementScope::current(self.tx)?;
         if !control.superuser || self.tx.facts.superuser() {
@@ -210,10 +212,11 @@ impl Installation<'_> {
     }
 }
 
-/// A superuser is to look the schema up by name. Writing its row keeps its owner from exchanging it meanwhile.
+/// Protects a schema that a superuser's script will look up by name. Updating its catalog row prevents its owner from
+/// replacing it concurrently.
 fn hold_schema(ddl: Ddl<'_>, schema: Oid) -> PgResult<()> {
     ddl.change::<PgNamespace>(NAMESPACE_OID, schema, |_| ())?;
-    // In a search path, this name stands for another schema.
+    // In a search path, `$user` refers to a different schema.
     if &*ddl.view().row_by_oid::<PgNamespace>(schema)?.nspname == "$user" {
         let message = "must be superuser to create this extension in schema \"$user\"";
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));

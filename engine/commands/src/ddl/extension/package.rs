@@ -1,4 +1,4 @@
-//! Finding extensions: among the built-in ones, then along `redoubt.extension_path`.
+//! Finds extensions, first among the built-in ones and then in `redoubt.extension_path`.
 
 use super::control::{Control, ControlFile, check_name};
 use super::versions::Versions;
@@ -11,33 +11,33 @@ use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-/// An extension that may be installed.
+/// An extension that is available for installation.
 pub struct Package {
-    /// Its name.
+    /// The extension's name.
     pub name: String,
-    /// What its primary control file says.
+    /// The parameters from the primary control file.
     pub control: Control,
-    /// Its versions.
+    /// The available versions and update scripts.
     pub versions: Versions,
     pub(super) source: Source,
-    /// See [`Package::built_version`].
+    /// Maps each version name to the built version that implements it; see [`Package::built_version`].
     stands_for: Vec<(String, String)>,
 }
 
 pub(super) enum Source {
-    /// Built in, as declarations.
+    /// A built-in extension defined by declarations.
     Declared(&'static Extension),
-    /// Built in, as a script.
+    /// A built-in extension defined by an SQL script.
     Script(&'static Scripted),
-    /// Where its scripts are.
+    /// An external extension whose scripts are in this directory.
     Directory(PathBuf),
 }
 
 impl Package {
-    /// The extension of a name.
+    /// Finds an extension by name.
     ///
     /// # Errors
-    /// `0A000` if there is none; those of reading its control file.
+    /// `0A000` if there is none, or an error from reading its control file.
     pub fn find(tx: Transaction<'_>, name: &str) -> PgResult<Package> {
         check_name(name)?;
         if let Some((mut control, source)) = built_in(name)? {
@@ -75,7 +75,8 @@ impl Package {
         )))
     }
 
-    /// All but those that need a shared library. One whose files are faulty is left out with a warning.
+    /// Returns all available extensions except those that need a shared library. An extension with invalid files is
+    /// skipped with a warning.
     pub fn available(tx: Transaction<'_>) -> Vec<Package> {
         let warn = |error: PgError| tx.warn(error.code(), error.message().into());
         let built = Extension::all().map(|one| one.name).chain(SCRIPTED.iter().map(|one| one.name));
@@ -100,10 +101,10 @@ impl Package {
         Ok(self)
     }
 
-    /// The parameters of one version.
+    /// Returns the control parameters of one version.
     ///
     /// # Errors
-    /// Those of reading its secondary control file.
+    /// Fails if its secondary control file cannot be read.
     pub fn control_of(&self, version: &str) -> PgResult<Control> {
         let Source::Directory(directory) = &self.source else { return Ok(self.control.clone()) };
         let file = directory.join(format!("{}--{version}.control", self.name));
@@ -111,7 +112,8 @@ impl Package {
             .unwrap_or_else(|| self.control.clone()))
     }
 
-    /// The version whose objects this one has: itself, but for older ones of a built-in extension.
+    /// Returns the version that supplies the objects of `version`. This differs from `version` only for older versions
+    /// of a built-in extension.
     pub(super) fn built_version<'a>(&'a self, version: &'a str) -> &'a str {
         self.stands_for.iter().find(|(named, _)| named == version).map_or(version, |(_, built)| built)
     }
@@ -121,7 +123,7 @@ impl Package {
         format!("{}--{}{to}.sql", self.name, from.map_or(String::new(), |from| format!("{from}--")))
     }
 
-    /// A script's text, without the lines that are meant for psql.
+    /// Returns a script's text, without the `\echo` lines meant for psql.
     pub(super) fn script(&self, name: &str, control: &Control) -> PgResult<String> {
         let file = match &self.source {
             Source::Declared(built) => return Ok(built.script()),
@@ -144,7 +146,7 @@ impl Package {
         Ok(text)
     }
 
-    /// The error for a version that no scripts lead to.
+    /// Builds the error for a version that no sequence of scripts reaches.
     pub(super) fn no_path(&self, from: Option<&str>, to: &str) -> PgError {
         let name = &self.name;
         let message = match (&self.source, from) {
@@ -184,7 +186,7 @@ fn built_in(name: &str) -> PgResult<Option<(Control, Source)>> {
     }))
 }
 
-/// The libraries that a script names as `AS '$libdir/NAME'`.
+/// Returns the libraries that a script names in `AS '$libdir/NAME'` clauses.
 fn libraries(script: &str) -> impl Iterator<Item = &str> {
     script.match_indices("'$libdir/").filter_map(|(at, _)| {
         let line = script[..at].trim_end().lines().next_back()?;
@@ -208,7 +210,7 @@ fn directories(tx: Transaction<'_>) -> Vec<PathBuf> {
     found
 }
 
-/// The names in a directory that have an ending, without it.
+/// Returns the names of the files in a directory that end in `suffix`, with the suffix removed.
 fn stems(directory: &Path, ending: &str) -> PgResult<Vec<String>> {
     let entries = std::fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let entries = if_found(directory, entries)?.unwrap_or_default();

@@ -1,7 +1,8 @@
-//! The versions of built-in extensions that only migrations name. Each stands for the next version that is built, whose
-//! objects serve whatever was written for it.
+//! Older versions of built-in extensions, accepted because migration scripts name them. Each is an alias for the next
+//! version that is actually built, whose objects are backward compatible with it.
 
-/// The first version that PostgreSQL installs. For `pg_stat_statements` it is the first with the present names of columns.
+/// The oldest accepted version of each extension, which is the oldest that PostgreSQL can install. For
+/// `pg_stat_statements` it is the first with the current column names.
 const OLDEST: &[(&str, &str)] = &[
     ("amcheck", "1.0"),
     ("aws_commons", "1.0"),
@@ -22,7 +23,7 @@ const OLDEST: &[(&str, &str)] = &[
     ("postgres_fdw", "1.0"),
 ];
 
-/// All versions of an extension in ascending order, each with the one among `built` that it stands for.
+/// Returns all versions of an extension in ascending order, each paired with the version in `built` that implements it.
 pub(super) fn all_versions(extension: &str, built: &[&str]) -> Vec<(String, String)> {
     let minor = |version: &str| version.strip_prefix("1.")?.parse::<u32>().ok();
     let mut next = OLDEST.iter().find(|(name, _)| *name == extension).and_then(|(_, version)| minor(version));

@@ -1,4 +1,4 @@
-//! Running an installation or update script.
+//! Runs an extension's installation or update script.
 
 use redoubt_analyze::{Params, without_position};
 use redoubt_catalog::ddl::{Ddl, ExtensionScript, PG_CATALOG};
@@ -14,10 +14,11 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-/// Runs a utility statement that was parsed from a text.
+/// A callback that runs a utility statement, given with the text that it was parsed from.
 pub type RunUtility<'a> = &'a dyn Fn(&UtilityStatement, &str) -> PgResult<()>;
 
-/// No quoting of a name with these is right both inside and outside of string literals.
+/// Characters not allowed in substituted names, because no quoting of them is correct both inside and outside string
+/// literals.
 const UNQUOTABLE: &str = "\"$'\\";
 
 /// A script with its placeholders filled in.
@@ -46,7 +47,7 @@ impl Script {
             text = substitute(&text, &format!("@extschema:{name}@"), &schema, &format!("\"{name}\" schema"))?;
         }
         let mut path = vec![quote_identifier(&schema)];
-        // Unnamed, `pg_catalog` stays first.
+        // Leave `pg_catalog` out, so that it is implicitly searched first.
         for other in required.iter().filter(|other| other.extnamespace != PG_CATALOG) {
             path.push(quote_identifier(&schema_of(other)?.nspname));
         }
@@ -104,7 +105,7 @@ impl Script {
         Ddl::new(scope.store(), &scope.path).record_new_members()
     }
 
-    /// The client has not sent the text, so a line number takes the position's place.
+    /// Replaces an error's position with a script line number, because the client does not have the script's text.
     fn located(&self, error: PgError, statement_at: usize) -> PgError {
         let before = self.text.bytes().take(error.fields().position.unwrap_or(statement_at));
         let line = 1 + before.filter(|byte| *byte == b'\n').count();

@@ -1,19 +1,19 @@
-//! The versions of an extension, and the scripts that lead from one to another. Names of versions have no order.
+//! The versions of an extension and the update scripts between them. Version names are not ordered.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the names of an extension's scripts say.
+/// The version graph of an extension, derived from the names of its scripts.
 #[derive(Default)]
 pub struct Versions {
-    /// Those that have an installation script.
+    /// The versions that have an installation script.
     installable: BTreeSet<String>,
-    /// Every version, with those that one script updates it to.
+    /// Maps every version to the versions that a single script updates it to.
     updates: BTreeMap<String, Vec<String>>,
 }
 
 impl Versions {
-    /// Notes a script: `1.0`, or `1.0--1.1`.
+    /// Records a script by the version part of its name: `1.0` or `1.0--1.1`.
     pub(super) fn add(&mut self, script: &str) {
         let reached = match Vec::from_iter(script.split("--"))[..] {
             [version] => {
@@ -29,13 +29,13 @@ impl Versions {
         self.updates.entry(reached.into()).or_default();
     }
 
-    /// All that a script names.
+    /// Returns every version named by a script.
     pub fn all(&self) -> impl Iterator<Item = &str> {
         self.updates.keys().map(String::as_str)
     }
 
-    /// The shortest path to each version that can be reached, with both ends. Of two last steps, that from the lesser
-    /// name is taken, as in PostgreSQL.
+    /// Returns the shortest update path, including both ends, to each version reachable from `from`. As in PostgreSQL,
+    /// a tie goes to the path whose last step starts from the name that sorts first.
     pub fn paths_from<'a>(&'a self, from: &'a str) -> BTreeMap<&'a str, Vec<&'a str>> {
         let (mut paths, mut frontier) = (BTreeMap::from([(from, vec![from])]), BTreeSet::from([from]));
         while !frontier.is_empty() {
@@ -52,7 +52,7 @@ impl Versions {
         paths
     }
 
-    /// The shortest path from a version that has an installation script.
+    /// Returns the shortest path to `to` from a version that has an installation script.
     pub fn install_path(&self, to: &str) -> Option<Vec<&str>> {
         let paths = self.installable.iter().filter_map(|from| self.paths_from(from).remove(to));
         paths.min_by_key(|path| (path.len(), Reverse(path[0])))

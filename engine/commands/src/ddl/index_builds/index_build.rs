@@ -1,8 +1,8 @@
-//! Filling a new index from its table's rows.
+//! Builds a new index from its table's rows.
 //!
-//! The caller's lock keeps writers out. All rows that any snapshot may see get an entry: the root of
-//! their chain of versions under the newest version's key. Where an older version that somebody may see has
-//! another key, the index says so (`indcheckxmin`), and transactions with an older snapshot do not read through it.
+//! The caller's lock blocks writers. Every row that any snapshot may see gets an entry, which points to the root of its
+//! HOT chain and has the newest version's key. If an older version that may still be visible has a different key, the
+//! index is marked `indcheckxmin`, and transactions with older snapshots do not use it.
 
 use super::index_gaps::fill_gaps;
 use super::index_nearest::fill_nearest;
@@ -31,14 +31,14 @@ use redoubt_txn::progress::{Command, Param, Progress, Shown};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-/// How full leaves of a GiST index are made, in percent, as in PostgreSQL.
+/// The default fill factor of GiST leaf pages, in percent, as in PostgreSQL.
 const GIST_FILL: u8 = 90;
 const PAGE_BYTES: usize = 8192;
 
-/// How many rows are read between two looks at whether the statement was cancelled.
+/// The number of rows processed between checks for interrupts.
 const ROWS_PER_CHECK: u64 = 1024;
 
-/// Commands of `pg_stat_progress_create_index`.
+/// The command codes of `pg_stat_progress_create_index`.
 #[derive(Clone, Copy)]
 pub(crate) enum Build {
     Create = 1,
@@ -47,7 +47,7 @@ pub(crate) enum Build {
     ReindexConcurrently,
 }
 
-/// Its phases.
+/// The phase codes of `pg_stat_progress_create_index`.
 pub(crate) const WAITING_FOR_WRITERS: u32 = 1;
 const BUILDING: u32 = 2;
 pub(crate) const WAITING_TO_MARK_DEAD: u32 = 8;
@@ -58,7 +58,7 @@ pub(crate) fn show_build(tx: Transaction<'_>, build: Build, table: Oid, index: O
     tx.facts.backend.show_progress(Command::CreateIndex, table, &first)
 }
 
-/// Counts a row of the scan that an index is built by, or a table is clustered by.
+/// Updates the progress counters for one row scanned by an index build or CLUSTER.
 pub(crate) fn report_scanned(progress: &Progress, row: &RowChain<'_>) {
     progress.set(Param::INDEX_BLOCKS_DONE, row.root.block + 1);
     if progress.get(Param::CLUSTER_PHASE) == i64::from(SCANNING_HEAP) {
@@ -67,7 +67,7 @@ pub(crate) fn report_scanned(progress: &Progress, row: &RowChain<'_>) {
     }
 }
 
-/// The entries that an index is to have, in its order.
+/// The entries for an index, sorted in index order.
 pub(crate) struct SortedKeys {
     pub(crate) facts: Arc<IndexFacts>,
     maker: KeyMaker,
@@ -76,21 +76,21 @@ pub(crate) struct SortedKeys {
 }
 
 impl SortedKeys {
-    /// The root of the next row.
+    /// Returns the root TID of the next entry's row.
     pub(crate) fn next_row(&mut self) -> PgResult<Option<Tid>> {
         Ok(self.pairs.next(&mut Pair::key_order)?.map(|pair| pair.tid))
     }
 }
 
-/// Fills an index that [`Ddl::create_index`] has made. The transaction holds the table's lock.
+/// Builds an index that [`Ddl::create_index`] has created. The transaction must hold the table's lock.
 ///
 /// # Errors
-/// `23505` when a unique index would have duplicates; those of the index's expressions.
+/// `23505` if a unique index would have duplicates, or an error from evaluating the index's expressions.
 pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
     fill_index(tx, table, index, Fill::Whole)
 }
 
-/// The same for an index that may have some of its entries.
+/// Like [`build_index`], for an index that may already have some of its entries.
 pub(crate) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResult<()> {
     tx.as_owner_of(table, || redoubt_buffer::blocking(|| make_entries(tx, table, index, fill)))
 }
@@ -156,11 +156,11 @@ fn make_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgRe
     })
 }
 
-/// Makes the keys that an index has for rows, and hands them over in the index's order. Equal keys come by place
-/// if they are to `fill` the index.
+/// Computes the index's keys for `rows` and passes them to `with` in index order. If `fill` is given, equal keys are
+/// ordered by TID.
 ///
 /// # Errors
-/// Those of the index's expressions, and of `with`.
+/// Returns any error from the index's expressions or from `with`.
 pub(crate) fn with_sorted_keys<R>(
     scope: &StatementScope<'_>,
     relation: &Relation,
@@ -201,7 +201,7 @@ pub(crate) fn with_sorted_keys<R>(
     with(&ctx, &mut SortedKeys { facts: index_facts, maker, pairs, counted })
 }
 
-/// Fills a GiST index, and says how many entries it has.
+/// Fills a GiST index and returns the number of entries.
 fn fill_searched(
     tx: Transaction<'_>,
     (tree, columns): (&Arc<Gist>, &Arc<GistColumns>),
@@ -209,7 +209,8 @@ fn fill_searched(
     fill: Fill,
     keys: &mut SortedKeys,
 ) -> PgResult<u64> {
-    // Beside writers, those whom the snapshot sees have made their entries by now.
+    // In a concurrent build, the writers visible to the snapshot have inserted their entries by now. Collect those, so
+    // that they are skipped.
     let mut search = GistSearch::new(tree.clone(), columns.clone(), Vec::new());
     let mut entered = std::iter::from_fn(|| search.next_tid().transpose()).collect::<PgResult<Vec<_>>>()?;
     entered.sort_unstable();
@@ -230,7 +231,7 @@ fn fill_searched(
     Ok(entries)
 }
 
-/// Fills an empty B-tree from its leaves up, and says how many entries it has, or which row is a duplicate.
+/// Fills an empty B-tree bottom-up. Returns the number of entries, or the TID of a row with a duplicate key.
 fn fill_tree(
     tx: Transaction<'_>,
     tree: &Arc<BTree>,
@@ -261,7 +262,7 @@ pub(crate) fn count_entry(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()
     if entries.is_multiple_of(ROWS_PER_CHECK) { tx.facts.backend.check_for_interrupts() } else { Ok(()) }
 }
 
-/// `23505` for a row that has another's key, or what came in the way of telling.
+/// Builds the `23505` error for a row with a duplicate key. If that fails, returns the error that occurred instead.
 fn duplicate(
     ctx: &ExecContext<'_>,
     scope: &StatementScope<'_>,
@@ -280,7 +281,7 @@ fn duplicate(
     told.unwrap_or_else(|error| error)
 }
 
-/// Tells the catalogs how large the table and its new index are.
+/// Records the sizes of the table and its new index in the catalogs.
 fn note_built(
     scope: &StatementScope<'_>,
     (table, pages): (Oid, u32),
@@ -297,7 +298,7 @@ fn note_built(
     })?;
     ddl.note_in_relation(table, |row| {
         row.relpages = pages as i32;
-        // An empty table that has never been counted may be about to be filled.
+        // Leave `reltuples` unknown for an empty table that has never been counted, since it may be about to be loaded.
         if counted.live > 0 || row.reltuples >= 0.0 {
             row.reltuples = counted.live as f32;
         }
@@ -314,7 +315,7 @@ fn collect_keys(
 ) -> PgResult<Counted> {
     let (tx, mut counted) = (scope.tx, Counted { live: 0, broken: false });
     let (mut seen, progress) = (0_u64, &tx.facts.backend.progress);
-    // Of a block range index: the summary of the range that is being read.
+    // For a BRIN index: the summary of the block range being read.
     let mut range: Option<Pair> = None;
     let mut postings = match &maker.index.form {
         IndexForm::Inverted(classes) => Some(Postings::new(classes.clone(), workers_for(tx), memory_for(tx))),
@@ -332,7 +333,7 @@ fn collect_keys(
         counted.live += u64::from(row.live);
         report_scanned(progress, &row);
         let (last, before) = row.versions.split_last().expect("a row has a version");
-        // Workers extract the keys of an inverted index.
+        // For an inverted index, worker threads extract the keys.
         let needs_key = postings.is_none() || !before.is_empty();
         let made = if needs_key { maker.key(ctx, tuple_of(last)?, &mut newest)? } else { None };
         if postings.is_none() {
@@ -366,7 +367,7 @@ fn collect_keys(
                 if let IndexForm::Searched(columns) = &maker.index.form
                     && let Some(position) = gist_position(columns, &newest)
                 {
-                    // The whole entry goes behind its position.
+                    // Sort by position on the curve: make that the key, and move the whole entry to the payload.
                     payload.splice(..0, newest.drain(..));
                     newest.extend(position.to_be_bytes());
                 }
@@ -380,21 +381,22 @@ fn collect_keys(
     Ok(counted)
 }
 
-/// What there is in the index before.
+/// Which entries an index build has to add.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fill {
-    /// Nothing; and nobody writes.
+    /// All entries. The index is empty and there are no concurrent writers.
     Whole,
-    /// What writers have made since the index was there for them. It gets the rows that a new snapshot sees.
+    /// The missing entries for rows visible to a new snapshot. Writers have been inserting entries since the index
+    /// became ready.
     Missing,
-    /// The same, but it also gets the rows that only older snapshots see.
+    /// Like `Missing`, but also for rows visible only to older snapshots.
     MissingForAll,
 }
 
 struct Counted {
-    /// Rows that are alive.
+    /// The number of live rows.
     live: u64,
-    /// Some chain of versions has several keys.
+    /// Whether the versions in some HOT chain have different keys.
     broken: bool,
 }
 
@@ -402,15 +404,16 @@ pub(crate) fn tuple_of(bytes: &[u8]) -> PgResult<TupleRef<'_>> {
     TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))
 }
 
-/// Makes keys of one index from rows.
+/// Computes an index's keys from table rows.
 pub(crate) struct KeyMaker {
     table: Oid,
     index: Arc<IndexFacts>,
     desc: TupleDesc,
-    /// So many of the table's columns are read: those behind the last one that is needed are not.
+    /// The number of leading table columns to deform; the later ones are not needed.
     read_columns: usize,
     predicate: Option<RowEvaluator>,
-    /// Expression columns. They may fail for a row that the predicate leaves out.
+    /// Evaluates the expression columns. It is separate from the predicate because it may fail for rows that the
+    /// predicate excludes.
     evaluator: Option<RowEvaluator>,
     row: Vec<Datum>,
 }
@@ -432,7 +435,8 @@ impl KeyMaker {
         Ok(KeyMaker { table: table.oid, index, desc, read_columns, predicate, evaluator, row: Vec::new() })
     }
 
-    /// Under `redoubt.strict`, a predicate that reads no column is computed before the first row, and not again if it holds.
+    /// Under `redoubt.strict`, evaluates a predicate that references no column once, before the first row. If it is
+    /// true, it is not evaluated again.
     fn settle_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
         if let Some(predicate) = &self.index.predicate
             && scope.tx.refuses(Leniency::FailingConstantPredicate)
@@ -445,7 +449,8 @@ impl KeyMaker {
         Ok(())
     }
 
-    /// Makes the key of a row, and says whether a column of it is NULL; `None` if the index leaves the row out.
+    /// Encodes a row's key into `out` and returns whether any key column is NULL. Returns `None` if the index excludes
+    /// the row.
     pub(crate) fn key(
         &mut self,
         ctx: &ExecContext<'_>,
@@ -460,13 +465,13 @@ impl KeyMaker {
         encode_key(index, ctx.env, column_values(index, evaluator.as_ref(), row), out)
     }
 
-    /// Makes what is stored along with the key that was made last.
+    /// Encodes the payload stored with the most recently computed key.
     pub(crate) fn payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
         let values = column_values(&self.index, self.evaluator.as_ref(), &self.row);
         encode_payload(&self.index, values, key, out)
     }
 
-    /// Reads a row and computes what the index is over; false if the index leaves it out.
+    /// Deforms a row and evaluates the index's expressions. Returns false if the predicate excludes the row.
     fn load(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<bool> {
         self.row.clear();
         deform(tuple, &self.desc, self.read_columns, &mut self.row)?;
@@ -480,7 +485,7 @@ impl KeyMaker {
         evaluator.evaluate(ctx, &self.row).map(|_| true)
     }
 
-    /// What the index is over in a row that it has.
+    /// Returns the values of the index's columns for a row, or `None` if the index excludes it.
     pub(crate) fn values(
         &mut self,
         ctx: &ExecContext<'_>,
@@ -492,7 +497,7 @@ impl KeyMaker {
         Ok(Some(column_values(&self.index, self.evaluator.as_ref(), &self.row).cloned().collect()))
     }
 
-    /// `(a, b)=(1, 2)`.
+    /// Formats a row's key as `(a, b)=(1, 2)`.
     fn key_text(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<String> {
         self.load(ctx, tuple)?;
         let KeyMaker { index, evaluator, row, desc, .. } = self;
@@ -527,7 +532,7 @@ fn column_values<'v>(
     })
 }
 
-/// Looks for two living rows that exclude each other, once all rows are in the index.
+/// Checks that no two live rows violate the exclusion constraint. All rows must already be in the index.
 fn check_exclusion(
     ctx: &ExecContext<'_>,
     table: &OpenTable,
@@ -559,17 +564,17 @@ fn check_exclusion(
     Ok(())
 }
 
-/// `23505`, but for the table.
+/// Builds the `23505` error for a duplicate key. The caller adds the table's name.
 fn duplicated(index: &str, key: &str) -> PgError {
     PgError::new(code::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
         .detail(format!("Key {key} is duplicated."))
         .constraint(index)
 }
 
-/// Looks for two living rows with one key among pairs that come in order.
+/// Detects two live rows with the same key in a sorted stream of entries.
 pub(crate) struct Duplicates {
     nulls_not_distinct: bool,
-    /// The last living row's key.
+    /// The key of the previous live row.
     before: Option<Vec<u8>>,
 }
 
@@ -578,7 +583,7 @@ impl Duplicates {
         Duplicates { nulls_not_distinct, before: None }
     }
 
-    /// Whether a row before has the same key. NULLs are no duplicates unless the index says so.
+    /// Whether an earlier live row has the same key. Keys with NULLs count as duplicates only under NULLS NOT DISTINCT.
     pub(crate) fn is_duplicate(&mut self, pair: &Pair) -> bool {
         if !pair.live || pair.has_null && !self.nulls_not_distinct {
             return false;

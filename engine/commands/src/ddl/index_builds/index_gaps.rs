@@ -1,4 +1,4 @@
-//! Completing a B-tree while others write to it.
+//! Adds the missing entries to a B-tree while other transactions write to it.
 
 use super::index_build::{SortedKeys, count_entry};
 use super::index_pair::Pair;
@@ -7,8 +7,8 @@ use redoubt_error::PgResult;
 use redoubt_plan::facts::{IndexFacts, IndexForm};
 use redoubt_statement::transaction::Transaction;
 
-/// Makes the entries that a B-tree lacks which others write to, and says how many there should be, or which row is a
-/// duplicate.
+/// Inserts the entries missing from a B-tree that has concurrent writers. Returns the number of entries that it should
+/// have, or the TID of a row with a duplicate key.
 pub(crate) fn fill_gaps(
     tx: Transaction<'_>,
     heap: &Heap,
@@ -28,7 +28,7 @@ pub(crate) fn fill_gaps(
     Ok(Ok(entries))
 }
 
-/// Makes a row's entry unless there is one. False when another living row has the key, and the index is unique.
+/// Inserts a row's entry unless it exists. Returns false if the index is unique and another live row has the same key.
 fn add_entry(
     tx: Transaction<'_>,
     heap: &Heap,
@@ -50,7 +50,7 @@ fn add_entry(
         match heap.liveness(txn, pair.tid)? {
             Liveness::Live(_) => return Ok(false),
             Liveness::Undecided(xid, _) => txn.wait_for(xid)?,
-            // It has gone since, but not for every snapshot.
+            // The row has been deleted since, but some snapshots may still see it.
             Liveness::Dead => return insert_unchecked(),
         }
     }

@@ -1,4 +1,4 @@
-//! Filling and vacuuming HNSW and IVFFlat indexes.
+//! Builds and vacuums HNSW and IVFFlat indexes.
 
 use super::index_build::{Fill, SortedKeys, count_entry};
 use super::index_pair::Pair;
@@ -15,7 +15,7 @@ use redoubt_plan::{CatalogFacts, PlanCatalog};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// All values of an indexed column have the same number of dimensions, which their operator class limits.
+/// Checks that an indexed vector column declares a number of dimensions within its operator class's limit.
 pub(crate) fn check_dimensions(
     scope: &StatementScope<'_>,
     method: &str,
@@ -43,7 +43,7 @@ pub(crate) fn check_dimensions(
     }
 }
 
-/// Fills an index, and says how many rows it has.
+/// Fills a vector index and returns the number of rows indexed.
 pub(crate) fn fill_nearest(
     tx: Transaction<'_>,
     mut index: Nearest,
@@ -84,7 +84,7 @@ pub(crate) fn fill_nearest(
     Ok(entries)
 }
 
-/// Removes the nodes without rows from the graphs of a table that has just been vacuumed.
+/// Removes the nodes that no longer have rows from the HNSW graphs of a table that has just been vacuumed.
 pub(crate) fn vacuum_graphs(tx: Transaction<'_>, table: Oid, memory_bytes: usize) -> PgResult<()> {
     let indexes = tx.as_owner_of(table, || {
         let scope = StatementScope::current(tx)?;

@@ -1,4 +1,5 @@
-//! Index entries on their way from the table to a new index: sorted in files where memory does not hold them.
+//! Index entries in the form used for sorting during an index build. They spill to temporary files if they do not fit
+//! in memory.
 
 use redoubt_access::{BTree, LongKey, Tid};
 use redoubt_error::{PgError, PgResult, code};
@@ -6,20 +7,20 @@ use redoubt_exec::{ExternalSort, Sortable};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 
-/// A row's key, what is stored along, and its place.
+/// An index entry being sorted: a row's key, payload and TID.
 #[derive(Clone)]
 pub(crate) struct Pair {
-    /// The key's first bytes, big-endian: most comparisons end here.
+    /// The key's first eight bytes as a big-endian number, which decides most comparisons.
     prefix: u64,
     bytes: SmallVec<[u8; 16]>,
     key_bytes: u32,
     pub tid: Tid,
     pub live: bool,
-    /// A key column is NULL.
+    /// Whether any key column is NULL.
     pub has_null: bool,
 }
 
-/// In a file: the place, two flags, the length of the key.
+/// The size of an entry's header in a temporary file: the TID, two flags and the key's length.
 const HEADER_BYTES: usize = 12;
 
 impl Pair {
@@ -30,7 +31,8 @@ impl Pair {
         Self::of(bytes, key.len(), tid, (live, has_null))
     }
 
-    /// Hands it to a sort, with `as_stored` a long key as its several entries. Only the digest can be a duplicate then.
+    /// Adds this entry to a sort. With `as_stored`, a long key is split into the entries that a B-tree stores for it,
+    /// and only its digest entry is checked for duplicates.
     pub(crate) fn sort_into(self, sort: &mut ExternalSort<Pair>, as_stored: bool) -> PgResult<()> {
         let Some(long) = LongKey::new(self.key()).filter(|_| as_stored) else {
             return sort.push(self, &mut Pair::order);
@@ -41,7 +43,7 @@ impl Pair {
         sort.push(Pair::new(&long.digest(), &[], self.tid, (self.live, self.has_null)), &mut Pair::order)
     }
 
-    /// Rows with one key of an inverted index. Those behind the first take the place of a payload.
+    /// Creates the posting list for one key of an inverted index. The TIDs after the first are stored as the payload.
     pub(crate) fn list(key: &[u8], first: Tid, further: &[Tid]) -> Self {
         let mut places = Vec::with_capacity(6 * further.len());
         for tid in further {
@@ -51,7 +53,8 @@ impl Pair {
         Self::new(key, &places, first, (true, false))
     }
 
-    /// Place and payload of each of its entries; `is_list` if [`Pair::list`] has made it.
+    /// Returns the TID and payload of each index entry that this represents. `is_list` says whether
+    /// [`BuildEntry::posting_list`] created it.
     pub(crate) fn entries(&self, is_list: bool) -> impl Iterator<Item = (Tid, &[u8])> {
         let (places, payload) = self.payload().split_at(if is_list { self.payload().len() } else { 0 });
         let tid = |&[a, b, c, d, e, f]: &[u8; 6]| {
@@ -64,7 +67,7 @@ impl Pair {
         let mut first = [0; 8];
         let shared = key_bytes.min(8);
         first[..shared].copy_from_slice(&bytes[..shared]);
-        // Longer keys have been refused.
+        // Longer keys have already been rejected, so the cast cannot truncate.
         Pair { prefix: u64::from_be_bytes(first), bytes, key_bytes: key_bytes as u32, tid, live, has_null }
     }
 
@@ -76,7 +79,7 @@ impl Pair {
         &self.bytes[self.key_bytes as usize..]
     }
 
-    /// The tree's order: by key, then by place.
+    /// Compares in B-tree order: by key, then by TID.
     pub(crate) fn order(a: &Pair, b: &Pair) -> PgResult<Ordering> {
         Ok(Pair::total_order(a, b))
     }
@@ -100,7 +103,7 @@ impl Pair {
 }
 
 impl super::index_build::SortedKeys {
-    /// The first row that has the key of another.
+    /// Returns the first row whose key duplicates an earlier row's.
     pub(crate) fn first_duplicate(&mut self, nulls_not_distinct: bool) -> PgResult<Option<Tid>> {
         let mut seen = super::index_build::Duplicates::new(nulls_not_distinct);
         while let Some(pair) = self.pairs.next(&mut Pair::order)? {
@@ -112,7 +115,7 @@ impl super::index_build::SortedKeys {
         Ok(None)
     }
 
-    /// The first row whose entry a B-tree lacks.
+    /// Returns the first row whose entry is missing from a B-tree.
     pub(crate) fn first_missing_in(&mut self, tree: &BTree) -> PgResult<Option<Tid>> {
         while let Some(pair) = self.pairs.next(&mut Pair::order)? {
             redoubt_functions::interrupts::check()?;
@@ -149,7 +152,7 @@ impl Sortable for Pair {
     }
 
     fn bytes(&self) -> usize {
-        /// What the allocator needs.
+        /// The allocator's overhead per allocation.
         const ALLOCATION: usize = 16;
         if self.bytes.spilled() { ALLOCATION + self.bytes.len() } else { 0 }
     }

@@ -1,4 +1,4 @@
-//! Gathering the rows of each key while an inverted index is built, so that lists are sorted instead of entries.
+//! Groups rows by key during an inverted index build, so that posting lists are sorted rather than single entries.
 
 use super::index_pair::Pair;
 use redoubt_access::{Tid, Workers, gin_entries, gin_keys};
@@ -8,12 +8,12 @@ use redoubt_functions::{Datum, GinClass, interrupts};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// Stored bytes of the rows that one thread takes at a time, at most.
+/// The maximum stored size of the rows that one thread processes in a batch.
 const TASK_BYTES: usize = 2 << 20;
-/// Values and their keys take about so many times a row's stored size.
+/// The approximate ratio of the memory used by a row's values and keys to its stored size.
 const EXPANSION: usize = 16;
 
-/// Rows, in the order of their places, whose keys have not been extracted yet.
+/// A buffer of rows, in TID order, whose keys have not been extracted yet.
 pub(crate) struct Postings {
     classes: Arc<[&'static dyn GinClass]>,
     workers: Workers,
@@ -28,7 +28,7 @@ impl Postings {
         Self { classes, workers, rows: Vec::new(), bytes: 0, limit_bytes }
     }
 
-    /// Takes a row, and flushes when there are enough.
+    /// Adds a row, and flushes if the buffer is full. Returns the number of entries flushed.
     pub(crate) fn add(
         &mut self,
         row: Tid,
@@ -41,8 +41,8 @@ impl Postings {
         if self.bytes >= self.limit_bytes { self.flush(sort) } else { Ok(0) }
     }
 
-    /// Hands the rows' keys to the sort, and says how many entries they are. Each thread takes consecutive rows, so the
-    /// lists of one key do not overlap.
+    /// Extracts the buffered rows' keys, adds them to the sort, and returns the number of entries. Each thread
+    /// processes consecutive rows, so the posting lists of a key do not overlap.
     pub(crate) fn flush(&mut self, sort: &mut ExternalSort<Pair>) -> PgResult<usize> {
         let tasks = self.rows.chunks(self.rows.len().div_ceil(self.workers.0 + 1).max(1));
         let mut entries = 0;

@@ -1,4 +1,4 @@
-//! Summarizing the ranges of a BRIN index anew, beside writers.
+//! Recomputes the range summaries of a BRIN index without blocking writers.
 
 use super::index_build::{Fill, with_sorted_keys};
 use super::index_pair::Pair;
@@ -13,10 +13,11 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 
-/// Reads the provisional ranges, or that of one block, from the table. Returns how many they were.
+/// Summarizes from the table all provisional ranges, or only the one containing `block`. Returns the number of ranges
+/// summarized.
 ///
 /// # Errors
-/// Those of locking and reading, and of the index's expressions.
+/// Fails if locking, reading or evaluating the index's expressions fails.
 pub fn summarize_ranges(tx: Transaction<'_>, index: &Index, block: Option<u32>) -> PgResult<usize> {
     let Some(brin) = locked(tx, index)? else { return Ok(0) };
     let mut ranges = brin.provisional()?;
@@ -40,15 +41,15 @@ pub fn summarize_ranges(tx: Transaction<'_>, index: &Index, block: Option<u32>) 
     Ok(ranges.len())
 }
 
-/// Drops the summary of a block's range.
+/// Drops the summary of the range containing `block`.
 ///
 /// # Errors
-/// Those of locking and of the index.
+/// Fails if locking the table or updating the index fails.
 pub fn desummarize_range(tx: Transaction<'_>, index: &Index, block: u32) -> PgResult<()> {
     locked(tx, index)?.map_or(Ok(()), |brin| brin.forget(&brin.range_of(block)))
 }
 
-/// The index, if it is still there once its table is locked.
+/// Locks the index's table and opens the index. Returns `None` if it was dropped in the meantime or is not valid.
 fn locked(tx: Transaction<'_>, index: &Index) -> PgResult<Option<Brin>> {
     let tag = LockTag::Relation { database: index.database, relation: index.table };
     tx.txn().lock(tag, LockMode::ShareUpdateExclusive, LockWait::Block)?;

@@ -1,4 +1,4 @@
-//! Access methods of users' making: other names for the heap and for GiST.
+//! User-defined access methods, which are aliases for the heap or for GiST.
 
 use crate::ddl::event_trigger::{Reason, before_rewrite};
 use crate::ddl::objects::named_object::{check_superuser, is_free, row_named};
@@ -44,7 +44,7 @@ pub(crate) fn create(
     })
 }
 
-/// The method that is named, or else the session's default.
+/// Resolves the named table access method, or the session's default if none is named.
 pub(crate) fn for_table(scope: &StatementScope<'_>, said: Option<&Ident>) -> PgResult<Oid> {
     let default =
         Ident { name: (*scope.tx.settings.text(Parameter::DefaultTableAccessMethod)).into(), pos: 0 };
@@ -58,7 +58,7 @@ pub(crate) fn for_table(scope: &StatementScope<'_>, said: Option<&Ident>) -> PgR
     ))
 }
 
-/// SET ACCESS METHOD. Another method gets new storage, as in PostgreSQL.
+/// Implements SET ACCESS METHOD. As in PostgreSQL, changing the method rewrites the table.
 pub(crate) fn set(tx: Transaction<'_>, table: Oid, name: Option<&Ident>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
@@ -76,10 +76,10 @@ pub(crate) fn set(tx: Transaction<'_>, table: Oid, name: Option<&Ident>) -> PgRe
     ddl.change_relation(table, |row| row.relam = method)
 }
 
-/// Checks a new value of `default_table_access_method`.
+/// Validates a new value of `default_table_access_method`.
 ///
 /// # Errors
-/// It names no method of tables.
+/// Fails if it is not the name of a table access method.
 pub fn check_default_table_method(tx: Transaction<'_>, name: &str) -> PgResult<()> {
     if ["", "heap"].contains(&name) {
         return Ok(());
@@ -97,7 +97,7 @@ pub fn check_default_table_method(tx: Transaction<'_>, name: &str) -> PgResult<(
     )
 }
 
-/// The method of any kind of table.
+/// Returns the access method for a new or altered relation of the given kind, or 0 if it has none.
 pub(crate) fn for_kind(
     scope: &StatementScope<'_>,
     kind: char,

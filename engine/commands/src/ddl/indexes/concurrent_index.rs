@@ -1,6 +1,6 @@
-//! CREATE INDEX, DROP INDEX and REINDEX with CONCURRENTLY: nobody who reads or writes the table waits.
+//! CREATE INDEX, DROP INDEX and REINDEX with CONCURRENTLY, which block neither readers nor writers of the table.
 //!
-//! This finds and checks what the statements name. `index_states.rs` has the steps.
+//! This module resolves and checks the objects that the statements name. The steps are in `index_states.rs`.
 
 use super::create_index::{make_index, make_replacement_index};
 use super::index_states::{Operation, TableHeld, mark_index};
@@ -22,7 +22,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::is_built_in;
 
-/// CREATE INDEX CONCURRENTLY.
+/// Implements CREATE INDEX CONCURRENTLY.
 pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) -> PgResult<()> {
     steps.tx().check_outside("CREATE INDEX CONCURRENTLY")?;
     steps.tx().ensure_transaction()?;
@@ -32,7 +32,7 @@ pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) ->
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     if table.class.relpersistence == 't' {
-        // Nobody else can see it.
+        // No other session can see a temporary table, so build the index normally.
         return make_index(steps.tx(), &CreateIndex { concurrently: false, ..create.clone() }).map(drop);
     }
 
@@ -42,7 +42,7 @@ pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) ->
     held.run(steps, index, Operation::Create)
 }
 
-/// DROP INDEX CONCURRENTLY.
+/// Implements DROP INDEX CONCURRENTLY.
 pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement) -> PgResult<()> {
     steps.tx().check_outside("DROP INDEX CONCURRENTLY")?;
     let refuse = |what: &str| {
@@ -60,7 +60,7 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
         Err(_) => None,
     };
     let Some(index) = found else {
-        // What is not there is told in the same words, and may be no error.
+        // Let the ordinary DROP report the missing index, which is not an error under IF EXISTS.
         return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
     };
     let (address, table) = (ObjectAddress::relation(index.oid), scope.relation(index.table)?);
@@ -76,14 +76,14 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
     drop(scope);
     let held = TableHeld::by(steps.tx(), &table)?;
     if StatementScope::current(steps.tx())?.catalog().index_by_oid(index.oid)?.is_none() {
-        // Somebody was faster.
+        // Another session dropped the index first.
         return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
     }
     check_droppable(steps.tx(), address)?;
     held.run(steps, index.oid, Operation::Drop)
 }
 
-/// REINDEX INDEX CONCURRENTLY and REINDEX TABLE CONCURRENTLY.
+/// Implements the CONCURRENTLY forms of REINDEX.
 pub fn reindex_concurrently(
     steps: &mut dyn Steps,
     kind: ReindexKind,
@@ -92,7 +92,7 @@ pub fn reindex_concurrently(
 ) -> PgResult<()> {
     let name = &super::reindex::or_database(steps.tx(), name);
     let options = &crate::ddl::ReindexOptions::read(options)?;
-    // A failure after the build would leave an index behind.
+    // Check the tablespace first, because a failure after the build would leave an extra index behind.
     options
         .tablespace
         .iter()
@@ -154,7 +154,7 @@ pub fn reindex_concurrently(
     Ok(())
 }
 
-/// A schema or a database: table by table; who has gone when it is his turn is passed over.
+/// Reindexes a schema or a database one table at a time, skipping tables dropped in the meantime.
 fn reindex_all_concurrently(
     steps: &mut dyn Steps,
     kind: ReindexKind,
@@ -179,7 +179,8 @@ fn reindex_all_concurrently(
     Ok(())
 }
 
-/// Those of a table's indexes that are made anew without being named; the client hears of the others.
+/// Returns the indexes of a table that can be rebuilt concurrently without being named explicitly, and warns about the
+/// others.
 fn replaceable(tx: Transaction<'_>, indexes: &[Oid]) -> PgResult<Vec<Oid>> {
     let (scope, mut chosen) = (StatementScope::current(tx)?, Vec::new());
     for oid in indexes {
@@ -199,14 +200,15 @@ fn replaceable(tx: Transaction<'_>, indexes: &[Oid]) -> PgResult<Vec<Oid>> {
     Ok(chosen)
 }
 
-/// Makes an index anew beside the old one. When both are complete, they change trees, and the old tree goes.
+/// Builds a new copy of an index next to the old one. When it is complete, the two swap storage and the old storage is
+/// dropped.
 fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
     let scope = StatementScope::current(steps.tx())?;
     let Some(old) = scope.catalog().index_by_oid(index)? else { return Ok(()) };
     let held = TableHeld::by(steps.tx(), &*scope.relation(old.table)?)?;
     drop(scope);
     let scope = StatementScope::current(steps.tx())?;
-    // It may have gone while the lock was waited for.
+    // The index may have been dropped while waiting for the lock.
     let Some(old) = scope.catalog().index_by_oid(index)? else { return Ok(()) };
     let table = scope.relation(old.table)?;
     if table.class.relpersistence == 't' {
@@ -229,12 +231,12 @@ fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
     let made = make_replacement_index(steps.tx(), &create)?;
     let new = made.ok_or_else(|| PgError::internal("no index was made in the place of another"))?;
     let _shown = show_build(steps.tx(), Build::ReindexConcurrently, table.oid, new);
-    // Who defers a check does so in both.
+    // A deferrable uniqueness check must be deferrable in both indexes.
     mark_index(steps.tx(), new, |row| row.indimmediate = old.row.indimmediate)?;
     held.run(steps, new, Operation::Replace(&old))
 }
 
-/// Fails if something needs the object, before anything is done to it.
+/// Fails if another object depends on the index. Called before the index is changed.
 fn check_droppable(tx: Transaction<'_>, index: ObjectAddress) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).check_droppable(index)

@@ -14,13 +14,13 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::{Transaction, not_from_inside};
 use redoubt_txn::LockMode;
 
-/// The most columns an index may have (PostgreSQL's `INDEX_MAX_KEYS`).
+/// The maximum number of columns in an index (PostgreSQL's `INDEX_MAX_KEYS`).
 const MAX_INDEX_COLUMNS: usize = 32;
 
-/// Makes an index, and fills it before anybody can see it.
+/// Creates an index and builds it before other transactions can see it.
 pub fn create_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<()> {
     if create.concurrently {
-        // The client's own statements do not come here (`concurrent_index.rs`).
+        // A top-level CONCURRENTLY statement goes to `concurrent_index.rs`, so this one is nested.
         return Err(not_from_inside("CREATE INDEX CONCURRENTLY"));
     }
     tx.ensure_transaction()?;
@@ -29,10 +29,11 @@ pub fn create_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<()> {
     make_index(tx, create).map(|_| ())
 }
 
-/// Makes an index in a transaction that runs, and gives its OID; none if IF NOT EXISTS found one. One that is made
-/// concurrently is empty, and nobody maintains it yet.
+/// Creates an index in the current transaction and returns its OID, or `None` if IF NOT EXISTS found an existing one.
+/// An index created concurrently is empty and not yet maintained by writers.
 pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<Option<Oid>> {
-    // Readers go on; writers wait until the index is there for all, unless they are to help with it.
+    // Readers are not blocked. Writers wait until the index is committed, except in a concurrent build, where they help
+    // to maintain it.
     let mode = if create.concurrently { LockMode::ShareUpdateExclusive } else { LockMode::Share };
     let table = lock_existing(tx, &create.relation.name, mode)?;
     let scope = StatementScope::current(tx)?;
@@ -41,7 +42,7 @@ pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<
     define_index(tx, table, create)
 }
 
-/// The same for REINDEX CONCURRENTLY, which has checked privileges of its own.
+/// Like [`make_index`], for REINDEX CONCURRENTLY, which does its own privilege checks.
 pub(crate) fn make_replacement_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<Option<Oid>> {
     define_index(tx, lock_existing(tx, &create.relation.name, LockMode::ShareUpdateExclusive)?, create)
 }
@@ -88,9 +89,9 @@ fn define_index(
     Ok(Some(oid))
 }
 
-/// The access method of an index to be made, which can do what is asked of it.
+/// Resolves a new index's access method and checks that it supports the requested features.
 pub(crate) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgResult<IndexMethod> {
-    // `rtree` was another name of GiST once.
+    // `rtree` is an obsolete name for GiST.
     let name = match create.method.as_ref().map_or("btree", |method| method.as_str()) {
         "rtree" => {
             let message = "substituting access method \"gist\" for obsolete method \"rtree\"";
@@ -128,12 +129,12 @@ pub(crate) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgR
     }
 }
 
-/// `0A000` in PostgreSQL's words.
+/// Builds PostgreSQL's `0A000` error for a feature that an access method does not support.
 pub(crate) fn method_lacks(name: &str, what: &str) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, format!("access method \"{name}\" does not support {what}"))
 }
 
-/// A plain index over resolved columns, a B-tree unless the caller says otherwise.
+/// Returns the definition of a plain B-tree index on resolved columns. The caller may change the method.
 pub(crate) fn new_index(name: String, table: Oid, columns: IndexColumns) -> NewIndex {
     NewIndex {
         key_columns: columns.key_columns,
@@ -144,7 +145,7 @@ pub(crate) fn new_index(name: String, table: Oid, columns: IndexColumns) -> NewI
     }
 }
 
-/// Which kinds of relation have indexes.
+/// Checks that the relation is of a kind that can have indexes.
 pub(crate) fn check_indexable(table: &Relation) -> PgResult<()> {
     let what = match table.kind {
         'r' | 'm' | 'p' => return Ok(()),
@@ -160,7 +161,7 @@ pub(crate) fn check_indexable(table: &Relation) -> PgResult<()> {
         .detail(format!("This operation is not supported for {what}.")))
 }
 
-/// The limit on columns.
+/// Checks that an index has at most [`MAX_INDEX_COLUMNS`] columns.
 pub(crate) fn check_column_count(all: usize) -> PgResult<()> {
     if all <= MAX_INDEX_COLUMNS {
         return Ok(());

@@ -1,5 +1,5 @@
-//! What an index is over: columns and expressions with their collations, operator classes and order
-//! (PostgreSQL's `ComputeIndexAttrs`).
+//! Resolves an index's columns and expressions, with their collations, operator classes and sort order (PostgreSQL's
+//! `ComputeIndexAttrs`).
 
 use super::create_index::method_lacks;
 use redoubt_analyze::properties::has_varying_cast;
@@ -23,20 +23,20 @@ use std::sync::Arc;
 /// `pg_namespace.oid` of `pg_catalog`.
 const PG_CATALOG: Oid = 11;
 
-/// Columns of an index, resolved.
+/// The resolved columns of an index.
 #[derive(Default)]
 pub(crate) struct IndexColumns {
     /// Key columns, then included ones.
     pub columns: Vec<NewIndexColumn>,
-    /// How many are key columns.
+    /// The number of key columns.
     pub key_columns: usize,
-    /// What expressions and the condition refer to.
+    /// The columns and objects that the expressions and the predicate reference.
     pub references: References,
-    /// The condition of a partial index, as canonical text.
+    /// The predicate of a partial index, as canonical text.
     pub predicate: Option<Arc<str>>,
 }
 
-/// What a key column is over: a column, or an expression as canonical text under the attribute number 0.
+/// The source of a key column: a table column, or an expression as canonical text with attribute number 0.
 struct KeySource {
     name: Arc<str>,
     attnum: i16,
@@ -70,7 +70,7 @@ impl IndexColumns {
         Ok(index)
     }
 
-    /// Key columns by name, in the default order: a constraint's.
+    /// Resolves a constraint's key and included columns by name, with default operator classes and sort order.
     pub(crate) fn of_constraint(
         scope: &StatementScope<'_>,
         table: &Relation,
@@ -150,7 +150,7 @@ impl IndexColumns {
         Ok(())
     }
 
-    /// What a key column is over.
+    /// Resolves the table column or expression that a key column indexes.
     fn key_source(
         &mut self,
         scope: &StatementScope<'_>,
@@ -168,7 +168,7 @@ impl IndexColumns {
         while let Expr::Collate { arg, .. } = expr {
             expr = *arg;
         }
-        // A column in parentheses is a column.
+        // A parenthesized column is a plain column, not an expression.
         if let Expr::Var(var) = &expr
             && var.attno > 0
         {
@@ -218,7 +218,7 @@ impl IndexColumns {
         Ok(())
     }
 
-    /// No two columns of an index have one name.
+    /// Renames columns as needed so that their names are unique within the index.
     fn name_columns(&mut self) {
         let mut named: Vec<NewIndexColumn> = Vec::with_capacity(self.columns.len());
         for column in std::mem::take(&mut self.columns) {
@@ -228,7 +228,8 @@ impl IndexColumns {
         self.columns = named;
     }
 
-    /// What the names of the key columns add to the name of an index (`ChooseIndexNameAddition`).
+    /// Returns the part of a generated index name that comes from the column names (PostgreSQL's
+    /// `ChooseIndexNameAddition`).
     pub(crate) fn name_addition(&self) -> String {
         let mut name = String::new();
         for column in &self.columns {
@@ -244,8 +245,8 @@ impl IndexColumns {
     }
 }
 
-/// The element cast to `text`, if it is a `citext` and the class takes `text`. PostgreSQL needs no cast, as it stores
-/// both types alike.
+/// Returns the element cast to `text`, if it is a `citext` and the operator class accepts `text`. PostgreSQL needs no
+/// cast, because it stores both types the same way.
 fn as_text(
     scope: &StatementScope<'_>,
     method: &IndexMethod,
@@ -277,7 +278,7 @@ fn included(name: Arc<str>, attnum: i16) -> NewIndexColumn {
     }
 }
 
-/// The name of a column, if the expression is no more than that.
+/// Returns the column's name if the expression is a bare column reference.
 pub(crate) fn plain_column(expr: &ast::Expr) -> Option<&str> {
     match expr {
         ast::Expr::Column(column) if column.parts.len() == 1 && !column.star => {
@@ -287,7 +288,7 @@ pub(crate) fn plain_column(expr: &ast::Expr) -> Option<&str> {
     }
 }
 
-/// The number of a column that an index may be over.
+/// Returns the attribute number of a column to be indexed. Rejects system columns.
 pub(crate) fn column_number(table: &Relation, name: &str) -> PgResult<i16> {
     match table.desc.position(name) {
         Some(at) => Ok(at as i16 + 1),
@@ -299,7 +300,7 @@ pub(crate) fn column_number(table: &Relation, name: &str) -> PgResult<i16> {
     }
 }
 
-/// A name that no column has yet: the one wanted, or that with a number (`ChooseIndexColumnNames`).
+/// Returns `base`, with a number appended if a column already has that name (PostgreSQL's `ChooseIndexColumnNames`).
 fn unused_name(columns: &[NewIndexColumn], wanted: &str) -> Arc<str> {
     let is_free = |name: &str| columns.iter().all(|column| &*column.name != name);
     if is_free(wanted) {
@@ -344,7 +345,7 @@ fn method_name(scope: &StatementScope<'_>, method: Oid) -> PgResult<Arc<str>> {
     row.map(|row| row.amname.clone()).ok_or_else(|| PgError::internal(format!("no access method {method}")))
 }
 
-/// An order is nothing that an index without one could have.
+/// Rejects ASC, DESC and NULLS FIRST or LAST, for an access method that is not ordered.
 fn check_no_order(scope: &StatementScope<'_>, method: &IndexMethod, element: &IndexElement) -> PgResult<()> {
     let refuse = |what| Err(method_lacks(&method_name(scope, method.oid)?, what));
     if element.direction != SortDirection::Default {
@@ -356,7 +357,7 @@ fn check_no_order(scope: &StatementScope<'_>, method: &IndexMethod, element: &In
     Ok(())
 }
 
-/// The operator class of a key column (`ResolveOpClass`).
+/// Resolves the operator class of a key column (PostgreSQL's `ResolveOpClass`).
 pub(crate) fn class_of(
     scope: &StatementScope<'_>,
     method: Oid,

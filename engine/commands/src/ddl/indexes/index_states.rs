@@ -1,8 +1,8 @@
-//! The states that an index goes through when it is made, replaced or dropped CONCURRENTLY.
+//! The states that an index goes through when it is created, rebuilt or dropped CONCURRENTLY.
 //!
-//! Running statements go by the state that they were planned in. Two neighbouring states are safe beside each other, so
-//! each change of state is committed, and those who may go by the one before are waited for. The crate's README sets
-//! these steps beside PostgreSQL's.
+//! A running statement uses the state that it was planned with. Only adjacent states can safely be in use at the same
+//! time, so each state change is committed and followed by a wait for the transactions that may still use the previous
+//! state. The crate's README compares these steps with PostgreSQL's.
 
 use crate::ddl::index_builds::index_build::{
     Fill, WAITING_FOR_WRITERS, WAITING_TO_DROP, WAITING_TO_MARK_DEAD, fill_index,
@@ -20,36 +20,37 @@ use redoubt_txn::progress::Param;
 use redoubt_txn::{Backend, LockLife, LockMode, LockTag, LockWait};
 use std::sync::Arc;
 
-/// What is done with an index.
+/// A concurrent operation on an index.
 #[derive(Clone, Copy)]
 pub(crate) enum Operation<'a> {
     Create,
-    /// It is filled, exchanges its storage with this one, and is dropped.
+    /// Build the index, swap its storage with the given index, and drop it.
     Replace(&'a Index),
     Drop,
 }
 
-/// What statements do with an index. Each state includes those before it.
+/// How statements use an index. Each state implies the ones before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum State {
-    /// Nothing.
+    /// The index is ignored.
     Dead,
-    /// An update of its columns is not heap-only. A new index begins here.
+    /// An update of the index's columns cannot be heap-only (HOT). A new index starts in this state.
     Live,
-    /// Writers make its entries.
+    /// Writers insert entries into the index.
     Ready,
-    /// Queries read it.
+    /// Queries may use the index.
     Valid,
 }
 
 #[derive(Clone, Copy)]
 enum Step<'a> {
     Raise(State),
-    /// A failed command may have left it lower already.
+    /// Lowers the state, unless a failed command has already left it lower.
     Lower(State),
-    /// Commits, and waits for the transactions that write to the table.
+    /// Commits, then waits for the transactions that are writing to the table.
     WaitForWriters,
-    /// The same for all that use the table, on readers too, in this phase of `pg_stat_progress_create_index`.
+    /// Commits, then waits for all transactions that use the table, including those on readers. The value is the phase
+    /// shown in `pg_stat_progress_create_index`.
     WaitForUsers(u32),
     Fill(Fill),
     ExchangeWith(&'a Index),
@@ -77,8 +78,8 @@ impl<'a> Operation<'a> {
         match self {
             Operation::Create => build(Fill::Missing).into(),
             Operation::Replace(old) => {
-                // Snapshots that read through the old storage go on through the new, unless its expressions might
-                // fail for dead rows that it never had.
+                // Older snapshots that used the old storage must be able to use the new one, so index their rows too,
+                // unless the expressions might fail on dead rows that the old index never had.
                 let computes = old.predicate.is_some() || old.columns.iter().any(|column| column.attnum == 0);
                 let fill = if old.row.indisvalid && !(computes && old.row.indcheckxmin) {
                     Fill::MissingForAll
@@ -108,7 +109,7 @@ impl State {
     }
 }
 
-/// The lock that keeps other schema changes and VACUUM away over several transactions.
+/// A session-level table lock that blocks other schema changes and VACUUM across several transactions.
 pub(crate) struct TableHeld {
     engine: Arc<Engine>,
     backend: Arc<Backend>,
@@ -130,8 +131,8 @@ impl TableHeld {
         Ok(TableHeld { engine, backend, table: table.oid, tag })
     }
 
-    /// Takes an index of the table through an operation, and leaves the last transaction open. A failure leaves an index
-    /// that is not valid, as in PostgreSQL.
+    /// Runs all steps of an operation on one of the table's indexes, and leaves the last transaction open. As in
+    /// PostgreSQL, a failure leaves an invalid index behind.
     pub(crate) fn run(&self, steps: &mut dyn Steps, index: Oid, operation: Operation<'_>) -> PgResult<()> {
         operation.steps().into_iter().try_for_each(|step| self.take(steps, index, step))
     }
@@ -159,7 +160,7 @@ impl TableHeld {
         let Err(error) = fill_index(steps.tx(), self.table, index, fill) else {
             return mark_index(steps.tx(), index, |row| row.indcheckxmin |= fill == Fill::Missing);
         };
-        // Writers need not maintain it any more, nor be refused for its sake.
+        // The build failed. Lower the state so that writers no longer maintain the index or fail because of it.
         steps.abort();
         steps.tx().ensure_transaction()?;
         self.take(steps, index, Step::Lower(State::Live))?;
@@ -167,7 +168,7 @@ impl TableHeld {
         Err(error)
     }
 
-    /// The index's users have been waited for here, but not on readers: there the table's lock does that.
+    /// Drops the index. Its users on this instance have already been waited for; on readers, the table lock does that.
     fn remove(&self, tx: Transaction<'_>, index: Oid) -> PgResult<()> {
         tx.txn().lock(self.tag, LockMode::ShareUpdateExclusive, LockWait::Block)?;
         tx.lock_relation(&StatementScope::current(tx)?, index, LockMode::AccessExclusive)?;
@@ -184,8 +185,8 @@ impl Drop for TableHeld {
     }
 }
 
-/// Waits until all have ended who now use a table in a way that conflicts with `mode`. Who comes later sees what this session
-/// has committed: that is durable before anybody is waited for.
+/// Waits for all transactions that currently hold a lock on the table that conflicts with `mode`. It first waits for
+/// this session's commit to be durable, so later transactions see it.
 pub(crate) fn wait_for_lockers(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<()> {
     let (engine, backend) = (&tx.facts.shared.engine, &tx.facts.backend);
     engine.pool().wait_durable(backend.dependency())?;
@@ -201,9 +202,10 @@ pub(crate) fn mark_index(tx: Transaction<'_>, index: Oid, change: impl FnOnce(&m
     Ddl::new(scope.store(), &scope.path).change_index(index, change)
 }
 
-/// Each index gets the other's storage, and the flags that describe it. Writers maintain both, whichever index they take them for.
+/// Swaps the storage of two indexes, and the flags that describe it. Writers maintain both, so it does not matter which
+/// index they associate with which storage.
 fn exchange(tx: Transaction<'_>, old: &Index, new: Oid) -> PgResult<()> {
-    // ALTER INDEX locks nothing but the index.
+    // Lock the indexes too, because ALTER INDEX locks only the index and not its table.
     for index in [old.oid, new] {
         tx.lock_relation(&StatementScope::current(tx)?, index, LockMode::ShareUpdateExclusive)?;
     }

@@ -1,7 +1,7 @@
 //! Operator classes and families.
 //!
-//! B-tree keys, sorts and groups follow a type's built-in order and equality, not a support function. What would
-//! need another order there is refused.
+//! B-tree keys, sorting and grouping use a type's built-in order and equality, not a support function. Definitions that
+//! would need a different order there are rejected.
 
 mod members;
 
@@ -19,7 +19,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::is_built_in;
 
-/// Carries out a statement about a collation, an operator class or an operator family.
+/// Executes a DDL statement for a collation, an operator class or an operator family.
 pub fn define_ordering(tx: Transaction<'_>, statement: &OrderingStatement) -> PgResult<()> {
     use OrderingStatement as S;
     tx.ensure_transaction()?;
@@ -45,12 +45,13 @@ pub fn define_ordering(tx: Transaction<'_>, statement: &OrderingStatement) -> Pg
     }
 }
 
-/// The class or family that a statement names; `catalog` says which.
+/// Finds the operator class or family that a statement names. `catalog` selects which of the two.
 pub(crate) fn find(scope: &StatementScope<'_>, catalog: Oid, target: &ObjectRef) -> PgResult<ObjectAddress> {
     named(scope, catalog, method_of(scope, target)?, &target.name).map(|oid| ObjectAddress::new(catalog, oid))
 }
 
-/// A user's B-tree class makes keys only if it has its type's built-in order, or the reverse where that `may_be_reversed`.
+/// Checks that a B-tree operator class can be used for keys. A user-defined class must have its type's built-in order
+/// or, if `may_be_reversed`, the reverse.
 pub(crate) fn check_makes_keys(
     scope: &StatementScope<'_>,
     class: &PgOpclass,
@@ -231,7 +232,7 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
     ddl.create_object(&row, oid, &ObjectTies { namespace, owner, needs, goes_with, part_of: None })?;
     Family { scope, oid: family, name: create.family.as_ref().unwrap_or(name), method, class: Some(&row) }
         .add(&create.members)?;
-    // A domain is sorted and hashed by the class of its base type, so its own default is never consulted.
+    // A domain is sorted and hashed with its base type's operator class, so its own default class is never used.
     let is_consulted = create.is_default && scope.catalog().base_type(input, -1)?.0 == input;
     if is_consulted
         && matches!(method.oid, BTREE | HASH)
@@ -246,8 +247,8 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
     Ok(())
 }
 
-/// Whether a hash class has another equality than the one that groups its type. Then only indexes and partition keys
-/// use it, and those call its functions.
+/// Whether a hash operator class uses a different equality operator from the one that groups its type. Such a class is
+/// used only by indexes and partition keys, which do call its functions.
 fn is_for_keys_only(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
     let (catalog, input) = (scope.catalog(), class.opcintype);
     let (own, grouping) =

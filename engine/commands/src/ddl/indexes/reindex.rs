@@ -1,4 +1,4 @@
-//! REINDEX: indexes are made again from their tables, and take their own places when the transaction commits.
+//! REINDEX: rebuilds indexes from their tables. The new storage replaces the old when the transaction commits.
 
 use crate::ddl::index_builds::index_build::{Build, Fill, fill_index, show_build};
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
@@ -17,7 +17,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::is_built_in;
 
-/// REINDEX INDEX, TABLE, SCHEMA, SYSTEM and DATABASE. The last leaves the system catalogs' indexes as they are.
+/// Implements REINDEX INDEX, TABLE, SCHEMA, SYSTEM and DATABASE. REINDEX DATABASE skips the system catalogs.
 pub fn reindex(
     tx: Transaction<'_>,
     kind: ReindexKind,
@@ -67,7 +67,8 @@ pub fn reindex(
     }
 }
 
-/// Takes the final lock at once: two that had to raise theirs would deadlock.
+/// Locks a table in the strongest mode needed from the start, because two sessions upgrading their locks would
+/// deadlock.
 fn lock_for_reindex(tx: Transaction<'_>, name: &ObjectName) -> PgResult<std::sync::Arc<Relation>> {
     let scope = StatementScope::current(tx)?;
     let seen = scope.relation_named(name)?;
@@ -78,7 +79,7 @@ fn lock_for_reindex(tx: Transaction<'_>, name: &ObjectName) -> PgResult<std::syn
     lock_existing(tx, name, lock_for(seen.oid))
 }
 
-/// What REINDEX names; without a name, the current database.
+/// Returns the name given to REINDEX, or the current database's name if there is none.
 pub(crate) fn or_database(tx: Transaction<'_>, name: Option<&ObjectName>) -> ObjectName {
     let database = redoubt_sql::tree::Ident { name: tx.facts.database_name.clone(), pos: 0 };
     name.cloned().unwrap_or_else(|| ObjectName { parts: vec![database] })
@@ -105,7 +106,7 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
         }
         return Ok(());
     }
-    // Whoever uses an index has locked its table alone.
+    // Lock the table too, because queries that use an index lock only its table.
     tx.lock_relation(&scope, index.table, lock_for(index.table))?;
     if lock_existing(tx, name, LockMode::AccessExclusive)?.oid != seen.oid {
         return reindex_index(tx, options, name);
@@ -115,7 +116,7 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
 
 fn reindex_table(tx: Transaction<'_>, options: &ReindexOptions, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    // The trees that readers are in are about to go.
+    // Lock out running queries, because the index storage that they read is about to be replaced.
     tx.lock_relation(&scope, table.oid, lock_for(table.oid))?;
     let table = StatementScope::current(tx)?.relation(table.oid)?;
     if table.indexes.is_empty() {
@@ -125,7 +126,8 @@ fn reindex_table(tx: Transaction<'_>, options: &ReindexOptions, table: &Relation
     table.indexes.iter().try_for_each(|index| options.rebuild(tx, table.oid, *index))
 }
 
-/// Each table in a transaction of its own, so that one is locked at a time. Those that have gone are passed over.
+/// Reindexes each table in its own transaction, so that only one is locked at a time. Skips tables that have been
+/// dropped.
 fn reindex_each(
     tx: Transaction<'_>,
     options: &ReindexOptions,
@@ -142,7 +144,7 @@ fn reindex_each(
     Ok(())
 }
 
-/// The tables of a schema or of the database, if the user owns that.
+/// Returns the tables to reindex in a schema or in the database, after checking that the user owns it.
 pub(crate) fn tables_to_reindex(
     tx: Transaction<'_>,
     kind: ReindexKind,
@@ -176,7 +178,8 @@ pub(crate) fn tables_to_reindex(
     Ok(classes.into_iter().map(|class| class.oid).collect())
 }
 
-/// The trees of a catalog stay in place, so its readers need not be kept out.
+/// Returns the lock mode for reindexing a table. A system catalog's indexes keep their storage, so queries need not be
+/// blocked.
 fn lock_for(table: Oid) -> LockMode {
     if is_system_relation(table) { LockMode::Share } else { LockMode::AccessExclusive }
 }
@@ -184,17 +187,17 @@ fn lock_for(table: Oid) -> LockMode {
 /// The options of REINDEX.
 #[derive(Default)]
 pub struct ReindexOptions {
-    /// CONCURRENTLY
+    /// Whether CONCURRENTLY was specified.
     pub concurrently: bool,
     verbose: bool,
     pub(crate) tablespace: Option<redoubt_sql::tree::Ident>,
 }
 
 impl ReindexOptions {
-    /// Reads the list.
+    /// Parses the option list.
     ///
     /// # Errors
-    /// 42601 for an unknown option or a wrong value.
+    /// `42601` for an unknown option or an invalid value.
     pub fn read(list: &[DefElem]) -> PgResult<Self> {
         let mut options = Self::default();
         for option in list {
@@ -231,7 +234,8 @@ impl ReindexOptions {
                 format!("cannot move system relation \"{name}\""),
             ));
         } else {
-            // Its storage is found by number, before there is a catalog to look into, and cannot be replaced.
+            // A system index's storage is located by a fixed number before any catalog can be read, so it cannot be
+            // replaced. Only add the missing entries.
             fill_index(tx, table, index, Fill::Missing)?;
         }
         let scope = StatementScope::current(tx)?;

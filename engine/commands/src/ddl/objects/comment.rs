@@ -19,7 +19,7 @@ use redoubt_txn::LockMode;
 use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
 
-/// Sets the comment on an object, or takes it away.
+/// Sets or removes the comment on an object.
 pub fn comment_on(
     tx: Transaction<'_>,
     object: ObjectType,
@@ -32,7 +32,7 @@ pub fn comment_on(
         CommentTarget::Object(named) if object == ObjectType::Database => {
             let name = named.name.last().as_str();
             let Some(row) = scope.catalog().database_by_name(name)? else {
-                // A dump may name a database that is called otherwise where it is restored.
+                // Only warn, because a dump may be restored into a database with a different name.
                 let message = format!("database \"{name}\" does not exist");
                 let warning = PgError::report(Severity::Warning, code::INVALID_CATALOG_NAME, message);
                 tx.notice(warning);
@@ -51,7 +51,7 @@ pub fn comment_on(
     Ddl::new(scope.store(), &scope.path).set_comment(address, text)
 }
 
-/// The object that COMMENT or ALTER EXTENSION names.
+/// Resolves the object named in COMMENT or ALTER EXTENSION.
 pub(crate) fn address_of(
     scope: &StatementScope<'_>,
     object: ObjectType,
@@ -154,7 +154,7 @@ fn commented_column(tx: Transaction<'_>, name: &ObjectName) -> PgResult<ObjectAd
     Ok(ObjectAddress::column(relation.oid, attnum))
 }
 
-/// A constraint, rule, trigger or policy of a relation.
+/// Resolves a constraint, rule, trigger or policy of a relation.
 fn commented_part(
     scope: &StatementScope<'_>,
     object: ObjectType,
@@ -217,7 +217,8 @@ pub(crate) fn commented_by_name(
     Ok(ObjectAddress::new(class, oid))
 }
 
-/// Who owns an object may comment on it; on what nobody owns, superusers.
+/// Checks that the current role may comment on an object. That requires ownership, or superuser for objects that have
+/// no owner.
 pub(crate) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddress) -> PgResult<()> {
     if scope.facts().superuser() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Definitions of types, aggregates and operators: `(name = value, ...)`.
+//! Parses the `(name = value, ...)` attribute lists that define types, aggregates and operators.
 
 use crate::ddl::routines::function_parameters::type_of;
 use crate::options::option_boolean;
@@ -8,12 +8,13 @@ use redoubt_sql::tree::{DefElem, DefValue, Ident, ObjectName, OpName, TypeName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// The parts of a definition by their names.
+/// The attributes of a definition, by canonical name.
 pub(crate) struct Definition<'a>(Vec<(&'static str, &'a DefElem)>);
 
 impl<'a> Definition<'a> {
-    /// Reads the parts. `known` has their names, and the one that each stands for. What is none of them is ignored,
-    /// loudly. `what` is defined: of a type nothing may be said twice, of others the last word counts.
+    /// Collects the attributes. `known` maps each accepted name to its canonical name; other attributes are ignored
+    /// with a warning. `what` is the kind of object being defined. For a type, a repeated attribute is an error; for
+    /// other objects, the last one wins.
     pub(crate) fn read(
         tx: Transaction<'_>,
         options: &'a [DefElem],
@@ -41,7 +42,7 @@ impl<'a> Definition<'a> {
         Ok(read)
     }
 
-    /// A part as it was written.
+    /// Returns an attribute as it was written.
     pub(crate) fn get(&self, name: &str) -> Option<&'a DefElem> {
         self.0.iter().find(|(known, _)| *known == name).map(|(_, option)| *option)
     }
@@ -81,12 +82,12 @@ impl<'a> Definition<'a> {
         }
     }
 
-    /// The name of a function.
+    /// Returns an attribute's value as a function name.
     pub(crate) fn function(&self, name: &str) -> PgResult<Option<ObjectName>> {
         self.get(name).map(function_name).transpose()
     }
 
-    /// The name of an operator.
+    /// Returns an attribute's value as an operator name.
     pub(crate) fn operator(&self, name: &str) -> PgResult<Option<OpName>> {
         let Some(option) = self.get(name) else { return Ok(None) };
         match &option.value {
@@ -97,12 +98,12 @@ impl<'a> Definition<'a> {
     }
 }
 
-/// A part without the value that it needs.
+/// Builds the error for an attribute that lacks the required kind of value.
 pub(crate) fn needs(option: &DefElem, what: &str) -> PgError {
     PgError::new(code::SYNTAX_ERROR, format!("{} requires {what}", option.name.name))
 }
 
-/// The name of a function (`defGetQualifiedName`).
+/// Returns an option's value as a function name (PostgreSQL's `defGetQualifiedName`).
 pub(crate) fn function_name(option: &DefElem) -> PgResult<ObjectName> {
     match &option.value {
         None => Err(needs(option, "a parameter")),

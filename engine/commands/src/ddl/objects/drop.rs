@@ -1,5 +1,5 @@
-//! DROP: the names are found by kind, the objects and what hangs on them go by the dependencies of the
-//! catalogs.
+//! DROP: resolves names according to the object type, then drops the objects and their dependents by following the
+//! catalogs' dependencies.
 
 use super::find_object::find_object;
 use crate::ddl::roles::owner::check_object_owner;
@@ -11,10 +11,10 @@ use redoubt_sql::tree::{Drop, DropBehavior, ObjectRef, ObjectType};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::{Transaction, not_from_inside};
 
-/// DROP of objects inside a database.
+/// Implements DROP for objects within a database.
 pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
     if drop.concurrently {
-        // The client's own statements do not come here (`concurrent_index.rs`).
+        // A top-level CONCURRENTLY statement goes to `concurrent_index.rs`, so this one is nested.
         return Err(not_from_inside("DROP INDEX CONCURRENTLY"));
     }
     tx.ensure_transaction()?;
@@ -29,7 +29,7 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
                         || !error.message().starts_with("access method")) =>
             {
                 let missing = match drop.object {
-                    // PostgreSQL words it in two ways.
+                    // PostgreSQL words the notice differently from the error.
                     ObjectType::Trigger | ObjectType::Policy => {
                         match (error.message().rsplit_once("\" for table \""), &target.of) {
                             (Some((object, _)), Some(table)) => {
@@ -52,7 +52,7 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
     drop_and_report(&StatementScope::current(tx)?, &addresses, drop.behavior)
 }
 
-/// Drops objects, and tells the client what has gone with them.
+/// Drops objects and sends notices about the dependents dropped with them.
 pub(crate) fn drop_and_report(
     scope: &StatementScope<'_>,
     objects: &[ObjectAddress],
@@ -63,7 +63,7 @@ pub(crate) fn drop_and_report(
     crate::ddl::columns::reshape::after_drop(scope.tx, &dropped.objects)
 }
 
-/// Runs a drop, and fails if that has reached a table or an index which a query of the session still uses.
+/// Runs a drop, and fails if it included a table or index that a query of this session is still using.
 pub(crate) fn drop_unused(
     scope: &StatementScope<'_>,
     drop: impl FnOnce(Ddl<'_>) -> PgResult<Dropped>,
@@ -80,7 +80,7 @@ pub(crate) fn drop_unused(
     }
 }
 
-/// Says that a routine or operator does not exist, with the types as the statement has them.
+/// Builds the "does not exist" message for a routine or operator, with the argument types as written in the statement.
 fn missing_as_written(object: ObjectType, target: &ObjectRef) -> String {
     let types = target.args.iter().flatten().map(|arg| &arg.type_name);
     let types: Vec<String> =
@@ -89,8 +89,8 @@ fn missing_as_written(object: ObjectType, target: &ObjectRef) -> String {
     format!("{} {}{list} does not exist", object.tag_words().to_lowercase(), target.name.dotted())
 }
 
-/// The object, locked. What the name means may have changed while the lock was waited for: it
-/// is looked up again.
+/// Finds and locks the object to drop. The lookup is repeated after locking, because the name may refer to a different
+/// object after the wait.
 fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResult<ObjectAddress> {
     let mut locked = None;
     loop {
@@ -100,7 +100,8 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
             && address.class == class::PROC
             && redoubt_catalog::rows::PgProc::gives_way(address.object)
         {
-            // The script means its own, which it is about to create.
+            // Treat this built-in function as absent: the script means its own function of that name, which it is about
+            // to create.
             return Err(PgError::new(
                 code::UNDEFINED_FUNCTION,
                 format!("function {} does not exist", target.name.dotted()),
@@ -125,7 +126,7 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
     }
 }
 
-/// The owner of an object, or of its schema, may drop it.
+/// Checks that the current role owns the object or its schema, and that the object is not a system catalog.
 pub(crate) fn check_may_drop(scope: &StatementScope<'_>, address: ObjectAddress) -> PgResult<()> {
     if address.class == class::RELATION
         && let Some(relation) = scope.catalog().relation_by_oid(address.object)?
@@ -135,7 +136,7 @@ pub(crate) fn check_may_drop(scope: &StatementScope<'_>, address: ObjectAddress)
     check_object_owner(scope, address, true)
 }
 
-/// CASCADE or RESTRICT.
+/// Converts the parser's CASCADE or RESTRICT to the catalog crate's type.
 pub(crate) fn behavior_of(behavior: DropBehavior) -> Behavior {
     match behavior {
         DropBehavior::Restrict => Behavior::Restrict,
@@ -143,7 +144,7 @@ pub(crate) fn behavior_of(behavior: DropBehavior) -> Behavior {
     }
 }
 
-/// Errors that IF EXISTS turns into notices.
+/// Whether an error code is one that IF EXISTS turns into a notice.
 pub(crate) fn is_missing(code: SqlState) -> bool {
     [
         code::UNDEFINED_TABLE,

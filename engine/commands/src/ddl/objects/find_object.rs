@@ -1,4 +1,4 @@
-//! The object that a statement names: DROP, ALTER, COMMENT, GRANT.
+//! Resolves the object named in a DROP, ALTER, COMMENT or GRANT.
 
 use super::comment::commented_by_name;
 use crate::ddl::routines::operator::operator_named;
@@ -12,10 +12,10 @@ use redoubt_statement::object_names::kind_word;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
-/// The object that a statement names, of the kind that it says.
+/// Finds the named object of the given type.
 ///
 /// # Errors
-/// The kind's "does not exist", `42809` when the object is of another kind.
+/// The "does not exist" error for that object type, or `42809` if the object is of another type.
 pub(crate) fn find_object(
     scope: &StatementScope<'_>,
     object: ObjectType,
@@ -79,7 +79,7 @@ fn find_relation_object(
     Ok(ObjectAddress::relation(relation.oid))
 }
 
-/// A type by its bare name; DOMAIN asks for a domain.
+/// Finds a type by name, without modifiers. For `ObjectType::Domain`, it must be a domain.
 pub(crate) fn find_type_object(
     scope: &StatementScope<'_>,
     object: ObjectType,
@@ -120,7 +120,7 @@ fn find_function_object(
         Some(schema) => vec![schema],
     };
     let arguments = target.args.as_ref().map(|_| argument_types(scope, target)).transpose()?;
-    // A procedure may be named with the types of its output parameters among the others.
+    // A procedure's argument list may also include the types of its output parameters.
     let is_unmarked = target.args.iter().flatten().all(|arg| arg.mode == ParameterMode::Default);
     let rows = catalog.procs_for_path(target.name.last().as_str(), &schemas)?;
     let mut found = Vec::new();
@@ -167,7 +167,7 @@ fn find_function_object(
     }
 }
 
-/// Types of the arguments that a reference to a function lists, without those that are results only.
+/// Returns the argument types listed in a function reference, excluding output-only parameters.
 fn argument_types(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<Vec<Oid>> {
     let mut types = Vec::new();
     for parameter in target.args.iter().flatten() {
@@ -182,10 +182,10 @@ fn argument_types(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<Ve
     Ok(types)
 }
 
-/// The type of this bare name, shells included.
+/// Finds a type by name, including shell types.
 ///
 /// # Errors
-/// `3F000` for a schema that does not exist; those of reading pages.
+/// `3F000` if the schema does not exist, or an error from reading the catalogs.
 pub(crate) fn type_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Option<Arc<Type>>> {
     match scope.schema_of(name)? {
         None => scope.catalog().type_in_path(&scope.path, name.last().as_str()),

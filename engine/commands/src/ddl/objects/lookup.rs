@@ -1,4 +1,4 @@
-//! Finding and locking the relations that a statement is about.
+//! Finds and locks the relations that a statement operates on.
 
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_catalog::Relation;
@@ -12,8 +12,8 @@ use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use redoubt_version::{Behavior, Leniency, is_built_in};
 use std::sync::Arc;
 
-/// The relation of this name, locked; nothing if there is none and that is `allowed`. The name is looked up again
-/// once the lock is held: what it meant may have gone meanwhile.
+/// Finds a relation by name and locks it. Returns `None` if it does not exist and `missing_ok` is set. The lookup is
+/// repeated once the lock is held, because the relation may have been dropped in the meantime.
 pub(crate) fn lock_by_name(
     tx: Transaction<'_>,
     name: &ObjectName,
@@ -36,7 +36,7 @@ pub(crate) fn lock_by_name(
     }
 }
 
-/// As [`lock_by_name`], for a relation that must be there.
+/// Like [`lock_by_name`], but fails if the relation does not exist.
 pub(crate) fn lock_existing(
     tx: Transaction<'_>,
     name: &ObjectName,
@@ -46,7 +46,8 @@ pub(crate) fn lock_existing(
     found.ok_or_else(|| PgError::internal("a relation that must exist was not found"))
 }
 
-/// Locks an object that is no relation; says whether the lock is new. Scopes do not follow such a lock: take a new one.
+/// Locks an object other than a relation, and returns whether the lock was newly acquired. Existing scopes are not
+/// refreshed by such a lock, so the caller must take a new one.
 pub(crate) fn lock_object(tx: Transaction<'_>, address: ObjectAddress, mode: LockMode) -> PgResult<bool> {
     let is_shared = redoubt_catalog::system_catalog(address.class).is_some_and(|catalog| catalog.shared);
     let database = if is_shared { 0 } else { tx.facts.database };
@@ -54,13 +55,14 @@ pub(crate) fn lock_object(tx: Transaction<'_>, address: ObjectAddress, mode: Loc
     Ok(tx.txn().lock(tag, mode, LockWait::Block)? == LockOutcome::Acquired)
 }
 
-/// Only its owner may change a relation, and nobody a system catalog.
+/// Checks that the current role owns a relation and that it is not a system catalog.
 pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<()> {
     check_object_owner(scope, ObjectAddress::relation(relation.oid), false)?;
     check_not_system(relation)
 }
 
-/// The same for a table that ALTER TABLE reaches through its parent.
+/// Checks ownership of a child table that ALTER TABLE reaches through its parent, unless
+/// `Leniency::AlterOthersChildren` applies.
 pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     if !tx.refuses(Leniency::AlterOthersChildren) {
         return Ok(());
@@ -68,7 +70,7 @@ pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()>
     check_object_owner(&StatementScope::current(tx)?, ObjectAddress::relation(table), false)
 }
 
-/// System catalogs are changed by nobody.
+/// Rejects changes to a system catalog or a TOAST table.
 pub(crate) fn check_not_system(relation: &Relation) -> PgResult<()> {
     if !is_built_in(relation.oid) && !relation.class.is_toast() {
         return Ok(());
@@ -77,7 +79,7 @@ pub(crate) fn check_not_system(relation: &Relation) -> PgResult<()> {
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
-/// Refuses a role that neither owns a relation nor has MAINTAIN on it. For an index, its table decides.
+/// Checks that the current role owns a relation or has MAINTAIN on it. For an index, the check applies to its table.
 pub(crate) fn check_may_maintain(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<()> {
     let table = scope.catalog().index_by_oid(relation.oid)?.map_or(relation.oid, |index| index.table);
     if scope.catalog().may_maintain(scope.facts().user_oid(), &scope.relation(table)?.class)? {

@@ -15,7 +15,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 
-/// ALTER ... SET SCHEMA.
+/// Implements `ALTER ... SET SCHEMA`.
 pub fn set_schema(
     tx: Transaction<'_>,
     object: ObjectType,
@@ -68,7 +68,7 @@ pub fn set_schema(
     move_relation(&scope, &relation, schema)
 }
 
-/// A relation with all that lies in its schema because of it: indexes, constraints, owned sequences.
+/// Moves a relation to another schema, along with its indexes, constraints and owned sequences.
 pub(crate) fn move_relation(scope: &StatementScope<'_>, relation: &Relation, schema: Oid) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     let sequences = lock_owned_sequences(scope, &ddl, relation)?;
@@ -83,7 +83,7 @@ pub(crate) fn move_relation(scope: &StatementScope<'_>, relation: &Relation, sch
     Ok(())
 }
 
-/// ALTER ... OWNER TO, of what ALTER TABLE's grammar does not cover.
+/// Implements `ALTER ... OWNER TO` for objects that ALTER TABLE's grammar does not cover.
 pub fn alter_owner(
     tx: Transaction<'_>,
     object: ObjectType,
@@ -121,7 +121,7 @@ pub fn alter_owner(
     Ddl::new(scope.store(), &scope.path).change_schema_owner(oid, owner)
 }
 
-/// OWNER TO of a relation that is locked and the current role's.
+/// Implements OWNER TO for a relation. It must already be locked and be owned by the current role.
 pub(crate) fn change_owner(tx: Transaction<'_>, relation: Oid, new_owner: &RoleSpec) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(relation)?;
@@ -144,7 +144,7 @@ pub(crate) fn change_owner(tx: Transaction<'_>, relation: Oid, new_owner: &RoleS
     }
     if !tx.facts.superuser() {
         check_may_become(&scope, owner)?;
-        // The new owner could have made it there.
+        // The new owner must have the CREATE privilege on the relation's schema.
         let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
         let schema = schema.ok_or_else(|| PgError::internal("a relation's schema has gone"))?;
         if !scope.role_may_in_schema(owner, &schema, Privileges::CREATE)? {
@@ -155,7 +155,7 @@ pub(crate) fn change_owner(tx: Transaction<'_>, relation: Oid, new_owner: &RoleS
     give_relation(&scope, &relation, owner)
 }
 
-/// Gives a relation, its indexes and its columns' sequences to a role.
+/// Sets the owner of a relation, its indexes and its columns' sequences.
 pub(crate) fn give_relation(scope: &StatementScope<'_>, relation: &Relation, owner: Oid) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     scope.lock_listed(LockMode::AccessExclusive, || Ok(relation.indexes.to_vec()))?;
@@ -178,7 +178,7 @@ pub(crate) fn check_may_become(scope: &StatementScope<'_>, role: Oid) -> PgResul
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
-/// The table whose column a sequence belongs to.
+/// Returns the table whose column owns a sequence, if any.
 fn table_of_sequence(
     scope: &StatementScope<'_>,
     sequence: &Relation,
@@ -197,7 +197,7 @@ fn linked(message: &str, sequence: &Relation, table: &Relation) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(detail)
 }
 
-/// The sequences that belong to columns of a table, locked exclusively.
+/// Locks the sequences owned by a table's columns exclusively, and returns them.
 pub(crate) fn lock_owned_sequences(
     scope: &StatementScope<'_>,
     ddl: &Ddl<'_>,

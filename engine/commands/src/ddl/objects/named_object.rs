@@ -1,5 +1,5 @@
-//! What event triggers, publications, foreign data wrappers, servers, statistics objects, tablespaces and large objects
-//! share: their statements' way in, finding them by name, and their owners.
+//! Code shared by event triggers, publications, foreign data wrappers, servers, statistics objects, tablespaces and
+//! large objects: statement dispatch, lookup by name, and ownership.
 
 use super::comment::commented_by_name;
 use super::move_object::check_may_become;
@@ -20,7 +20,7 @@ use redoubt_sql::tree::{Ident, ObjectName, ObjectRef, ObjectStatement, ObjectTyp
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// Carries out a statement about a rule or one of these objects.
+/// Executes a DDL statement for a rule or for one of this module's object types.
 pub fn object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgResult<()> {
     use ObjectStatement as S;
     tx.ensure_transaction()?;
@@ -119,7 +119,7 @@ pub(crate) fn bare(name: &Ident) -> ObjectRef {
     ObjectRef::named(ObjectName { parts: vec![name.clone()] })
 }
 
-/// The row of an object that has no schema.
+/// Finds the catalog row of an object that is not in a schema, by name.
 pub(crate) fn row_named<R: redoubt_catalog::rows::CatalogRow>(
     scope: &StatementScope<'_>,
     name: &Ident,
@@ -127,7 +127,8 @@ pub(crate) fn row_named<R: redoubt_catalog::rows::CatalogRow>(
     scope.catalog().row_by_oid(commented_by_name(scope, R::CATALOG.oid, &bare(name).name)?.object)
 }
 
-/// Whether a new object can have the name. If not, that is an error, or with `may_skip` a notice.
+/// Whether the name is available for a new object. If it is taken, this fails or, with `may_skip`, sends a notice and
+/// returns false.
 pub(crate) fn is_free(
     scope: &StatementScope<'_>,
     class: Oid,
@@ -145,7 +146,8 @@ pub(crate) fn is_free(
     skipping(scope.tx, may_skip, Err(error)).map(|()| false)
 }
 
-/// IF EXISTS and IF NOT EXISTS.
+/// Implements IF EXISTS and IF NOT EXISTS: with `may_skip`, turns an undefined-object or duplicate-object error into a
+/// notice.
 pub(crate) fn skipping(tx: Transaction<'_>, may_skip: bool, result: PgResult<()>) -> PgResult<()> {
     match result {
         Err(error)
@@ -163,7 +165,7 @@ pub(crate) fn skipping(tx: Transaction<'_>, may_skip: bool, result: PgResult<()>
     }
 }
 
-/// `what` has its article: "an event trigger".
+/// Checks that the current role is a superuser. `what` is the object type with its article, such as "an event trigger".
 pub(crate) fn check_superuser(tx: Transaction<'_>, verb: &str, what: &str, name: &Ident) -> PgResult<()> {
     if tx.facts.superuser() {
         return Ok(());
@@ -174,12 +176,12 @@ pub(crate) fn check_superuser(tx: Transaction<'_>, verb: &str, what: &str, name:
         .hint(format!("Must be superuser to {verb} {what}.")))
 }
 
-/// The same for what `rds_superuser` may do too.
+/// Like [`check_superuser`], but also allows `rds_superuser`.
 pub(crate) fn check_administrator(tx: Transaction<'_>, verb: &str, what: &str, name: &Ident) -> PgResult<()> {
     if tx.is_administrator()? { Ok(()) } else { check_superuser(tx, verb, what, name) }
 }
 
-/// As [`crate::ddl::roles::owner::owner_of`], for rules and these objects.
+/// Like [`crate::ddl::roles::owner::owner_of`], for rules and this module's object types.
 pub(crate) fn owner_of(
     scope: &StatementScope<'_>,
     address: ObjectAddress,
@@ -192,7 +194,7 @@ pub(crate) fn owner_of(
     if KINDS.iter().all(|(_, class)| *class != address.class) {
         return Ok(None);
     }
-    // Only superusers may touch what has no owner.
+    // Only superusers may change objects that have no owner.
     let nobody =
         matches!(address.class, class::ACCESS_METHOD | class::TS_PARSER | class::TS_TEMPLATE).then_some(0);
     let Some(owner) = catalog.object_owner(address)?.or(nobody) else { return Ok(None) };
@@ -211,7 +213,7 @@ pub(crate) fn owner_of(
     }))
 }
 
-/// USAGE on a wrapper or a server, CREATE in a tablespace.
+/// Checks that a role has USAGE on a foreign data wrapper or server, or CREATE on a tablespace.
 pub(crate) fn check_may_use(scope: &StatementScope<'_>, role: Oid, class: Oid, oid: Oid) -> PgResult<()> {
     let (catalog, address) = (scope.catalog(), ObjectAddress::new(class, oid));
     let (Some((owner, _, words)), Some(kind)) = (owner_of(scope, address)?, acl_kind(class)) else {
@@ -254,7 +256,7 @@ pub(crate) fn set_owner(
     give(&scope, address, new)
 }
 
-/// Changes an object's owner to one who could have made it.
+/// Changes an object's owner, after checking that the new owner would be allowed to create it.
 pub(crate) fn give(scope: &StatementScope<'_>, address: ObjectAddress, owner: Oid) -> PgResult<()> {
     let catalog = scope.catalog();
     let reserved = match address.class {

@@ -1,4 +1,4 @@
-//! `pg_get_object_address`: the way back from what `pg_identify_object_as_address` says.
+//! `pg_get_object_address`, the inverse of `pg_identify_object_as_address`.
 
 use super::comment::address_of;
 use super::named_object::row_named;
@@ -17,7 +17,8 @@ use redoubt_sql::tree::{
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
 
-/// The kinds that statements can name too. Most are called as in command tags.
+/// Converts an object type's name to an `ObjectType`, for the types that statements can also name. Most names match the
+/// command tags.
 fn object_type(kind: &str) -> PgResult<ObjectType> {
     use ObjectType::*;
     const TAGGED: &[ObjectType] = &[
@@ -74,7 +75,7 @@ fn object_type(kind: &str) -> PgResult<ObjectType> {
     })
 }
 
-/// The object of this kind that has these names and arguments.
+/// Returns the address of the object with this type, names and arguments.
 pub fn object_address(
     scope: &StatementScope<'_>,
     kind: &str,

@@ -19,7 +19,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// ALTER ... RENAME.
+/// Implements `ALTER ... RENAME`.
 pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     use ObjectType as O;
     tx.ensure_transaction()?;
@@ -63,7 +63,7 @@ fn rename_relation(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     {
         return rename_toast(tx, name, rename.new_name.as_str());
     }
-    // An index is read by number: whoever uses it need not be kept out.
+    // Queries access an index by OID, so renaming one need not block them.
     let is_index =
         rename.object == ObjectType::Index && seen.is_none_or(|seen| matches!(seen.kind, 'i' | 'I'));
     let mode = if is_index { LockMode::ShareUpdateExclusive } else { LockMode::AccessExclusive };
@@ -142,11 +142,11 @@ fn rename_schema(tx: Transaction<'_>, name: &str, new_name: &str) -> PgResult<()
     ddl.rename_schema(oid, new_name)
 }
 
-/// The relation that an ALTER names: locked, of the kind that the statement says, and the current role's.
-/// Nothing, with a notice, if it is not there and that is `allowed`.
+/// Finds and locks the relation named in an ALTER, and checks its kind and that the current role owns it. If it does
+/// not exist and `missing_ok` is set, sends a notice and returns `None`.
 ///
 /// # Errors
-/// `42P01`, `42809`, `42501`.
+/// `42P01` if it does not exist, `42809` for the wrong kind, `42501` if the role does not own it.
 pub(crate) fn relation_to_alter(
     tx: Transaction<'_>,
     name: &ObjectName,
@@ -154,7 +154,7 @@ pub(crate) fn relation_to_alter(
     mode: LockMode,
     allowed: bool,
 ) -> PgResult<Option<Arc<Relation>>> {
-    // Who may not change it does not get to wait for it, nor to make others wait.
+    // Check before locking, so that an unprivileged role cannot queue for the lock and block others.
     let scope = StatementScope::current(tx)?;
     if let Some(seen) = scope.find_relation(name)? {
         check_alterable(&scope, &seen, object)?;

@@ -21,7 +21,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 
-/// ATTACH PARTITION: a table that is there becomes a partition.
+/// Implements ATTACH PARTITION, which makes an existing table a partition.
 pub(crate) fn attach_partition(
     tx: Transaction<'_>,
     parent: &Relation,
@@ -33,7 +33,8 @@ pub(crate) fn attach_partition(
     check_owner(&scope, &table)?;
     check_attachable(&scope, parent, &table)?;
     locked_tree(tx, table.oid, false)?;
-    // The parent stays open to queries. Those that rely on what its default partition may hold are waited for.
+    // Queries on the parent are not blocked. Lock its default partition to wait for those that rely on that partition's
+    // current bound.
     if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
         tx.lock_relation(&scope, row.partdefid, LockMode::AccessExclusive)?;
     }
@@ -126,7 +127,7 @@ fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relat
     }
 }
 
-/// A partition has nothing of its own that its parent has, too.
+/// Marks the columns and constraints that a partition shares with its parent as purely inherited.
 fn disown_parts(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -140,9 +141,9 @@ fn disown_parts(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     Ok(())
 }
 
-/// DETACH PARTITION: a partition becomes a table by itself.
+/// Implements DETACH PARTITION, which makes a partition a standalone table.
 pub(crate) fn detach_partition(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
-    // The default partition's bound widens.
+    // Lock the default partition, because its bound widens.
     if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
         tx.lock_relation(&StatementScope::current(tx)?, row.partdefid, LockMode::AccessExclusive)?;
     }
@@ -160,7 +161,7 @@ pub(crate) fn check_is_partition(parent: &Relation, table: &Relation) -> PgResul
     Ok(())
 }
 
-/// Detaches a partition that is locked.
+/// Detaches a partition that is already locked.
 pub(crate) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
     check_is_partition(parent, table)?;
     crate::ddl::tables::inheritance::lock_descendants(tx, table.oid, LockMode::AccessExclusive)?;
@@ -189,7 +190,7 @@ pub(crate) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &R
     disinherit_foreign_keys(tx, table)
 }
 
-/// An index of a partition that is one no more stands for itself.
+/// Makes an index of a detached partition, and its constraint, independent of the parent's index.
 fn detach_index(ddl: &Ddl<'_>, index: Oid) -> PgResult<()> {
     let kinds = [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary];
     for row in ddl.parents_of(index)? {

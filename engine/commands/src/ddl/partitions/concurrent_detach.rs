@@ -1,5 +1,6 @@
-//! DETACH PARTITION CONCURRENTLY. The first transaction marks the partition, and later snapshots leave it out of its
-//! parent. The second waits for those who may still use it there, and detaches it. FINALIZE is the second alone.
+//! DETACH PARTITION CONCURRENTLY. The first transaction marks the partition as pending detach, so later snapshots no
+//! longer see it in its parent. The second waits for transactions that may still use it as a partition, and then
+//! detaches it. FINALIZE runs only the second.
 
 use super::attach_partition::{check_is_partition, remove_partition};
 use super::partition::partitions;
@@ -28,7 +29,7 @@ pub(crate) const STATEMENT: &str = "ALTER TABLE ... DETACH CONCURRENTLY";
 const FINALIZE_HINT: &str =
     "Use ALTER TABLE ... DETACH PARTITION ... FINALIZE to complete the pending detach operation.";
 
-/// Carries out an ALTER TABLE if it is such a one, and says whether it is.
+/// Executes an ALTER TABLE if it is a DETACH PARTITION CONCURRENTLY, and returns whether it was.
 pub fn detach_concurrently(steps: &mut dyn Steps, alter: &AlterTable) -> PgResult<bool> {
     let [command @ AlterTableCommand::DetachPartition { partition, concurrently: true, .. }] =
         &alter.commands[..]
@@ -53,7 +54,7 @@ pub fn detach_concurrently(steps: &mut dyn Steps, alter: &AlterTable) -> PgResul
     finish(tx, &parent, &table).map(|()| true)
 }
 
-/// From pending to detached, once those have ended who may use the table as a partition.
+/// Completes a pending detach. The transactions that may use the table as a partition must have ended.
 fn finish(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
     let lock_again = |known: &Relation, mode, kind: &str| {
         tx.lock_relation(&StatementScope::current(tx)?, known.oid, mode)?;
@@ -61,21 +62,22 @@ fn finish(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<
         found.ok_or_else(|| not_ready(format!("{kind} \"{}\" was removed concurrently", known.name)))
     };
     let parent = lock_again(parent, LockMode::ShareUpdateExclusive, "partitioned table")?;
-    // In the order of cascades, which reach the partition to the last.
+    // Lock the referenced tables first, in the same order as cascading actions, which reach the partition until it is
+    // fully detached.
     for key in parent.foreign_keys() {
         tx.lock_relation(&StatementScope::current(tx)?, key.confrelid, LockMode::ShareRowExclusive)?;
     }
     let table = lock_again(table, LockMode::AccessExclusive, "partition")?;
-    // Another session may have finalized it meanwhile, and even attached it again.
+    // Another session may have finalized the detach in the meantime, and even attached the table again.
     check_pending(tx, &parent, &table)?;
     remove_partition(tx, &parent, &table)
 }
 
-/// DETACH PARTITION ... FINALIZE.
+/// Implements `DETACH PARTITION ... FINALIZE`.
 pub(crate) fn finalize_detach(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
     let table = lock_existing(tx, name, LockMode::AccessShare)?;
     check_pending(tx, parent, &table)?;
-    // Whoever has no snapshot now will see the mark.
+    // Wait only for lock holders that have a snapshot. The others will see the pending-detach mark.
     let held =
         (LockTag::Relation { database: tx.facts.database, relation: parent.oid }, LockMode::AccessExclusive);
     tx.facts
@@ -95,7 +97,7 @@ fn check_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> Pg
         .detail("There's no pending concurrent detach."))
 }
 
-/// A partition that is half detached stays as it is.
+/// Rejects changes to a partition whose detach is pending.
 pub(crate) fn check_no_pending_detach(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     if !StatementScope::current(tx)?.catalog().is_detach_pending(table)? {
         return Ok(());
@@ -104,7 +106,7 @@ pub(crate) fn check_no_pending_detach(tx: Transaction<'_>, table: &Relation) -> 
         .hint(FINALIZE_HINT))
 }
 
-/// From attached to pending.
+/// Marks an attached partition as pending detach.
 fn mark(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
     if partitions(&StatementScope::current(tx)?, parent)?.table.default_partition().is_some() {
         return Err(not_ready(
@@ -132,8 +134,8 @@ fn mark(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()
     check_not_referenced(tx, table, LockMode::Share)
 }
 
-/// Older snapshots still read the table as a partition, so its rows must stay within its bound. A hash bound names the
-/// parent, and is not kept.
+/// Adds a CHECK constraint equivalent to the partition's bound, because older snapshots still read the table as a
+/// partition. A hash bound refers to the parent, so it is omitted.
 fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let env = printing(&scope);

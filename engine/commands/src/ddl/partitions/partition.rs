@@ -1,5 +1,5 @@
-//! CREATE TABLE ... PARTITION OF: a table with the columns, constraints and indexes of the partitioned table that it
-//! has a part of the rows of.
+//! `CREATE TABLE ... PARTITION OF`: creates a partition with the columns, constraints and indexes of its partitioned
+//! table.
 
 use super::partition_bound::{check_new_bound, resolve_bound, store_bound};
 use super::partition_foreign_key::inherit_foreign_keys;
@@ -27,16 +27,16 @@ use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-/// What a new partition is made by.
+/// The parent and bound of a new partition.
 pub(crate) struct NewPartition<'c> {
     pub parent: Arc<Relation>,
     pub bound: &'c ast::PartitionBound,
 }
 
-/// The partitioned table of a PARTITION OF clause, locked.
+/// Finds and locks the partitioned table named in a PARTITION OF clause.
 ///
 /// # Errors
-/// `42809` for a table that is not partitioned, or lives shorter or longer than its partition would.
+/// `42809` if the table is not partitioned, or if only one of it and the partition is temporary.
 pub(crate) fn lock_partitioned(
     tx: Transaction<'_>,
     name: &ObjectName,
@@ -69,7 +69,7 @@ pub(crate) fn check_partitioned(tx: Transaction<'_>, parent: &Relation, persiste
     }
 }
 
-/// The columns of a partition: its parent's, with what is said of some of them.
+/// Returns a new partition's columns: those of its parent, with the statement's column options applied.
 pub(crate) fn columns_of_partition(
     scope: &StatementScope<'_>,
     parent: &Arc<Relation>,
@@ -115,7 +115,7 @@ pub(crate) fn columns_of_partition(
     Ok(columns)
 }
 
-/// Makes a new table a partition: its bound is checked and noted, and it gets the parent's indexes and triggers.
+/// Makes a new table a partition: checks and stores its bound, and clones the parent's indexes and triggers.
 pub(crate) fn join_parent(
     tx: Transaction<'_>,
     table: Oid,
@@ -138,14 +138,14 @@ pub(crate) fn join_parent(
     inherit_foreign_keys(tx, table, new.parent.oid, false)
 }
 
-/// The partitions of a table as the catalogs have them now.
+/// Returns a table's partitions as currently recorded in the catalogs.
 pub(crate) fn partitions(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Partitions> {
     let env = scope.env();
     let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
     facts.partitions_of(&*scope.relation(table.oid)?)
 }
 
-/// Notes in the catalogs that a table is a partition.
+/// Records in the catalogs that a table is a partition.
 pub(crate) fn note_partition(
     scope: &StatementScope<'_>,
     table: Oid,
@@ -170,14 +170,15 @@ pub(crate) fn set_default_partition(ddl: &Ddl<'_>, parent: Oid, table: Oid) -> P
     ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, parent, |row| row.partdefid = table)
 }
 
-/// Fails if the default partition has a row that belongs to another partition now. The message names the partition
-/// that has it, or the default one: PostgreSQL does the first for ATTACH and the second for CREATE TABLE.
+/// Fails if the default partition has a row that now belongs in another partition. With `names_leaf` the message names
+/// the leaf containing the row, as PostgreSQL does for ATTACH; otherwise it names the default partition, as for CREATE
+/// TABLE.
 ///
 /// # Errors
-/// `23514`.
+/// `23514` if there is such a row.
 pub(crate) fn check_default(tx: Transaction<'_>, default: &Relation, names_leaf: bool) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    // Who has put rows there that belong elsewhere from now on is waited for, and who is about to waits.
+    // Wait for transactions that have inserted rows which now belong elsewhere, and block new ones.
     tx.lock_relation(&scope, default.oid, LockMode::AccessExclusive)?;
     let tree = crate::ddl::tables::inheritance::lock_descendants(tx, default.oid, LockMode::AccessExclusive)?;
     tx.note_narrowed(&Vec::from_iter(tree.iter().map(|(oid, _)| *oid)));
@@ -188,7 +189,7 @@ pub(crate) fn check_default(tx: Transaction<'_>, default: &Relation, names_leaf:
     })
 }
 
-/// Fails if a partition, or a partition of it, has rows that its bound does not allow.
+/// Fails if a partition, or any of its subpartitions, has rows outside its bound.
 pub(crate) fn refuse_foreign_rows(
     tx: Transaction<'_>,
     partition: &Relation,
@@ -198,9 +199,10 @@ pub(crate) fn refuse_foreign_rows(
     let env = scope.env();
     let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
     let relation = scope.relation(partition.oid)?;
-    // A table that is attached must also fit the bounds of its new ancestors.
+    // An attached table must also satisfy the bounds of its new ancestors.
     let levels = facts.partition_conditions(&relation)?.len();
-    // Leaf by leaf: in a query over all of them the planner would take the new bound for granted.
+    // Check each leaf separately, because in a query over all of them the planner would assume that the new bound
+    // holds.
     for (oid, _) in scope.catalog().tree_of(partition.oid)? {
         let leaf = scope.relation(oid)?;
         if !leaf.has_storage() {

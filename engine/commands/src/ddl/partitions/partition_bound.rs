@@ -1,5 +1,5 @@
-//! FOR VALUES: the bound of a new partition, checked against those there are (PostgreSQL's `transformPartitionBound`
-//! and `check_new_partition_bound`).
+//! FOR VALUES: resolves a new partition's bound and checks it against the existing ones (PostgreSQL's
+//! `transformPartitionBound` and `check_new_partition_bound`).
 
 use crate::ddl::tables::rewrite::evaluate;
 use redoubt_analyze::analyze_partition_value;
@@ -15,10 +15,10 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use std::borrow::Cow;
 
-/// A partition's bound as its parent's key understands it.
+/// Evaluates a partition's bound according to its parent's partition key.
 ///
 /// # Errors
-/// `42P16` for a bound of another kind or length, `42804` for values of other types.
+/// `42P16` for a bound of the wrong strategy or length, `42804` for values of the wrong type.
 pub(crate) fn resolve_bound(
     scope: &StatementScope<'_>,
     key: &PartitionKey,
@@ -56,7 +56,7 @@ pub(crate) fn resolve_bound(
                 let known = |other: &Datum| match (other, &value) {
                     (Datum::Null, Datum::Null) => true,
                     (Datum::Null, _) | (_, Datum::Null) => false,
-                    // A user's function may tell values apart that are equal otherwise.
+                    // A user-defined comparison function may distinguish values that the built-in equality does not.
                     _ if key.columns[0].user_order.is_some() => false,
                     _ => redoubt_functions::compare::eq(key.columns[0].type_oid, other, &value),
                 };
@@ -122,10 +122,10 @@ fn bound_value(scope: &StatementScope<'_>, column: &PartitionColumn, raw: &ast::
     evaluate(scope, &value)
 }
 
-/// Whether a new partition would have rows of others.
+/// Checks that a new partition's bound is not empty and does not overlap an existing partition.
 ///
 /// # Errors
-/// `42P17`.
+/// `42P17` if it is empty or overlaps.
 pub(crate) fn check_new_bound(
     scope: &StatementScope<'_>,
     name: &str,
@@ -176,11 +176,12 @@ pub(crate) fn check_new_bound(
             });
             position_in(raw, shared.unwrap_or(0), false)
         }
-        // What begins in the middle of another one is wrong at its beginning, else at its end.
+        // Point the error at the lower bound if the range starts inside the other one, otherwise at the upper bound.
         (PartitionBound::Range { from, to }, PartitionBound::Range { from: start, .. }) => {
             let is_upper = compare_ends(types, from, start).is_lt();
             let column = deciding_column(types, if is_upper { to } else { from }, start);
-            // An equal end differs from the end of the range before it only in being included, after its last column.
+            // If the lower bound equals the preceding range's upper bound, they differ only in inclusiveness, which is
+            // compared after the last column.
             let follows = |bound: &PartitionBound| matches!(bound, PartitionBound::Range { to, .. } if compare_ends(types, to, from).is_eq());
             position_in(
                 raw,
@@ -193,12 +194,12 @@ pub(crate) fn check_new_bound(
     Err(refuse(format!("partition \"{name}\" would overlap partition \"{known}\"")).at(at))
 }
 
-/// The first column in which two ends differ.
+/// Returns the first column in which two range bounds differ.
 fn deciding_column(types: &[ValueOrder], a: &[RangeEnd], b: &[RangeEnd]) -> Option<usize> {
     (0..types.len()).find(|at| compare_ends(&types[..=*at], a, b).is_ne())
 }
 
-/// A bound as the catalogs keep it.
+/// Serializes a bound for storage in the catalogs.
 pub(crate) fn store_bound(
     scope: &StatementScope<'_>,
     key: &PartitionKey,
@@ -239,7 +240,7 @@ fn print_end(scope: &StatementScope<'_>, key: &PartitionKey, end: &[RangeEnd]) -
     Ok(format!("({})", texts.join(", ")))
 }
 
-/// A constant without its type: numbers and truth values as they are, everything else quoted.
+/// Formats a constant without a type cast. Numbers and Booleans are unquoted; everything else is quoted.
 fn print_value(scope: &StatementScope<'_>, column: &PartitionColumn, value: &Datum) -> PgResult<String> {
     if value.is_null() {
         return Ok("NULL".to_owned());
@@ -257,7 +258,7 @@ fn print_value(scope: &StatementScope<'_>, column: &PartitionColumn, value: &Dat
     Ok(if bare { text } else { quote_literal(&text) })
 }
 
-/// Where a value of a bound stands.
+/// Returns the position of one of a bound's values in the statement's text.
 fn position_in(raw: &ast::PartitionBound, at: usize, upper: bool) -> Option<usize> {
     let list = match &raw.kind {
         Kind::In(values) => values,
@@ -273,7 +274,7 @@ fn position_in(raw: &ast::PartitionBound, at: usize, upper: bool) -> Option<usiz
     list.get(at).map(ast::Expr::location)
 }
 
-/// Every modulus must be a factor of the next larger one, so that remainders can be compared.
+/// Checks that every modulus is a factor of the next larger one, so that remainders can be compared.
 fn check_modulus(others: &Partitions, modulus: i32) -> PgResult<()> {
     let mut known: Vec<(i32, &str)> = others
         .tables

@@ -1,8 +1,8 @@
-//! Foreign keys of partitioned tables: each partition has one of its own, which belongs to the table's
+//! Foreign keys on partitioned tables. Each partition has its own constraint, which is a child of the table's
 //! (PostgreSQL's `addFkRecurseReferencing`, `CloneFkReferencing` and `tryAttachPartitionForeignKey`).
 //!
-//! Rows are checked by their partition's. What happens when a referenced row goes is the whole table's affair: the
-//! triggers for that belong to its constraint alone.
+//! Rows are checked by their partition's constraint. The action triggers that fire when a referenced row is removed
+//! belong only to the partitioned table's constraint.
 
 use super::referenced_partition::{drop_part, inherit_references, refer_to_partitions};
 use crate::ddl::constraints::alter_constraint::validate_foreign_key;
@@ -19,7 +19,8 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::{Behavior, Leniency};
 
-/// Gives a partition its part in the foreign keys from and to its parent. With `check` its rows must have their keys.
+/// Adds a partition's child constraints for the foreign keys from and to its parent. If `check` is set, its rows are
+/// verified.
 pub(crate) fn inherit_foreign_keys(
     tx: Transaction<'_>,
     partition: Oid,
@@ -45,12 +46,13 @@ pub(crate) fn inherit_foreign_keys(
             ));
         }
     }
-    // First, so that a key of its own that joins the parent's gets no part, whose name would stay unused.
+    // Do this first, so that an existing key that gets attached to the parent's does not get a child constraint whose
+    // name would then go unused.
     parent.foreign_keys().try_for_each(|key| inherit_foreign_key(tx, partition, &parent, key, check))?;
     inherit_references(tx, partition, &parent)
 }
 
-/// Gives all partitions of a table a foreign key that it has got.
+/// Adds a table's new foreign key to all its partitions.
 pub(crate) fn share_foreign_key(
     tx: Transaction<'_>,
     table: Oid,
@@ -69,8 +71,7 @@ pub(crate) fn share_foreign_key(
     Ok(())
 }
 
-/// Gives a partition, and its partitions in turn, the counterpart of one foreign key; one that is there already
-/// becomes that.
+/// Clones one foreign key to a partition and its subpartitions. An equivalent existing key is attached instead.
 fn inherit_foreign_key(
     tx: Transaction<'_>,
     partition: Oid,
@@ -79,7 +80,7 @@ fn inherit_foreign_key(
     check: bool,
 ) -> PgResult<()> {
     let table = current(tx, partition)?;
-    // The referenced rows must stay as they are until the partition's constraint is there for all.
+    // The referenced rows must not change until the partition's constraint is visible to all transactions.
     tx.lock_relation(&StatementScope::current(tx)?, key.confrelid, LockMode::ShareRowExclusive)?;
     let scope = StatementScope::current(tx)?;
     if scope.relation(key.confrelid)?.kind == 'p' {
@@ -119,12 +120,12 @@ fn inherit_foreign_key(
     if check && key.convalidated { check_references(tx, made) } else { Ok(()) }
 }
 
-/// The foreign keys of a table that is no partition any more are its own.
+/// Makes the inherited foreign keys of a detached partition independent.
 pub(crate) fn disinherit_foreign_keys(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     for key in table.foreign_keys().filter(|key| key.conparentid != 0) {
-        // The referenced table gets triggers, which a running statement would not fire.
+        // Lock the referenced table, because it gets new triggers that a running statement would not fire.
         tx.lock_relation(&scope, key.confrelid, LockMode::ShareRowExclusive)?;
         let address = ObjectAddress::new(class::CONSTRAINT, key.oid);
         for kind in [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary] {
@@ -140,7 +141,7 @@ pub(crate) fn disinherit_foreign_keys(tx: Transaction<'_>, table: &Relation) -> 
     Ok(())
 }
 
-/// What a foreign key refers to, and how.
+/// Returns a foreign key's referenced table and columns, actions and operators.
 pub(crate) fn reference_of(key: &PgConstraint) -> NewForeignKey {
     NewForeignKey {
         table: key.confrelid,
@@ -155,7 +156,7 @@ pub(crate) fn reference_of(key: &PgConstraint) -> NewForeignKey {
     }
 }
 
-/// A foreign key like `key` over these columns of a table, under `name` if that is free there.
+/// Builds a copy of `key` on these columns of a table. It is named `name` unless that is already taken there.
 pub(crate) fn counterpart(
     ddl: &Ddl<'_>,
     key: &PgConstraint,
@@ -189,7 +190,7 @@ pub(crate) fn counterpart(
     })
 }
 
-/// The numbers that a parent's columns have in a partition.
+/// Maps a parent's attribute numbers to those of the same columns in a partition.
 pub(crate) fn columns_in(table: &Relation, parent: &Relation, columns: Option<&[i16]>) -> PgResult<Vec<i16>> {
     let column = |attno: &i16| {
         let at = table.desc.position(&parent.desc.attrs[*attno as usize - 1].name);
@@ -198,13 +199,13 @@ pub(crate) fn columns_in(table: &Relation, parent: &Relation, columns: Option<&[
     columns.unwrap_or_default().iter().map(column).collect()
 }
 
-/// Whether a partition's foreign key is over these columns, and refers to the same as its parent's.
+/// Whether a partition's foreign key is on these columns and references the same table and columns as its parent's.
 fn has_same_columns(own: &PgConstraint, key: &PgConstraint, columns: &[i16]) -> bool {
     own.conkey.as_deref() == Some(columns)
         && (own.confrelid, &own.confkey, &own.conpfeqop) == (key.confrelid, &key.confkey, &key.conpfeqop)
 }
 
-/// Whether such a key can become the counterpart of its parent's.
+/// Whether a partition's foreign key with the same columns can be attached to its parent's.
 fn is_alike(own: &PgConstraint, key: &PgConstraint) -> bool {
     own.conparentid == 0
         && (own.convalidated || Behavior::ExtendedPartitioning.is_on())
@@ -213,7 +214,7 @@ fn is_alike(own: &PgConstraint, key: &PgConstraint) -> bool {
         && (own.condeferrable, own.condeferred) == (key.condeferrable, key.condeferred)
 }
 
-/// Makes a partition's foreign key a part of the partitioned table's.
+/// Makes a partition's foreign key a child of the partitioned table's.
 fn belong_to(ddl: &Ddl<'_>, table: Oid, own: Oid, parent: Oid) -> PgResult<()> {
     ddl.change_constraint(own, |row| {
         (row.conparentid, row.conislocal, row.coninhcount) = (parent, false, 1);

@@ -1,5 +1,5 @@
-//! Indexes of partitioned tables: each partition has one of its own, which belongs to the table's
-//! (PostgreSQL's `DefineIndex` and `AttachPartitionEnsureIndexes`).
+//! Indexes on partitioned tables. Each partition has its own index, which is a child of the table's (PostgreSQL's
+//! `DefineIndex` and `AttachPartitionEnsureIndexes`).
 
 use crate::ddl::columns::new_column::Constraints;
 use crate::ddl::columns::recreate::{copied_constraint, copied_index, name_of};
@@ -23,7 +23,7 @@ use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-/// Gives a partition an index for each of its parent's, unless it has a fitting one.
+/// Ensures that a partition has an index for each of its parent's, attaching a matching one or creating it.
 pub(crate) fn inherit_indexes(tx: Transaction<'_>, partition: Oid, parent: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let indexes = scope.catalog().indexes_of(&*scope.relation(parent.oid)?)?;
@@ -31,8 +31,8 @@ pub(crate) fn inherit_indexes(tx: Transaction<'_>, partition: Oid, parent: &Rela
     indexes.iter().try_for_each(|index| inherit_index(tx, partition, index, false))
 }
 
-/// Fills an index that was just made; one of a partitioned table gets a counterpart for each partition, unless it is
-/// for the table `with_partitions` only, and then it cannot be used until it has them.
+/// Builds a newly created index. On a partitioned table, creates a child index on each partition; without
+/// `with_partitions`, the index instead stays invalid until those are attached.
 pub(crate) fn fill_new_index(
     tx: Transaction<'_>,
     table: &Relation,
@@ -57,7 +57,7 @@ pub(crate) fn fill_new_index(
     for partition in children_locked_in(tx, table.oid, LockMode::Share)? {
         inherit_index(tx, partition.oid, &found, true)?;
     }
-    // A partition may have brought an index that a failed build has left.
+    // A partition's attached index may be an invalid one left by a failed build.
     let scope = StatementScope::current(tx)?;
     for (part, _) in scope.catalog().tree_of(index)? {
         if scope.catalog().index_by_oid(part)?.is_some_and(|part| !part.row.indisvalid) {
@@ -67,7 +67,8 @@ pub(crate) fn fill_new_index(
     Ok(())
 }
 
-/// Gives a partition the counterpart of one index. A new index of the parent adopts an invalid one too.
+/// Creates or attaches a partition's child index for one index of its parent. If the parent's index `is_new`, an
+/// invalid index may be attached too.
 pub(crate) fn inherit_index(
     tx: Transaction<'_>,
     partition: Oid,
@@ -140,7 +141,7 @@ pub(crate) fn inherit_index(
     attach_index(tx, made, parent.oid)
 }
 
-/// Makes an index of a partition, and the constraint it enforces, a part of the partitioned table's.
+/// Makes a partition's index, and the constraint that it enforces, a child of the partitioned table's.
 pub(crate) fn attach_index(tx: Transaction<'_>, index: Oid, parent: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -160,7 +161,7 @@ pub(crate) fn attach_index(tx: Transaction<'_>, index: Oid, parent: Oid) -> PgRe
     Ok(())
 }
 
-/// ALTER INDEX ... ATTACH PARTITION (`ATExecAttachPartitionIdx`).
+/// Implements `ALTER INDEX ... ATTACH PARTITION` (PostgreSQL's `ATExecAttachPartitionIdx`).
 pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
     let own = lock_existing(tx, name, LockMode::AccessExclusive)?;
     if !matches!(own.kind, 'i' | 'I') {
@@ -220,7 +221,8 @@ pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &
     complete_index(tx, parent.oid)
 }
 
-/// An index of a partitioned table can be used once each partition has its part (`validatePartitionedIndex`).
+/// Marks a partitioned index valid once every partition has a valid child index (PostgreSQL's
+/// `validatePartitionedIndex`).
 fn complete_index(tx: Transaction<'_>, index: Oid) -> PgResult<()> {
     let mut next = Some(index);
     while let Some(index) = next {
@@ -242,7 +244,8 @@ fn complete_index(tx: Transaction<'_>, index: Oid) -> PgResult<()> {
     Ok(())
 }
 
-/// A key of a partitioned table must have all columns that it is cut by: only then can partitions check it alone.
+/// Checks that a key on a partitioned table includes all partition key columns. Only then can each partition enforce it
+/// independently.
 pub(crate) fn check_key_covers_partitions(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -299,7 +302,7 @@ pub(crate) fn check_key_covers_partitions(
     Ok(())
 }
 
-/// Whether two indexes of tables with the same columns are over the same values in the same way (`CompareIndexInfo`).
+/// Whether two indexes on tables with the same columns have equivalent definitions (PostgreSQL's `CompareIndexInfo`).
 fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult<bool> {
     let (one, other) = (scope.relation(parent.table)?, scope.relation(own.table)?);
     let name = |table: &Relation, attnum: i16| {
@@ -329,7 +332,7 @@ fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult
         && expressions(parent, &one)? == expressions(own, &other)?)
 }
 
-/// Whether values that an index's class takes for equal are sure to lie in one partition.
+/// Whether values that are equal under an index's operator class always fall in the same partition.
 fn has_equality_of(
     scope: &StatementScope<'_>,
     class: Oid,

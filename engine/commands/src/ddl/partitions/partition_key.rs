@@ -1,4 +1,4 @@
-//! PARTITION BY: what a table is cut by (PostgreSQL's `ComputePartitionAttrs`).
+//! PARTITION BY: resolves and stores a table's partition key (PostgreSQL's `ComputePartitionAttrs`).
 
 use crate::ddl::indexes::index_columns::{class_of, key_collation, plain_column};
 use redoubt_analyze::properties::may_be_defined;
@@ -17,7 +17,7 @@ use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// The most columns of a key (`PARTITION_MAX_KEYS`).
+/// The maximum number of columns in a partition key (PostgreSQL's `PARTITION_MAX_KEYS`).
 const MAX_KEYS: usize = 32;
 
 /// One column or expression of a key.
@@ -26,11 +26,11 @@ struct KeyPart {
     expression: Option<Arc<str>>,
     ty: redoubt_analyze::query::ColumnType,
     objects: Vec<ObjectAddress>,
-    /// The table's columns that it is made of.
+    /// The table columns that this key element references.
     columns: Vec<i16>,
 }
 
-/// Notes what a new partitioned table is cut by.
+/// Stores the partition key of a new partitioned table.
 pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &PartitionSpec) -> PgResult<()> {
     let strategy = strategy_of(spec)?;
     if spec.keys.len() > MAX_KEYS {
@@ -85,7 +85,7 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.insert(&row)?;
-    // None of the key's columns can go without the table.
+    // The key's columns can only be dropped together with the table.
     columns.sort_unstable();
     columns.dedup();
     for attnum in columns.into_iter().filter(|attnum| *attnum > 0) {
@@ -96,10 +96,10 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
     crate::ddl::upgrades::older_formats::choose_partition_hash(tx, table)
 }
 
-/// Refuses a change of a column that a table is cut by.
+/// Rejects a change to a column that is part of the table's partition key.
 ///
 /// # Errors
-/// `42P16`.
+/// `42P16` if it is.
 pub(crate) fn check_not_in_key(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -123,7 +123,8 @@ pub(crate) fn check_not_in_key(
     Err(PgError::new(code::INVALID_TABLE_DEFINITION, message))
 }
 
-/// The member of a user's B-tree class that has to stay for rows to find their partitions.
+/// Returns the comparison function's member of a user-defined B-tree operator class. It must not be dropped, because
+/// tuple routing needs it.
 fn comparison_member(scope: &StatementScope<'_>, opclass: &PgOpclass) -> PgResult<Option<ObjectAddress>> {
     let (catalog, input) = (scope.catalog(), opclass.opcintype);
     if opclass.opcmethod != BTREE
@@ -182,7 +183,7 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
     })
     .map_err(without_position)?;
     let mut ty = expr.ty();
-    // Analysis has taken it for text.
+    // Analysis resolved the untyped literal to text; treat it as `unknown` again.
     if matches!(element.expr, ast::Expr::Literal { value: ast::Literal::String(_) | ast::Literal::Null, .. })
     {
         ty.type_oid = redoubt_functions::types::UNKNOWN;
@@ -224,7 +225,7 @@ fn check_not_generated(table: &Relation, element: &IndexElement, at: usize) -> P
         .at(Some(element.pos)))
 }
 
-/// What is missing is said of indexes elsewhere; its hint here is another.
+/// Replaces the hint of a missing-operator-class error, which is worded for indexes, with the one for partition keys.
 fn about_partitions(error: PgError, method: Oid) -> PgError {
     if error.code() != code::UNDEFINED_OBJECT || !error.message().starts_with("data type ") {
         return error;

@@ -1,4 +1,4 @@
-//! Row triggers of partitioned tables: each partition has one of its own, which belongs to the table's
+//! Row triggers on partitioned tables. Each partition has its own clone, which is a child of the table's trigger
 //! (PostgreSQL's `CreateTriggerFiringOn`, `CloneRowTriggersToPartition` and `DropClonedTriggersFromPartition`).
 
 use crate::ddl::objects::drop::behavior_of;
@@ -18,14 +18,14 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::read_condition;
 use redoubt_txn::LockMode;
 
-/// Gives a new partition the row triggers of its parent.
+/// Clones a parent's row triggers to a new partition.
 pub(crate) fn inherit_triggers(tx: Transaction<'_>, partition: Oid, parent: Oid) -> PgResult<()> {
     let parent = current(tx, parent)?;
     let triggers = parent.triggers.iter().filter(|trigger| trigger.is_row() && !trigger.tgisinternal);
     triggers.into_iter().try_for_each(|trigger| inherit_trigger(tx, partition, &parent, trigger))
 }
 
-/// Gives all partitions of a table a row trigger that it has got.
+/// Clones a table's new row trigger to all its partitions.
 pub(crate) fn share_trigger(tx: Transaction<'_>, parent: &Relation, trigger: &PgTrigger) -> PgResult<()> {
     for partition in children_locked_in(tx, parent.oid, LockMode::ShareRowExclusive)? {
         inherit_trigger(tx, partition.oid, parent, trigger)?;
@@ -33,7 +33,7 @@ pub(crate) fn share_trigger(tx: Transaction<'_>, parent: &Relation, trigger: &Pg
     Ok(())
 }
 
-/// Gives a partition, and its partitions in turn, the counterpart of one trigger.
+/// Clones one trigger to a partition and its subpartitions.
 fn inherit_trigger(
     tx: Transaction<'_>,
     partition: Oid,
@@ -83,7 +83,7 @@ fn inherit_trigger(
     share_trigger(tx, &table, &own)
 }
 
-/// Does something to the counterparts of a trigger, at all levels.
+/// Calls `change` for each clone of a trigger, at all partition levels.
 pub(crate) fn each_counterpart(
     tx: Transaction<'_>,
     table: Oid,
@@ -98,7 +98,7 @@ pub(crate) fn each_counterpart(
     Ok(())
 }
 
-/// A table that is no partition any more has no triggers of its parent.
+/// Drops the cloned triggers of a detached partition.
 pub(crate) fn disinherit_triggers(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -112,7 +112,7 @@ pub(crate) fn disinherit_triggers(tx: Transaction<'_>, table: &Relation) -> PgRe
     Ok(())
 }
 
-/// The parent's WHEN over the rows of a partition.
+/// Translates the parent trigger's WHEN condition to a partition's row type.
 fn condition_for(
     scope: &StatementScope<'_>,
     text: &str,
@@ -134,6 +134,7 @@ fn condition_for(
     if !has_whole_row {
         return Ok(expr);
     }
-    // The rows have another type here, for which casts and polymorphic calls have to be resolved.
+    // A whole-row reference has a different type in the partition, so casts and polymorphic calls must be resolved
+    // again.
     read_condition(&scope.env(), table, &crate::ddl::tables::trigger::condition_text(scope, &expr)?)
 }

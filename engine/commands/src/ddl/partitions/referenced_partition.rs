@@ -1,7 +1,7 @@
-//! Foreign keys that refer to partitioned tables.
+//! Foreign keys that reference partitioned tables.
 //!
-//! Referencing rows are checked against the whole table. For each partition the key has a part: a constraint of the
-//! referencing table whose triggers act when a row of that partition goes.
+//! Referencing rows are checked against the whole table. For each referenced partition, the key has a child constraint
+//! on the referencing table, whose triggers fire when a row of that partition is removed.
 
 use super::partition_foreign_key::{columns_in, counterpart, reference_of};
 use crate::ddl::constraints::foreign_key::{key_query, key_text};
@@ -19,12 +19,13 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// Gives a foreign key its parts, if the table that it refers to is partitioned.
+/// Creates a foreign key's child constraints, if the referenced table is partitioned.
 pub(crate) fn refer_to_partitions(tx: Transaction<'_>, constraint: Oid) -> PgResult<()> {
     add_parts(tx, constraint, None)
 }
 
-/// The parts' names are derived from `name`, or else from the constraint's.
+/// Creates a child constraint for each referenced partition. Their names are derived from `name`, or else from the
+/// constraint's name.
 fn add_parts(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let key = scope.catalog().constraint_by_oid(constraint)?;
@@ -34,7 +35,7 @@ fn add_parts(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResu
         return Ok(());
     }
     let partitions = crate::ddl::partitions::partition::partitions(&scope, &referenced)?;
-    // The parts are numbered in the order of the bounds.
+    // The child constraints are numbered in bound order.
     for partition in partitions.table.in_order().iter().map(|at| &partitions.tables[*at]) {
         tx.lock_relation(&scope, partition.oid, LockMode::ShareRowExclusive)?;
         refer_to_partition(tx, &key, partition.oid, name.unwrap_or(&key.conname))?;
@@ -42,7 +43,7 @@ fn add_parts(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResu
     Ok(())
 }
 
-/// Gives the foreign keys that refer to a table their parts for its new partition.
+/// For each foreign key that references a table, creates the child constraint for the table's new partition.
 pub(crate) fn inherit_references(tx: Transaction<'_>, partition: Oid, parent: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     for key in keys_to(&scope, parent)? {
@@ -74,14 +75,15 @@ fn refer_to_partition(tx: Transaction<'_>, key: &PgConstraint, partition: Oid, n
     add_parts(tx, part, Some(name))
 }
 
-/// Drops the parts for a partition that is being detached.
+/// Drops the child constraints that reference a partition being detached.
 ///
 /// # Errors
-/// `23503` when a row of it is referred to.
+/// `23503` if one of its rows is still referenced.
 pub(crate) fn disinherit_references(tx: Transaction<'_>, partition: &Relation) -> PgResult<()> {
     check_not_referenced(tx, partition, LockMode::AccessExclusive)?;
     for part in keys_to(&StatementScope::current(tx)?, partition)?.iter().filter(|key| key.conparentid != 0) {
-        // A deferred check of a deleted row would go with the part's triggers.
+        // Reject pending trigger events, because the deferred check of a deleted row would be lost with the child
+        // constraint's triggers.
         locked_tree(tx, partition.oid, false)?;
         tx.check_no_pending_events(partition, "ALTER TABLE")?;
         let scope = StatementScope::current(tx)?;
@@ -90,7 +92,7 @@ pub(crate) fn disinherit_references(tx: Transaction<'_>, partition: &Relation) -
     Ok(())
 }
 
-/// Fails if a row of a partition is referred to through its parent. Locks the referring tables.
+/// Fails if a row of a partition is referenced through its parent. Locks the referencing tables.
 pub(crate) fn check_not_referenced(
     tx: Transaction<'_>,
     partition: &Relation,
@@ -114,12 +116,12 @@ pub(crate) fn check_not_referenced(
     Ok(())
 }
 
-/// The foreign keys, and parts of such, that refer to a table.
+/// Returns the foreign keys that reference a table, including child constraints.
 fn keys_to(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Arc<PgConstraint>>> {
     Ddl::new(scope.store(), &scope.path).foreign_keys_to(table.oid)
 }
 
-/// Drops a part, and the parts below it, without the foreign key.
+/// Drops a child constraint and its descendants, but not the foreign key that it belongs to.
 pub(crate) fn drop_part(ddl: &Ddl<'_>, part: Oid) -> PgResult<()> {
     let address = ObjectAddress::new(class::CONSTRAINT, part);
     ddl.forget_dependencies(address, Some(DependencyKind::Internal), None)?;

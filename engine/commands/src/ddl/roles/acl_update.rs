@@ -1,14 +1,14 @@
-//! Granting and revoking in an access control list (aclupdate, recursive_revoke and select_best_grantor of
-//! PostgreSQL's src/backend/utils/adt/acl.c).
+//! Adds privileges to and removes them from an access control list (`aclupdate`, `recursive_revoke` and
+//! `select_best_grantor` in PostgreSQL's src/backend/utils/adt/acl.c).
 
 use redoubt_catalog::acl::{Acl, AclItem, Privileges};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 
-/// Adds privileges to a list, or with `grant_options` the right to grant them on too.
+/// Adds an item's privileges and grant options to an ACL.
 ///
 /// # Errors
-/// `0LP01` for grant options given back to whom they came from.
+/// `0LP01` if grant options would be granted back to their own grantor.
 pub(crate) fn add(acl: &mut Vec<AclItem>, item: AclItem, owner: Oid) -> PgResult<()> {
     if !item.grant_options.is_empty() {
         check_circularity(acl, &item, owner)?;
@@ -20,11 +20,11 @@ pub(crate) fn add(acl: &mut Vec<AclItem>, item: AclItem, owner: Oid) -> PgResult
     Ok(())
 }
 
-/// Takes privileges, and grant options, from a list; what was granted on by means of a lost option goes
-/// too, if `cascade` allows it.
+/// Removes an item's privileges and grant options from an ACL. With `cascade`, also revokes the privileges that were
+/// granted using a removed option.
 ///
 /// # Errors
-/// `2BP01` when something was granted on and may not go.
+/// `2BP01` if such dependent privileges exist and `cascade` is false.
 pub(crate) fn remove(acl: &mut Vec<AclItem>, item: AclItem, owner: Oid, cascade: bool) -> PgResult<()> {
     let known = position_or_new(acl, &item);
     let before = acl[known].grant_options;
@@ -50,7 +50,7 @@ fn forget_if_empty(acl: &mut Vec<AclItem>, at: usize) {
     }
 }
 
-/// The options that a role holds itself, or as PUBLIC; the owner has all.
+/// Returns the grant options that the ACL gives directly to a role.
 fn options_of(acl: &[AclItem], role: Oid) -> Privileges {
     acl.iter()
         .filter(|item| item.grantee == role)
@@ -83,12 +83,12 @@ fn revoke_further(
     Ok(())
 }
 
-/// Grant options may not come back to a role by way of whom it gave them to.
+/// Checks that grant options are not being granted back to a role that the grantor got them from.
 fn check_circularity(acl: &[AclItem], item: &AclItem, owner: Oid) -> PgResult<()> {
     if item.grantor == owner {
         return Ok(());
     }
-    // Without what the grantee has, would the grantor still have the options that it gives?
+    // Check whether the grantor would still have these options if the grantee had none.
     let mut rest = acl.to_vec();
     while let Some(held) =
         rest.iter().find(|other| other.grantee == item.grantee && !other.grant_options.is_empty())
@@ -105,8 +105,9 @@ fn check_circularity(acl: &[AclItem], item: &AclItem, owner: Oid) -> PgResult<()
     ))
 }
 
-/// Who grants, when a role with these memberships (itself first) grants privileges, and which of them it
-/// may grant: the owner for its members, else the first role that may grant most.
+/// Chooses the grantor and returns it with the requested privileges that it may grant. `roles` is the current role
+/// followed by the roles it is a member of. The grantor is the owner if `acts_as_owner`, otherwise the first role that
+/// can grant the most.
 pub(crate) fn grantor_for(
     acl: &Acl,
     owner: Oid,

@@ -13,7 +13,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-/// Changes the privileges that objects will get which the roles make from now on.
+/// Changes the default privileges for objects that the given roles create in the future.
 pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivileges) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -88,7 +88,7 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     Ok(())
 }
 
-/// The list after the change; the role that will own the objects is who grants.
+/// Returns the ACL after applying the change. The grantor is the role that will own the objects.
 fn changed(
     old: &Acl,
     role: Oid,

@@ -16,7 +16,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use std::collections::BTreeSet;
 
-/// What a statement gives or takes, names resolved.
+/// The parameters of a GRANT or REVOKE, with role names resolved.
 struct Change {
     is_grant: bool,
     grantees: Vec<Oid>,
@@ -24,16 +24,16 @@ struct Change {
     cascade: bool,
 }
 
-/// An object whose list is changed.
+/// An object whose ACL is being changed.
 struct Target {
     name: String,
     kind: AclObject,
     owner: Oid,
-    /// `None` is the kind's default.
+    /// The current ACL; `None` means the default for the object's type.
     acl: Option<Acl>,
 }
 
-/// GRANT and REVOKE of privileges.
+/// Implements GRANT and REVOKE of privileges on objects.
 pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -169,8 +169,9 @@ fn all_in_schemas(
     Ok(found)
 }
 
-/// Rows of `pg_class`, among which are all tables, views and sequences of a schema. That catalog has no index by schema, but
-/// these relations depend on theirs. A built-in schema may also have relations without such a dependency.
+/// Returns `pg_class` rows that include all tables, views and sequences of a schema. `pg_class` has no index by schema,
+/// so they are found through their dependencies on the schema. A built-in schema may have relations without that
+/// dependency, so for one the whole catalog is returned.
 fn relations_around(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Vec<PgClass>> {
     if redoubt_version::is_built_in(schema) {
         return scope.catalog().scan();
@@ -221,7 +222,7 @@ fn grant_on_relation(
                 on_column = on_column.union(*privilege);
             }
         }
-        // What is revoked from the table is revoked from its columns.
+        // Privileges revoked from a table are also revoked from its columns.
         if !change.is_grant && column.attacl.is_some() {
             on_column = on_column.union(privileges.intersection(Privileges::ALL_COLUMN));
         }
@@ -338,8 +339,8 @@ fn grant_on_parameter(
     tx.txn().advance_command()
 }
 
-/// The list after the change, by the grantor that the current role may act as. A column's grantor may
-/// also be one of its table's (`table`).
+/// Returns the ACL after applying the change, using the best grantor that the current role can act as. For a column,
+/// the grant options on its `table` also count.
 fn changed_list(
     scope: &StatementScope<'_>,
     target: &Target,

@@ -1,4 +1,4 @@
-//! Who is a member of which role: GRANT and REVOKE of roles, ALTER GROUP.
+//! Role membership: GRANT and REVOKE of roles, and ALTER GROUP.
 
 use super::role::{denied, may_create_roles, role_named, role_oid};
 use super::role_grants::{self, Terms};
@@ -10,10 +10,10 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-/// `pg_authid.oid` of `pg_database_owner`, whose member is whoever owns the database.
+/// The OID of `pg_database_owner`, whose only member is implicitly the database's owner.
 pub(crate) const DATABASE_OWNER: Oid = 6171;
 
-/// GRANT and REVOKE of roles.
+/// Implements GRANT and REVOKE of roles.
 pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -49,7 +49,7 @@ pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
     tx.refresh_role()
 }
 
-/// Makes or ends one membership, or changes the options that the statement names.
+/// Grants or revokes one membership, or changes the options that the statement names.
 fn change_membership(
     scope: &StatementScope<'_>,
     grant: &GrantRole,
@@ -80,7 +80,7 @@ fn change_membership(
     changed.into_iter().try_for_each(|(option, value)| ddl.set_membership_option(role, member, option, value))
 }
 
-/// ALTER GROUP ... ADD USER and DROP USER.
+/// Implements `ALTER GROUP ... ADD USER` and `DROP USER`.
 pub fn alter_group(tx: Transaction<'_>, group: &RoleSpec, add: bool, members: &[RoleSpec]) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -169,7 +169,8 @@ fn remove_member(
     Ok(())
 }
 
-/// Superusers give out superuser roles; others need CREATEROLE or the role's admin option.
+/// Checks that the current role may grant or revoke `role`. A superuser role requires a superuser; other roles require
+/// CREATEROLE or the ADMIN option.
 fn check_may_administer(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
     if scope.facts().superuser() {
         return Ok(());

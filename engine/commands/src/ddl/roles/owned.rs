@@ -1,4 +1,4 @@
-//! REASSIGN OWNED and DROP OWNED: what roles own in this database, and what they have been granted
+//! REASSIGN OWNED and DROP OWNED, which act on the objects that roles own in this database and on their privileges
 //! (PostgreSQL's `shdepReassignOwned` and `shdepDropOwned`).
 
 use super::role::role_oid;
@@ -16,16 +16,16 @@ use redoubt_statement::privileges::refusal;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// `pg_default_acl_oid_index`.
+/// The OID of `pg_default_acl_oid_index`.
 const DEFAULT_ACL_OID: Oid = 828;
-/// `pg_shdepend.deptype` of the owner.
+/// The `pg_shdepend.deptype` for an object's owner.
 const OWNER: char = 'o';
-/// `pg_shdepend.deptype` of a role in privileges.
+/// The `pg_shdepend.deptype` for a role that appears in an ACL.
 const ACL: char = 'a';
-/// `pg_shdepend.deptype` of a role that a policy applies to.
+/// The `pg_shdepend.deptype` for a role that a policy applies to.
 const POLICY: char = 'r';
 
-/// REASSIGN OWNED.
+/// Implements REASSIGN OWNED.
 pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSpec) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -37,7 +37,7 @@ pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSp
     }
     for role in roles.into_iter().filter(|role| *role != new_owner) {
         let owned = shared_dependents(&scope, role, OWNER)?;
-        // Default privileges stay with the role that makes objects; DROP OWNED is what takes them away.
+        // Default privileges are not reassigned; only DROP OWNED removes them.
         for row in owned.iter().filter(|row| object_of(row).class != class::DEFAULT_ACL) {
             give_object(&scope, object_of(row), new_owner)?;
         }
@@ -45,7 +45,7 @@ pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSp
     Ok(())
 }
 
-/// DROP OWNED: the roles' privileges are revoked, and what they own is dropped.
+/// Implements DROP OWNED: revokes the roles' privileges and drops the objects that they own.
 pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavior) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -72,7 +72,8 @@ pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavio
     drop_and_report(&scope, &dropped, behavior)
 }
 
-/// Waits for others who act for the same roles, so `scope` may be out of date afterwards.
+/// Resolves and locks the roles, and checks that the current role has their privileges. It may wait for other commands
+/// on the same roles, so `scope` may be stale afterwards.
 fn roles_to_act_for(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: &str) -> PgResult<Vec<Oid>> {
     let mut found = Vec::with_capacity(roles.len());
     for role in roles {
@@ -98,7 +99,7 @@ fn roles_to_act_for(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: &str) 
     Ok(found)
 }
 
-/// What depends on a role in this database, or in none.
+/// Returns the dependencies of the given kind on a role, from objects in this database or shared objects.
 fn shared_dependents(scope: &StatementScope<'_>, role: Oid, kind: char) -> PgResult<Vec<PgShdepend>> {
     let key = [Datum::Oid(class::ROLE), Datum::Oid(role)];
     let mut rows = scope.catalog().probe::<PgShdepend>(index_oids::SHDEPEND_REFERENCE, &key)?;
@@ -106,12 +107,12 @@ fn shared_dependents(scope: &StatementScope<'_>, role: Oid, kind: char) -> PgRes
     Ok(rows)
 }
 
-/// As in PostgreSQL, relations and types change hands without the checks of their OWNER TO.
+/// Changes an object's owner. As in PostgreSQL, relations and types skip the checks that OWNER TO performs.
 fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     match object.class {
         class::RELATION => {
-            // A column's sequence may have gone along with its table already.
+            // A column's sequence may already have been reassigned with its table.
             let Some(relation) =
                 scope.try_open_relation(object.object, redoubt_txn::LockMode::AccessExclusive)?
             else {
@@ -135,7 +136,7 @@ fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) ->
                 &RoleSpec::Name(named(scope.tx.role_name(scope, owner)?)),
             )
         }
-        // A mapping is about its role, not the role's property.
+        // A user mapping refers to its role but is not owned by it.
         class::USER_MAPPING => Ok(()),
         _ => {
             check_may_become(scope, owner)?;
@@ -147,7 +148,7 @@ fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) ->
     }
 }
 
-/// Takes a role out of an object's privileges, as who has them and as who gave them.
+/// Removes a role from an object's ACL, both as grantee and as grantor.
 fn revoke_all(scope: &StatementScope<'_>, object: ObjectAddress, role: Oid) -> PgResult<()> {
     let without = |acl: &Acl| -> Option<Acl> {
         let items: Vec<AclItem> =

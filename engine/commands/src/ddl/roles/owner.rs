@@ -1,4 +1,4 @@
-//! Who owns what, and refusing those who do not.
+//! Looks up the owners of objects and checks ownership.
 
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::index_oids;
@@ -8,10 +8,10 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_statement::object_names::kind_word;
 use redoubt_statement::scope::StatementScope;
 
-/// Whether the current role owns the object; for dropping, owning its schema is as good.
+/// Checks that the current role owns the object. With `or_its_schema`, as for DROP, owning its schema also suffices.
 ///
 /// # Errors
-/// `42501` when it does not.
+/// `42501` if it does not.
 pub(crate) fn check_object_owner(
     scope: &StatementScope<'_>,
     address: ObjectAddress,
@@ -35,7 +35,7 @@ pub(crate) fn check_object_owner(
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be owner of {words}")))
 }
 
-/// An object's owner, schema (0 for none) and what messages call it.
+/// Returns an object's owner, its schema (0 for none) and its description for error messages.
 pub(crate) fn owner_of(
     scope: &StatementScope<'_>,
     address: ObjectAddress,

@@ -1,16 +1,16 @@
-//! The privileges that GRANT and REVOKE name, and which objects have which.
+//! The privilege names in GRANT and REVOKE, and which privileges apply to each object type.
 
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{Grant, Ident, ObjectType};
 
-/// What a statement names.
+/// The privileges listed in a GRANT or REVOKE.
 pub(crate) struct Wanted {
-    /// ALL PRIVILEGES.
+    /// Whether ALL PRIVILEGES was specified.
     pub all: bool,
-    /// On the objects.
+    /// The privileges on the objects as a whole.
     pub privileges: Privileges,
-    /// On columns, each with their names.
+    /// Column privileges, each with the names of its columns.
     pub columns: Vec<(Privileges, Vec<Ident>)>,
 }
 
@@ -33,10 +33,10 @@ const NAMES: &[(&str, Privileges)] = &[
     ("alter system", Privileges::ALTER_SYSTEM),
 ];
 
-/// Reads the privileges of a statement.
+/// Parses the privilege list of a statement.
 ///
 /// # Errors
-/// `42601` for a word that is no privilege, `0LP01` for one that the kind of object does not have.
+/// `42601` for an unknown privilege, `0LP01` for one that does not apply to the object type.
 pub(crate) fn wanted_privileges(grant: &Grant) -> PgResult<Wanted> {
     let mut wanted =
         Wanted { all: grant.privileges.is_empty(), privileges: Privileges::NONE, columns: Vec::new() };
@@ -77,10 +77,10 @@ fn named(name: &Ident) -> PgResult<Privileges> {
     })
 }
 
-/// The privileges of a kind of object, and what messages call it.
+/// Returns the privileges that apply to an object type, and the type's name for error messages.
 fn allowed_on(object: ObjectType) -> PgResult<(Privileges, &'static str)> {
     Ok(match object {
-        // A sequence may be named as a table.
+        // GRANT ON TABLE also accepts sequences.
         ObjectType::Table => (AclObject::Table.known().union(Privileges::ALL_SEQUENCE), "relation"),
         ObjectType::Sequence => (Privileges::ALL_SEQUENCE, "sequence"),
         ObjectType::Database => (Privileges::ALL_DATABASE, "database"),
@@ -100,7 +100,7 @@ fn allowed_on(object: ObjectType) -> PgResult<(Privileges, &'static str)> {
     })
 }
 
-/// What messages call a kind of object.
+/// Returns the name of an object type for error messages.
 pub(crate) fn kind_words(kind: AclObject) -> &'static str {
     match kind {
         AclObject::Table => "table",

@@ -1,4 +1,5 @@
-//! Creating the roles of Amazon RDS, and the limits of those who manage roles (`engine/catalog/src/view/rds_roles.rs`).
+//! Creates the Amazon RDS roles, and restricts what non-superusers who manage roles may do
+//! (`engine/catalog/src/view/rds_roles.rs`).
 
 use super::membership::add_member;
 use super::role::{BOOTSTRAP_SUPERUSER, denied};
@@ -17,7 +18,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 
-/// `rds_superuser` is a member of those that the cluster's version has.
+/// The predefined roles granted to `rds_superuser`, as far as they exist in the cluster's version.
 const PREDEFINED_ROLES: [&str; 8] = [
     "pg_checkpoint",
     "pg_create_subscription",
@@ -29,15 +30,15 @@ const PREDEFINED_ROLES: [&str; 8] = [
     "pg_write_all_data",
 ];
 
-/// Creates the roles of RDS that an administrator's statement would fail without. A new cluster has none of them, so that
-/// its dumps are PostgreSQL's and scripts can create their own.
+/// Creates the missing RDS roles that an administrator's statement refers to. A new cluster has none of them, so that
+/// its dumps match PostgreSQL's and scripts can create their own.
 pub fn create_missing_rds_roles(tx: Transaction<'_>, statement: &UtilityStatement) -> PgResult<()> {
     for role in needed_roles(statement).into_iter().filter_map(RdsRole::named) {
         tx.ensure_transaction()?;
         let is_missing =
             || StatementScope::current(tx)?.catalog().role_by_name(role.name()).map(|row| row.is_none());
         if is_missing()? && tx.is_administrator()? {
-            // Of two scripts that start together, the second is to find the role of the first.
+            // Serialize concurrent creation, so that the second of two scripts finds the role that the first created.
             let tag = LockTag::Object { database: 0, class: class::ROLE, object: 0, sub: 0 };
             tx.txn().lock(tag, LockMode::Exclusive, LockWait::Block)?;
             if is_missing()? {
@@ -48,8 +49,8 @@ pub fn create_missing_rds_roles(tx: Transaction<'_>, statement: &UtilityStatemen
     Ok(())
 }
 
-/// Refuses to grant or change a role by which the current one would gain what it must not. These limits are in addition to
-/// PostgreSQL's.
+/// Rejects granting or changing a role if that would let the current role escalate its privileges. These restrictions
+/// are in addition to PostgreSQL's.
 pub(super) fn check_gains_nothing(scope: &StatementScope<'_>, role: Oid, verb: &str) -> PgResult<()> {
     if scope.facts().superuser() {
         return Ok(());
@@ -75,7 +76,8 @@ pub(super) fn check_gains_nothing(scope: &StatementScope<'_>, role: Oid, verb: &
     Ok(())
 }
 
-/// For ALTER ROLE and DROP ROLE. Without `rds_superuser` its limits would end too, so the roles of RDS are the superuser's.
+/// Checks the RDS restrictions for ALTER ROLE and DROP ROLE. Only a superuser may change the RDS roles themselves,
+/// because removing `rds_superuser` would also remove its restrictions.
 pub(super) fn check_may_change(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
     if !scope.facts().superuser() && scope.catalog().has_rds_setting(role.oid)? {
         let who_may = format!("the SUPERUSER attribute may {verb} the roles of RDS");
@@ -84,8 +86,8 @@ pub(super) fn check_may_change(scope: &StatementScope<'_>, role: &PgAuthid, verb
     if role.oid == scope.facts().user_oid() { Ok(()) } else { check_gains_nothing(scope, role.oid, verb) }
 }
 
-/// Before a role is dropped, renamed or left without [`RdsRole::SETTING`]. Only `rds_superuser` keeps administrators' event
-/// triggers from firing for superusers.
+/// Checks that a role may be dropped, renamed or lose [`RdsRole::SETTING`]. `rds_superuser` must remain while
+/// non-superusers own event triggers, because only its existence stops those from firing for superusers.
 pub(crate) fn check_may_lose_meaning(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
     let catalog = scope.catalog();
     if catalog.rds_role(RdsRole::Superuser)? != Some(role) {
@@ -103,7 +105,8 @@ pub(crate) fn check_may_lose_meaning(scope: &StatementScope<'_>, role: Oid) -> P
     Ok(())
 }
 
-/// For PASSWORD and VALID UNTIL, and for RENAME TO, which may clear a password.
+/// Checks that the current role may change passwords. Applies to PASSWORD and VALID UNTIL, and to RENAME TO, which may
+/// clear a password.
 pub(super) fn check_may_change_passwords(scope: &StatementScope<'_>) -> PgResult<()> {
     if !scope.tx.settings.bool(Parameter::RdsRestrictPasswordCommands)
         || scope.tx.is_administrator()?
@@ -114,8 +117,8 @@ pub(super) fn check_may_change_passwords(scope: &StatementScope<'_>) -> PgResult
     Err(denied("must be a member of rds_password to alter passwords".into()))
 }
 
-/// Whether the current role is an administrator who grants privileges in the owner's name. The objects of extensions belong
-/// to a superuser, even if it has installed them.
+/// Whether the current role is an administrator who may grant these privileges on the owner's behalf. This is needed
+/// because a superuser owns an extension's objects even if an administrator installed it.
 pub(super) fn grants_for_owner(
     scope: &StatementScope<'_>,
     object: ObjectAddress,
@@ -138,7 +141,7 @@ pub(super) fn grants_for_owner(
     })
 }
 
-/// The roles that a statement grants, or gives something to.
+/// Returns the names of the roles that a statement grants, or grants privileges or ownership to.
 fn needed_roles(statement: &UtilityStatement) -> Vec<&str> {
     use UtilityStatement as U;
     match statement {

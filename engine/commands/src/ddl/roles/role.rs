@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// `pg_authid.oid` of the bootstrap superuser.
 pub(crate) const BOOTSTRAP_SUPERUSER: Oid = 10;
 
-/// CREATE ROLE, USER and GROUP.
+/// Implements CREATE ROLE, CREATE USER and CREATE GROUP.
 pub fn create_role(
     tx: Transaction<'_>,
     kind: RoleKind,
@@ -68,7 +68,7 @@ pub fn create_role(
     Ok(())
 }
 
-/// ALTER ROLE with options.
+/// Implements ALTER ROLE with a list of options.
 pub fn alter_role(tx: Transaction<'_>, role: &RoleSpec, options: &[RoleOption]) -> PgResult<()> {
     check_once(options)?;
     tx.ensure_transaction()?;
@@ -145,7 +145,7 @@ fn check_may_alter(scope: &StatementScope<'_>, old: &PgAuthid, options: &[RoleOp
     Ok(())
 }
 
-/// Sets what the options say in a role's row; memberships are the caller's.
+/// Applies the options to a role's `pg_authid` row. The caller handles memberships.
 fn apply_role_options(
     scope: &StatementScope<'_>,
     row: &mut PgAuthid,
@@ -196,7 +196,7 @@ fn password(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Opt
             Ok(None)
         }
         Some(text) => {
-            /// What fits a row of `pg_authid` that is read before there is a database.
+            /// The longest stored password that fits in a `pg_authid` row, which is read before a database is selected.
             const MAX_STORED_BYTES: usize = 512;
             let by_md5 = &*tx.settings.text(Parameter::PasswordEncryption) == "md5";
             let stored = stored_password(
@@ -226,7 +226,7 @@ fn password(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Opt
     }
 }
 
-/// DROP ROLE.
+/// Implements DROP ROLE.
 pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -234,7 +234,7 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
         let who_may = "the CREATEROLE attribute and the ADMIN option on the target roles may drop roles";
         return Err(refusal("permission denied to drop role", "drop role", who_may));
     }
-    // One role may have granted something to another, so all memberships end before any role goes.
+    // One role may be the grantor of another's membership, so remove all memberships before dropping any role.
     let mut last = Vec::new();
     for role in roles {
         let RoleSpec::Name(name) = role else {
@@ -277,7 +277,7 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
     last.into_iter().try_for_each(|role| Ddl::new(scope.store(), &scope.path).drop_role(role))
 }
 
-/// ALTER ROLE ... RENAME TO.
+/// Implements `ALTER ROLE ... RENAME TO`.
 pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str) -> PgResult<()> {
     let row = scope.catalog().role_by_name(name)?;
     let row = row.ok_or_else(|| undefined(name))?;
@@ -301,7 +301,7 @@ pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str
     rds_roles::check_may_lose_meaning(scope, row.oid)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.rename_role(row.oid, new_name)?;
-    // An MD5 hash has the name in it.
+    // An MD5 password hash is salted with the role's name.
     if row.rolpassword.as_deref().is_some_and(crate::scram::is_md5) {
         ddl.change_role(row.oid, |row| row.rolpassword = None)?;
         scope.tx.note(code::SUCCESSFUL_COMPLETION, "MD5 password cleared because of role rename".into());
@@ -315,10 +315,10 @@ pub(crate) fn may_create_roles(scope: &StatementScope<'_>) -> PgResult<bool> {
     Ok(row.is_some_and(|row| row.rolcreaterole) || scope.tx.is_administrator()?)
 }
 
-/// The role that a statement names.
+/// Returns the OID of the role that a statement names.
 ///
 /// # Errors
-/// `42704` when there is none, as for PUBLIC, which is none.
+/// `42704` if there is no such role. PUBLIC does not count as a role.
 pub(crate) fn role_oid(scope: &StatementScope<'_>, role: &RoleSpec) -> PgResult<Oid> {
     match role {
         RoleSpec::Name(name) => role_named(scope, name.as_str()),
@@ -328,13 +328,13 @@ pub(crate) fn role_oid(scope: &StatementScope<'_>, role: &RoleSpec) -> PgResult<
     }
 }
 
-/// The role of a name.
+/// Returns the OID of the role with this name.
 pub(crate) fn role_named(scope: &StatementScope<'_>, name: &str) -> PgResult<Oid> {
     let row = scope.catalog().role_by_name(name)?;
     row.map(|row| row.oid).ok_or_else(|| undefined(name))
 }
 
-/// Each option may be said once; PASSWORD and its opposites are one option.
+/// Checks that no option is repeated. The variants of PASSWORD count as one option.
 fn check_once(options: &[RoleOption]) -> PgResult<()> {
     for (at, option) in options.iter().enumerate() {
         if options[..at].iter().any(|other| discriminant(&other.kind) == discriminant(&option.kind)) {

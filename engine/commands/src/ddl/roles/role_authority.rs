@@ -1,5 +1,5 @@
-//! Who may create and change which roles where CREATEROLE is no power over all of them: it needs ADMIN on the role, and
-//! passes on only attributes that its holder has.
+//! Permission checks for creating and changing roles, in versions where CREATEROLE is limited: it also requires ADMIN
+//! on the target role, and can confer only attributes that its holder has.
 
 use super::role::may_create_roles;
 use redoubt_catalog::rows::PgAuthid;
@@ -45,7 +45,8 @@ pub(crate) fn check_may_alter(
     })
 }
 
-/// Demands CREATEROLE and ADMIN, in clusters that do so. The limits that come with the roles of RDS hold in all.
+/// Requires CREATEROLE and ADMIN on the role, in versions that have this rule. The RDS restrictions apply in all
+/// versions.
 pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
     super::rds_roles::check_may_change(scope, role, verb)?;
     if !Behavior::MembershipsByGrantor.is_on() {
@@ -62,7 +63,7 @@ pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb
     ))
 }
 
-/// Only superusers do anything to superusers.
+/// Checks that only a superuser operates on a superuser role.
 pub(crate) fn check_superuser_kept(
     scope: &StatementScope<'_>,
     role: &PgAuthid,
@@ -75,7 +76,7 @@ pub(crate) fn check_superuser_kept(
     Err(denied_to(action, &format!("the SUPERUSER attribute may {verb} roles with the SUPERUSER attribute")))
 }
 
-/// The attributes that the options name and the current role lacks, the strongest first, with their new values.
+/// Returns the attributes that the options set and the current role lacks, most powerful first, with their new values.
 fn lacking(scope: &StatementScope<'_>, options: &[RoleOption]) -> PgResult<Vec<(&'static str, bool)>> {
     let own = scope.tx.role_row(scope, scope.facts().user_oid())?;
     let (mut found, is_administrator) = ([None; 4], scope.tx.is_administrator()?);

@@ -1,5 +1,6 @@
-//! Memberships by grantor. Each grant is a row with options of its own, and rests on its grantor's ADMIN option. The grants
-//! of the bootstrap superuser, in whose name all superusers grant, rest on nothing.
+//! Role memberships tracked per grantor. Each grant is a row with its own options, and depends on its grantor's ADMIN
+//! option. Grants by the bootstrap superuser, which is recorded as the grantor for all superusers, have no such
+//! dependency.
 
 use super::membership::DATABASE_OWNER;
 use super::role::BOOTSTRAP_SUPERUSER;
@@ -16,7 +17,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 
-/// What a statement says about a grant.
+/// The grantor and options specified in a GRANT or REVOKE of a role.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Terms {
     pub grantor: Option<Oid>,
@@ -26,7 +27,7 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    /// Says whether anything changed.
+    /// Applies the options to a membership row and returns whether anything changed.
     fn apply(self, row: &mut PgAuthMembers) -> bool {
         let old = options_of(row);
         let new = (self.admin.unwrap_or(old.0), self.inherit.unwrap_or(old.1), self.set.unwrap_or(old.2));
@@ -62,7 +63,7 @@ pub(crate) fn grant(tx: Transaction<'_>, role: Oid, members: &[Oid], terms: Term
     members.iter().try_for_each(|member| store(tx, [*member, role, grantor], terms))
 }
 
-/// Takes the option that the terms name, or else the membership.
+/// Revokes the option named in `terms`, or the whole membership if none is named.
 pub(crate) fn revoke(
     tx: Transaction<'_>,
     role: Oid,
@@ -95,7 +96,7 @@ pub(crate) fn revoke(
     tx.txn().advance_command()
 }
 
-/// Whoever creates a role without being a superuser gets ADMIN on it, and what `createrole_self_grant` lists.
+/// Grants a new role's non-superuser creator ADMIN on it, and the options listed in `createrole_self_grant`.
 pub(crate) fn grant_to_creator(tx: Transaction<'_>, role: Oid) -> PgResult<()> {
     let user = tx.facts.user_oid();
     let terms = |admin, inherit, set| Terms {
@@ -123,7 +124,7 @@ pub(crate) fn lock_role(tx: Transaction<'_>, role: Oid, mode: LockMode) -> PgRes
         .ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("role {role} was concurrently dropped")))
 }
 
-/// The grantor, and all grants of the role, which nobody else changes from now on.
+/// Locks a role against concurrent changes to its grants, and returns the grantor to use and all existing grants.
 fn lock_grants(
     tx: Transaction<'_>,
     role: Oid,
@@ -207,7 +208,8 @@ fn has_admin(grants: &[PgAuthMembers], member: Oid) -> bool {
     grants.iter().any(|row| row.member == member && row.admin_option)
 }
 
-/// Removes what these roles have granted if they have no ADMIN option left, and so on. Says whether there was any.
+/// Recursively removes the grants made by those of `roles` that no longer have the ADMIN option. Returns whether any
+/// were removed.
 fn remove_unfounded(grants: &mut Vec<PgAuthMembers>, roles: &[Oid]) -> bool {
     let (mut pending, count) = (roles.to_vec(), grants.len());
     while let Some(role) = pending.pop() {

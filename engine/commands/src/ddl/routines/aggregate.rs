@@ -43,29 +43,29 @@ const ATTRIBUTES: &[(&str, &str)] = &[
     ("parallel", "parallel"),
 ];
 
-/// What the functions of an aggregate are called with.
+/// The arguments of an aggregate.
 struct Arguments {
     /// Types of all arguments.
     all: Vec<Oid>,
-    /// How many of them an ordered-set aggregate takes once.
+    /// The number of direct arguments of an ordered-set aggregate.
     direct: usize,
     kind: char,
 }
 
 impl Arguments {
-    /// What the transition function takes behind the state.
+    /// Returns the argument types that the transition function takes after the state.
     fn aggregated(&self) -> &[Oid] {
-        // One VARIADIC parameter may stand for both kinds.
+        // A single VARIADIC parameter may serve as both a direct and an aggregated argument.
         &self.all[self.direct.min(self.all.len().saturating_sub(1))..]
     }
 
-    /// What the final function takes behind the state.
+    /// Returns the argument types that the final function takes after the state.
     fn finals(&self, extra: bool) -> &[Oid] {
         if extra { &self.all } else { &self.all[..self.direct] }
     }
 }
 
-/// One way to compute an aggregate: the plain one, or that for moving windows.
+/// The functions of one implementation of an aggregate: the plain one or the moving-aggregate one.
 #[derive(Default)]
 struct Way {
     transition: Oid,
@@ -74,7 +74,7 @@ struct Way {
     result: Oid,
 }
 
-/// CREATE AGGREGATE.
+/// Implements CREATE AGGREGATE.
 pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -175,7 +175,7 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
     ddl.create_function(&new, replaced).map(|_| ())
 }
 
-/// The arguments, of which the older form knows one at most.
+/// Returns the aggregate's parameters. The old syntax allows at most one.
 fn parameters(
     scope: &StatementScope<'_>,
     create: &CreateAggregate,
@@ -201,7 +201,7 @@ fn parameters(
     if !params.iter().all(|param| takes(param.mode)) {
         return Err(invalid("aggregates cannot have output arguments"));
     }
-    // Their parameters are read as a procedure's are: there is no result to be said.
+    // Parse the parameters as for a procedure, because no result type is declared.
     let like = CreateFunction {
         or_replace: create.or_replace,
         is_procedure: true,
@@ -225,7 +225,7 @@ fn state_type(scope: &StatementScope<'_>, said: &Definition<'_>, name: &str) -> 
     Ok(oid)
 }
 
-/// What must be said together, and what not.
+/// Checks that required attributes are present and that related ones are specified together.
 fn check_completeness(said: &Definition<'_>) -> PgResult<()> {
     for (name, what) in [("stype", "stype"), ("sfunc", "sfunc")] {
         if said.get(name).is_none() {
@@ -248,7 +248,7 @@ fn check_completeness(said: &Definition<'_>) -> PgResult<()> {
     Ok(())
 }
 
-/// An initial value must be one of the state's type.
+/// Checks that an initial value is valid input for the state type.
 fn check_initial(scope: &StatementScope<'_>, said: &Definition<'_>, name: &str, state: Oid) -> PgResult<()> {
     let Some(text) = said.text(name)? else { return Ok(()) };
     if scope.catalog().type_info_must(state)?.typtype == 'p' {
@@ -257,7 +257,7 @@ fn check_initial(scope: &StatementScope<'_>, said: &Definition<'_>, name: &str, 
     io::input(state, -1, &text, &scope.env()).map(|_| ())
 }
 
-/// `r`ead-only, `s`hareable or read-`w`rite: what a final function does to the state.
+/// Returns the code for how a final function modifies the state: `r` (read-only), `s` (shareable) or `w` (read-write).
 fn finalizer_modifies(said: &Definition<'_>, name: &str, kind: char) -> PgResult<char> {
     match said.text(name)?.as_deref() {
         None => Ok(if kind == 'n' { 'r' } else { 'w' }),
@@ -286,7 +286,7 @@ fn check_result(scope: &StatementScope<'_>, result: Oid, arguments: &Arguments) 
     Ok(())
 }
 
-/// An aggregate takes the place only of one that is called alike.
+/// Checks that a replaced aggregate has the same kind and number of direct arguments as the new one.
 fn check_same_kind(scope: &StatementScope<'_>, oid: Oid, new: &PgAggregate) -> PgResult<()> {
     let Some(old) = scope.catalog().aggregate(oid)? else { return Ok(()) };
     let name = scope.catalog().proc_by_oid(oid)?.map_or_else(String::new, |row| row.proname.to_string());
@@ -306,7 +306,7 @@ fn check_same_kind(scope: &StatementScope<'_>, oid: Oid, new: &PgAggregate) -> P
     Ok(())
 }
 
-/// The functions of one way; `prefix` is `m` for moving windows.
+/// Resolves the functions of one implementation. `prefix` is `m` for the moving-aggregate one.
 fn way(
     scope: &StatementScope<'_>,
     said: &Definition<'_>,
@@ -354,7 +354,7 @@ fn way(
     Ok(way)
 }
 
-/// A function that an aggregate calls with arguments of these types (`lookup_agg_function`).
+/// Finds a support function that the aggregate can call with these argument types (PostgreSQL's `lookup_agg_function`).
 fn support_function(
     scope: &StatementScope<'_>,
     name: &ObjectName,

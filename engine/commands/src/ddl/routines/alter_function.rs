@@ -15,19 +15,19 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// The function that a statement names, which the current role owns.
+/// Finds the function that a statement names and checks that the current role owns it.
 fn own_function(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectRef) -> PgResult<Arc<PgProc>> {
     let address = find_object(scope, object, target)?;
     let row = scope.catalog().proc_by_oid(address.object)?;
     let row = row.ok_or_else(|| PgError::internal("a function that was found is there"))?;
-    // ALTER speaks of a function, also where it is an aggregate.
+    // ALTER's error message says "function" even for an aggregate.
     check_object_owner(scope, address, false).map_err(|error| {
         PgError::new(error.code(), error.message().replacen("of aggregate", "of function", 1))
     })?;
     Ok(row)
 }
 
-/// ALTER FUNCTION with options.
+/// Implements ALTER FUNCTION with a list of options.
 pub fn alter_function(tx: Transaction<'_>, alter: &AlterFunction) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -42,7 +42,7 @@ pub fn alter_function(tx: Transaction<'_>, alter: &AlterFunction) -> PgResult<()
     Ddl::new(scope.store(), &scope.path).change_function(row.oid, |row| *row = new)
 }
 
-/// Whether the schema has another function of this name and these arguments.
+/// Checks that the schema has no function with this name and these argument types.
 fn check_free(scope: &StatementScope<'_>, row: &PgProc, schema: Oid, name: &str) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     if ddl.find_function(schema, name, &row.proargtypes)?.is_none() {
@@ -58,7 +58,7 @@ fn check_free(scope: &StatementScope<'_>, row: &PgProc, schema: Oid, name: &str)
     Err(PgError::new(code::DUPLICATE_FUNCTION, message))
 }
 
-/// ALTER FUNCTION ... RENAME TO.
+/// Implements `ALTER FUNCTION ... RENAME TO`.
 pub fn rename_function(
     tx: Transaction<'_>,
     object: ObjectType,
@@ -74,7 +74,7 @@ pub fn rename_function(
     ddl.change_function(row.oid, |row| row.proname = new.name.clone())
 }
 
-/// ALTER FUNCTION ... OWNER TO.
+/// Implements `ALTER FUNCTION ... OWNER TO`.
 pub fn alter_function_owner(
     tx: Transaction<'_>,
     object: ObjectType,
@@ -98,7 +98,7 @@ pub fn alter_function_owner(
     ddl.change_owner_note(ObjectAddress::new(class::PROC, row.oid), owner)
 }
 
-/// ALTER FUNCTION ... SET SCHEMA.
+/// Implements `ALTER FUNCTION ... SET SCHEMA`.
 pub fn move_function(
     tx: Transaction<'_>,
     object: ObjectType,

@@ -25,7 +25,8 @@ pub(crate) const INTERNAL_LANGUAGE: Oid = 12;
 pub(crate) const C_LANGUAGE: Oid = 13;
 pub(crate) const SQL_LANGUAGE: Oid = 14;
 
-/// What a body says, by its language.
+/// A function's body as stored in `pg_proc`, with the objects that it references. The fields used depend on the
+/// language.
 #[derive(Default)]
 struct Body {
     source: Arc<str>,
@@ -34,7 +35,7 @@ struct Body {
     referenced: Vec<ObjectAddress>,
 }
 
-/// CREATE FUNCTION and CREATE PROCEDURE.
+/// Implements CREATE FUNCTION and CREATE PROCEDURE.
 pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -61,7 +62,7 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
         parameters.all.as_ref().unwrap_or(&parameters.inputs).iter().copied().chain([parameters.result]),
     )?;
     if makes_shell {
-        // It was just said that there is no such type.
+        // A notice about the new shell result type was just sent, so do not send another.
         parameters.shells.retain(|(used, ..)| *used == Use::Argument);
     }
     note_shells(&scope, &parameters, language.oid)?;
@@ -94,7 +95,8 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
         &mut row,
     )?);
     ddl.create_function(&NewFunction { row: row.clone(), aggregate: None, referenced }, replaced)?;
-    // The check refuses `unknown`, by which a function would match a literal better than a built-in one does.
+    // Always check a function with an `unknown` argument. The check rejects it, because it would match a literal better
+    // than a built-in function does.
     let is_checked =
         tx.settings.bool(Parameter::CheckFunctionBodies) || row.proargtypes.contains(&types::UNKNOWN);
     if (is_plpgsql || language.oid == SQL_LANGUAGE) && is_checked {
@@ -103,7 +105,7 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
     Ok(())
 }
 
-/// The body is at `offset` in the statement, if it stands there as it is.
+/// Validates a function's body. `offset` is the body's position in the statement, if it appears there verbatim.
 fn check_body(tx: Transaction<'_>, row: &PgProc, is_plpgsql: bool, offset: Option<usize>) -> PgResult<()> {
     let checked = redoubt_routines::routine::with_settings_of(tx, row, || {
         // The body may call the function itself.
@@ -122,8 +124,8 @@ fn check_body(tx: Transaction<'_>, row: &PgProc, is_plpgsql: bool, offset: Optio
     })
 }
 
-/// A result type that does not exist becomes a shell, if the function can be one of its own. Says whether one was
-/// made.
+/// Creates a shell type for a result type that does not exist, if the function could be that type's input function.
+/// Returns whether one was created.
 fn define_result_shell(scope: &StatementScope<'_>, create: &CreateFunction, language: Oid) -> PgResult<bool> {
     let Some(name) = &create.returns else { return Ok(false) };
     if !matches!(language, INTERNAL_LANGUAGE | C_LANGUAGE)
@@ -148,7 +150,7 @@ fn define_result_shell(scope: &StatementScope<'_>, create: &CreateFunction, lang
     Ok(true)
 }
 
-/// Only functions of the server itself can be about types that are not defined yet.
+/// Reports shell types in the signature: an error for an SQL function, a notice otherwise.
 fn note_shells(scope: &StatementScope<'_>, parameters: &Parameters, language: Oid) -> PgResult<()> {
     for (used, oid, pos) in &parameters.shells {
         let shown = scope.catalog().format_type(*oid, None, &scope.path)?;
@@ -168,7 +170,7 @@ fn note_shells(scope: &StatementScope<'_>, parameters: &Parameters, language: Oi
     Ok(())
 }
 
-/// The row of a new routine without a body.
+/// Builds the `pg_proc` row of a new routine, without its body.
 pub(crate) fn new_row(
     tx: Transaction<'_>,
     kind: char,
@@ -246,7 +248,8 @@ fn body(
         };
         return Err(invalid(format!("only one AS item needed for language \"{name}\"")));
     }
-    // `lag` is `window_lag`, `window_lag_with_offset` and so on.
+    // Window functions are registered under their SQL name: `window_lag`, `window_lag_with_offset` and so on are all
+    // `lag`.
     let name = first.strip_prefix("window_").and_then(|rest| rest.split("_with_").next()).unwrap_or(&first);
     if language == INTERNAL_LANGUAGE
         && scope.tx.host.function(&first).is_none()
@@ -266,7 +269,8 @@ fn body(
     Ok(Body { source: first, ..Body::default() })
 }
 
-/// PostgreSQL reads the result of a `void` function as a zero of whatever type is declared.
+/// Rejects declaring a non-void result for a built-in `void` function. PostgreSQL would read its result as a zero of
+/// the declared type.
 fn check_returns_a_value(scope: &StatementScope<'_>, symbol: &str) -> PgResult<()> {
     let is_void = |row: &PgProc| {
         ObjectAddress::new(class::PROC, row.oid).is_pinned()
@@ -283,7 +287,7 @@ fn check_returns_a_value(scope: &StatementScope<'_>, symbol: &str) -> PgResult<(
     Ok(())
 }
 
-/// A SQL-standard body: what its names mean is settled now.
+/// Analyzes an SQL-standard function body. Its names are resolved at creation time.
 fn sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult<Body> {
     if row.proargtypes.iter().any(|oid| is_polymorphic(*oid)) {
         let message = "SQL function with unquoted function body cannot have polymorphic arguments";
@@ -305,7 +309,7 @@ fn sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult
     }
 }
 
-/// Whether a function may take the place of another (`ProcedureCreate`).
+/// Checks that a new definition may replace an existing function (PostgreSQL's `ProcedureCreate`).
 pub(crate) fn check_may_replace(
     scope: &StatementScope<'_>,
     oid: Oid,
@@ -375,7 +379,7 @@ pub(crate) fn check_may_replace(
     Ok(())
 }
 
-/// A polymorphic result is found from a polymorphic argument.
+/// Checks that each polymorphic result type can be determined from a polymorphic argument.
 fn check_result(scope: &StatementScope<'_>, parameters: &Parameters) -> PgResult<()> {
     let outputs = parameters.all.iter().flatten().zip(parameters.modes.iter().flatten());
     let outputs = outputs.filter(|(_, mode)| matches!(mode, 'o' | 't')).map(|(oid, _)| *oid);
@@ -391,8 +395,9 @@ fn check_result(scope: &StatementScope<'_>, parameters: &Parameters) -> PgResult
     Ok(())
 }
 
-/// The types of arguments that tell what a polymorphic result is, and how messages list them; nothing for other
-/// results. Several range types may be over one type, so only ranges tell which range it is.
+/// Returns the argument types that can determine a polymorphic result type, and their list for error messages; `None`
+/// if the result is not polymorphic. Several range types can share a subtype, so only a range or multirange argument
+/// can determine a range result.
 fn polymorphic_sources(result: Oid) -> Option<(&'static [Oid], &'static str)> {
     use types::*;
     const SIMPLE: &[Oid] = &[ANYRANGE, ANYMULTIRANGE, ANYELEMENT, ANYARRAY, ANYNONARRAY, ANYENUM];

@@ -8,16 +8,16 @@ use redoubt_sql::tree::{FunctionOption, FunctionOptionKind as Kind, SetStatement
 use redoubt_statement::transaction::Transaction;
 use std::mem::discriminant;
 
-/// What the options say.
+/// The parsed options of CREATE or ALTER FUNCTION.
 #[derive(Default)]
 pub(crate) struct FunctionOptions<'a> {
     pub language: Option<String>,
     pub is_window: bool,
-    /// AS.
+    /// The strings of the AS clause.
     pub body: Option<&'a [String]>,
-    /// Where the body begins in the statement, if its characters stand there as they are.
+    /// The body's position in the statement, if it appears there verbatim.
     pub body_begins: Option<usize>,
-    /// TRANSFORM FOR TYPE.
+    /// The types in the TRANSFORM FOR TYPE clause.
     pub transforms: &'a [TypeName],
     volatility: Option<char>,
     strict: Option<bool>,
@@ -84,7 +84,7 @@ impl<'a> FunctionOptions<'a> {
         Ok(())
     }
 
-    /// Changes a function's row as the options say.
+    /// Applies the options to a function's `pg_proc` row.
     pub(crate) fn apply(&self, tx: Transaction<'_>, row: &mut PgProc) -> PgResult<()> {
         row.provolatile = self.volatility.unwrap_or(row.provolatile);
         row.proisstrict = self.strict.unwrap_or(row.proisstrict);

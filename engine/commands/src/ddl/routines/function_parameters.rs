@@ -13,12 +13,12 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{store_expression, with_analysis};
 use std::sync::Arc;
 
-/// Parameters as `pg_proc` keeps them.
+/// A routine's parameters and result, in the form stored in `pg_proc`.
 #[derive(Debug, Default)]
 pub(crate) struct Parameters {
-    /// Types of the inputs.
+    /// The types of the input parameters.
     pub inputs: Vec<Oid>,
-    /// All types, modes and names, where `pg_proc` needs them.
+    /// The types of all parameters. Like `modes` and `names`, it is set only if `pg_proc` needs it.
     pub all: Option<Vec<Oid>>,
     pub modes: Option<Vec<char>>,
     pub names: Option<Vec<Arc<str>>>,
@@ -26,23 +26,23 @@ pub(crate) struct Parameters {
     pub default_count: i16,
     /// Element type of a VARIADIC parameter, or 0.
     pub variadic: Oid,
-    /// The result, and whether there are many.
+    /// The result type.
     pub result: Oid,
     pub returns_set: bool,
-    /// What the defaults refer to.
+    /// The objects that the default expressions reference.
     pub referenced: Vec<ObjectAddress>,
-    /// Types of which nothing is known yet, with what they are the type of and where they are named.
+    /// The shell types in the signature, each with its usage and its position in the statement.
     pub shells: Vec<(Use, Oid, usize)>,
 }
 
-/// What a signature uses a type for.
+/// Whether a type is used for an argument or for the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Use {
     Argument,
     Result,
 }
 
-/// The type of this name, if it is only a shell.
+/// Returns the named type's OID if it is a shell type.
 pub(crate) fn shell_type(name: &TypeName, scope: &StatementScope<'_>) -> PgResult<Option<Oid>> {
     if name.pct_type {
         return Ok(None);
@@ -135,7 +135,8 @@ impl Parameters {
         Ok(read)
     }
 
-    /// A type that may still be a shell, as those are whose functions come first.
+    /// Resolves a type name, allowing a shell type, because a type's I/O functions are created before the type is
+    /// complete.
     fn type_or_shell(&mut self, name: &TypeName, used: Use, scope: &StatementScope<'_>) -> PgResult<Oid> {
         if let Some(shell) = shell_type(name, scope)? {
             self.shells.push((used, shell, name.pos));
@@ -150,7 +151,7 @@ impl Parameters {
         })
     }
 
-    /// A default: analyzed, cast to its parameter's type, as the catalogs keep it.
+    /// Analyzes a parameter's default, casts it to the parameter's type, and returns it in stored form.
     fn default_text(
         &mut self,
         raw: &redoubt_sql::tree::Expr,
@@ -158,14 +159,14 @@ impl Parameters {
         scope: &StatementScope<'_>,
     ) -> PgResult<Arc<str>> {
         let mut expr = match is_polymorphic(oid) {
-            // What becomes of it depends on the call.
+            // For a polymorphic parameter, the cast depends on the call.
             true => with_analysis(scope, |context| analyze_expression(raw, Place::Other, None, context))?,
             false => {
                 let attribute = redoubt_functions::Attribute::new("default", oid);
                 with_analysis(scope, |context| redoubt_analyze::analyze_default(raw, &attribute, context))?
             }
         };
-        // A bare literal takes its type from the other arguments.
+        // An untyped literal gets its type from the other arguments.
         if let redoubt_analyze::query::Expr::Const { ty, .. } = &mut expr
             && is_polymorphic(oid)
             && ty.type_oid == types::TEXT
@@ -208,7 +209,7 @@ impl Parameters {
     }
 }
 
-/// Inputs and outputs are two lists of names, in each of which a name comes once.
+/// Checks that a parameter's name is unique among the inputs and among the outputs.
 fn check_name(name: &str, mode: char, names: &[Arc<str>], modes: &[char]) -> PgResult<()> {
     let is_input = |mode: char| matches!(mode, 'i' | 'v');
     let is_output = |mode: char| matches!(mode, 'o' | 't');
@@ -224,7 +225,7 @@ fn check_name(name: &str, mode: char, names: &[Arc<str>], modes: &[char]) -> PgR
     Ok(())
 }
 
-/// The names of types, as signatures show them.
+/// Formats a list of types as in a signature.
 pub(crate) fn type_names(scope: &StatementScope<'_>, types: &[Oid], separator: &str) -> PgResult<String> {
     let names: PgResult<Vec<String>> =
         types.iter().map(|oid| scope.catalog().format_type(*oid, None, &scope.path)).collect();

@@ -1,5 +1,5 @@
-//! Objects that give a name to functions in C: conversions, languages, and text search parsers and templates.
-//! No library can be loaded, so the functions are built-in ones, each in the part that it was written for.
+//! Objects defined in terms of C functions: conversions, languages, and text search parsers and templates. Libraries
+//! cannot be loaded, so each function must be a built-in one that was written for that purpose.
 
 use crate::ddl::data_types::base_type::function_with;
 use crate::ddl::objects::definition::function_name;
@@ -16,7 +16,8 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// A function's part in an object: its name there, its arguments, and how the symbol of one that can play it ends.
+/// The requirements for one of an object's support functions: its role's name, its argument types, and the suffix that
+/// its symbol must have.
 type Part = (&'static str, &'static [Oid], &'static str);
 
 pub(crate) fn create_conversion(
@@ -64,7 +65,7 @@ pub(crate) fn create_conversion(
     })
 }
 
-/// Every procedural language is PL/pgSQL under another name.
+/// Implements CREATE LANGUAGE. Every procedural language is an alias for PL/pgSQL.
 pub(crate) fn create_language(
     tx: Transaction<'_>,
     name: &Ident,
@@ -163,7 +164,7 @@ pub(crate) fn find_function(
     })
 }
 
-/// Makes an object that depends on its functions.
+/// Creates a catalog object with dependencies on its functions.
 pub(crate) fn create<R: CatalogRow>(
     scope: &StatementScope<'_>,
     (namespace, owner): (Oid, Oid),
@@ -178,7 +179,7 @@ pub(crate) fn create<R: CatalogRow>(
     ddl.create_object(&row(oid), oid, &ObjectTies { namespace, owner, needs, ..ObjectTies::default() })
 }
 
-/// The function for each part. The first may be left out.
+/// Resolves the function for each handler from the options. Only the first handler is optional.
 fn methods<const N: usize>(
     scope: &StatementScope<'_>,
     what: &str,

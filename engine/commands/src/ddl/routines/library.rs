@@ -1,4 +1,5 @@
-//! Libraries. None can be loaded: PL/pgSQL and the functions of the suite's `regress` are built in.
+//! Shared library names. No library can be loaded; PL/pgSQL and the functions of the regression suite's `regress`
+//! library are built in.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_statement::scope::StatementScope;
@@ -26,7 +27,7 @@ const WITH_FUNCTIONS: &[&str] = &[
     "unaccent",
 ];
 
-/// LOAD.
+/// Implements LOAD.
 pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
     if !tx.facts.superuser() {
         return Err(PgError::new(
@@ -49,7 +50,7 @@ pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
     check_built_in(library, &["regress"])
 }
 
-/// What SECURITY LABEL answers: a provider would come from a library.
+/// Builds the error that SECURITY LABEL always returns, since label providers come from libraries.
 pub fn no_label_provider(provider: Option<&str>) -> PgError {
     let message = match provider {
         Some(name) => format!("security label provider \"{name}\" is not loaded"),
@@ -72,7 +73,8 @@ pub(crate) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol
     Ok(())
 }
 
-/// Whether an extension's script can name a library. `refint` is not offered, since its cascade differs from PostgreSQL's.
+/// Whether an extension's script may name this library. `refint` is excluded because its cascading differs from
+/// PostgreSQL's.
 pub(crate) fn has_functions(library: &str) -> bool {
     check_built_in(library, WITH_FUNCTIONS).is_ok() && check_built_in(library, &["refint"]).is_err()
 }

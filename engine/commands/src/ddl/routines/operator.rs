@@ -26,14 +26,14 @@ const ATTRIBUTES: &[(&str, &str)] = &[
     ("join", "join"),
     ("hashes", "hashes"),
     ("merges", "merges"),
-    // What said the same before MERGES did.
+    // Obsolete attributes that imply MERGES.
     ("sort1", "sorts"),
     ("sort2", "sorts"),
     ("ltcmp", "sorts"),
     ("gtcmp", "sorts"),
 ];
 
-/// CREATE OPERATOR.
+/// Implements CREATE OPERATOR.
 pub fn create_operator(tx: Transaction<'_>, create: &CreateOperator) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -98,7 +98,7 @@ pub fn create_operator(tx: Transaction<'_>, create: &CreateOperator) -> PgResult
     Ddl::new(scope.store(), &scope.path).create_operator(&new).map(|_| ())
 }
 
-/// ALTER OPERATOR ... SET.
+/// Implements `ALTER OPERATOR ... SET`.
 pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefElem]) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -135,7 +135,7 @@ pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefEle
     Ddl::new(scope.store(), &scope.path).alter_operator(&row)
 }
 
-/// Plans may rely on these properties, so each can be set only once.
+/// Sets an operator's commutator, negator, HASHES and MERGES. Plans may rely on these, so each can be set only once.
 fn add_properties(scope: &StatementScope<'_>, said: &Definition<'_>, row: &mut PgOperator) -> PgResult<()> {
     let fixed =
         |name| invalid(format!("operator attribute \"{name}\" cannot be changed if it has already been set"));
@@ -169,7 +169,7 @@ fn add_properties(scope: &StatementScope<'_>, said: &Definition<'_>, row: &mut P
     Ok(())
 }
 
-/// Which properties go with which operators.
+/// Checks that only binary or Boolean operators have the properties that require this.
 fn check_kind(row: &PgOperator, commutator: bool, negator: bool) -> PgResult<()> {
     let refuse = |who: &str, what: &str| Err(invalid(format!("only {who} operators can {what}")));
     if row.oprleft == 0 {
@@ -206,10 +206,10 @@ fn check_kind(row: &PgOperator, commutator: bool, negator: bool) -> PgResult<()>
     Ok(())
 }
 
-/// The function of this name with exactly these argument types, which must be there.
+/// Finds the function with this name and exactly these argument types.
 ///
 /// # Errors
-/// `42883` when there is none.
+/// `42883` if there is none.
 pub(crate) fn exact_function(
     scope: &StatementScope<'_>,
     name: &ObjectName,
@@ -223,7 +223,7 @@ pub(crate) fn exact_function(
     Err(PgError::new(code::UNDEFINED_FUNCTION, message))
 }
 
-/// A function that estimates how many rows an operator lets through.
+/// Finds a restriction or join selectivity estimator function.
 fn estimator(scope: &StatementScope<'_>, name: &ObjectName, join: bool) -> PgResult<Oid> {
     use types::{INT2, INT4, INTERNAL, OID};
     let (what, forms): (&str, &[&[Oid]]) = match join {
@@ -248,7 +248,8 @@ fn estimator(scope: &StatementScope<'_>, name: &ObjectName, join: bool) -> PgRes
     Err(invalid(message))
 }
 
-/// What an operator that another one names is: one that is there, or one to come in the same schema.
+/// Identifies an operator named as a commutator or negator: an existing one, or else a future one, by default in the
+/// schema `own`.
 fn operator_key(
     scope: &StatementScope<'_>,
     name: &OpName,
@@ -276,10 +277,10 @@ fn operator_key(
     Ok(OperatorKey { namespace, name: name.symbol.clone(), left, right })
 }
 
-/// The operator that a statement names with its operands' types.
+/// Finds the operator that a statement names together with its operand types.
 ///
 /// # Errors
-/// `42883` when there is none; those of the types.
+/// `42883` if there is none, or an error from resolving the types.
 pub(crate) fn operator_named(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
     let mut sides = [0, 0];
     for (side, argument) in sides.iter_mut().zip(target.args.iter().flatten()) {
@@ -297,10 +298,10 @@ pub(crate) fn operator_named(scope: &StatementScope<'_>, target: &ObjectRef) -> 
     operator_between(scope, &name, left, right).map(|row| ObjectAddress::new(class::OPERATOR, row.oid))
 }
 
-/// The operator of this name with exactly these operands; `left` is 0 for a prefix operator.
+/// Finds the operator with this name and exactly these operand types. `left` is 0 for a prefix operator.
 ///
 /// # Errors
-/// `42883` when there is none.
+/// `42883` if there is none.
 pub(crate) fn operator_between(
     scope: &StatementScope<'_>,
     name: &OpName,

@@ -20,21 +20,21 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// A sequence to be made, by CREATE SEQUENCE or for a serial or identity column.
+/// The definition of a sequence to create, for CREATE SEQUENCE or for a serial or identity column.
 pub(crate) struct SequenceToMake<'a> {
     pub oid: Option<Oid>,
     pub namespace: Oid,
     pub name: &'a str,
     pub owner: Oid,
-    /// `pg_class.relpersistence`.
+    /// The sequence's `pg_class.relpersistence`.
     pub persistence: char,
     pub options: &'a [SequenceOption],
-    /// The type unless the options say one.
+    /// The data type to use unless the options specify one.
     pub type_oid: Oid,
     pub for_identity: bool,
 }
 
-/// CREATE SEQUENCE.
+/// Implements CREATE SEQUENCE.
 pub fn create_sequence(tx: Transaction<'_>, create: &CreateSequence) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -62,8 +62,8 @@ pub fn create_sequence(tx: Transaction<'_>, create: &CreateSequence) -> PgResult
     Ok(())
 }
 
-/// Makes a sequence with its row and gives its OID and what OWNED BY said. A serial or identity
-/// column's owner note is the caller's: [`Ddl::set_sequence_owner_column`].
+/// Creates a sequence and its data row, and returns its OID and the OWNED BY column, if any. For a serial or identity
+/// column, the caller must record the ownership with [`Ddl::set_sequence_owner_column`].
 pub(crate) fn make_sequence(
     scope: &StatementScope<'_>,
     new: &SequenceToMake<'_>,
@@ -80,7 +80,8 @@ pub(crate) fn make_sequence(
     Ok((oid, owned_by))
 }
 
-/// Writes the row of a sequence into new storage. All snapshots see it, as they see its later values.
+/// Writes a sequence's data row into new storage. The row is frozen, so all snapshots see it, as they do its later
+/// values.
 fn write_sequence_row(scope: &StatementScope<'_>, oid: Oid, row: SequenceRow) -> PgResult<()> {
     let tid =
         scope.open(oid)?.heap.insert_frozen(scope.tx.txn(), &mut row.form()?, InsertOptions::default())?;
@@ -88,7 +89,7 @@ fn write_sequence_row(scope: &StatementScope<'_>, oid: Oid, row: SequenceRow) ->
     Ok(())
 }
 
-/// ALTER SEQUENCE.
+/// Implements ALTER SEQUENCE.
 pub fn alter_sequence(tx: Transaction<'_>, alter: &AlterSequence) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -103,14 +104,14 @@ pub fn alter_sequence(tx: Transaction<'_>, alter: &AlterSequence) -> PgResult<()
     }
     check_object_owner(&scope, ObjectAddress::relation(sequence.oid), false)?;
     if tx.lock_relation(&scope, sequence.oid, LockMode::ShareRowExclusive)? {
-        // The name may mean another by now.
+        // Start over, because the name may refer to a different relation now that the lock is held.
         return alter_sequence(tx, alter);
     }
     redefine_sequence(&scope, sequence.oid, &alter.options, false)
 }
 
-/// Applies options to a sequence: its parameters change with the transaction, and so does its row,
-/// which is written into new storage.
+/// Applies options to a sequence. The changes are transactional, including those to its data row, which is written to
+/// new storage.
 pub(crate) fn redefine_sequence(
     scope: &StatementScope<'_>,
     oid: Oid,
@@ -138,7 +139,7 @@ pub(crate) fn redefine_sequence(
     }
 }
 
-/// Sets a sequence to its start, as TRUNCATE ... RESTART IDENTITY does.
+/// Resets a sequence to its start value, for `TRUNCATE ... RESTART IDENTITY`.
 pub(crate) fn restart_sequence(scope: &StatementScope<'_>, sequence: &Relation) -> PgResult<()> {
     let start = sequence.sequence.as_ref().map_or(1, |parameters| parameters.seqstart);
     Ddl::new(scope.store(), &scope.path).replace_storage(sequence.oid)?;
@@ -155,7 +156,7 @@ fn sequence_row(scope: &StatementScope<'_>, sequence: &LockedRelation) -> PgResu
     SequenceRow::read(found.tuple())
 }
 
-/// OWNED BY: ties the sequence to a column, or to none.
+/// Implements OWNED BY: links the sequence to a column, or unlinks it for NONE.
 fn set_owned_by(scope: &StatementScope<'_>, oid: Oid, column: &ObjectName) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     let gone = || PgError::internal(format!("could not open relation with OID {oid}"));
@@ -217,7 +218,7 @@ fn owning_column(
     Ok(Some((table.oid, attnum)))
 }
 
-/// AS type.
+/// Resolves the type in the AS clause.
 fn sequence_type(scope: &StatementScope<'_>, name: &TypeName) -> PgResult<Oid> {
     let env = scope.env();
     let params = Params::fixed(Vec::new());

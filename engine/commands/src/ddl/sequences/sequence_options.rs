@@ -1,4 +1,4 @@
-//! What the options of CREATE and ALTER SEQUENCE make of a sequence (init_params of PostgreSQL's
+//! Computes a sequence's parameters from the options of CREATE and ALTER SEQUENCE (`init_params` in PostgreSQL's
 //! src/backend/commands/sequence.c).
 
 use crate::sequence::SequenceRow;
@@ -7,17 +7,17 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{ObjectName, SequenceOption, SequenceOptionKind as Kind, TypeName};
 
-/// A sequence as it will be.
+/// A sequence's definition after the options are applied.
 #[derive(Clone, Debug)]
 pub(crate) struct Definition {
     pub parameters: PgSequence,
-    /// The row, when it must be written anew.
+    /// The sequence's data row, if it must be rewritten.
     pub row: Option<SequenceRow>,
-    /// OWNED BY.
+    /// The column in the OWNED BY clause.
     pub owned_by: Option<ObjectName>,
 }
 
-/// Options by name, each said at most once.
+/// The options as given in the statement. Each may appear at most once.
 #[derive(Default)]
 struct Said<'a> {
     type_oid: Option<Oid>,
@@ -31,11 +31,11 @@ struct Said<'a> {
     owned_by: Option<&'a ObjectName>,
 }
 
-/// The definition that the options give: of a new sequence, of type `type_oid` unless they say another, or
-/// of `old` with its present row.
+/// Applies the options to `old` and its current row or, if there is none, to a new sequence whose default type is
+/// `type_oid`.
 ///
 /// # Errors
-/// `42601` for an option said twice; `22023` for values that do not go together; those of `type_oid`.
+/// `42601` for a repeated option, `22023` for inconsistent values, or an error from resolving the type.
 pub(crate) fn define(
     options: &[SequenceOption],
     old: Option<(&PgSequence, SequenceRow)>,
@@ -62,7 +62,7 @@ pub(crate) fn define(
             }));
         };
         if !is_new {
-            // Bounds that were the old type's become the new one's.
+            // Limits that were the old type's minimum or maximum become the new type's.
             let old = self::bounds(of.seqtypid).unwrap_or(bounds);
             reset_max = of.seqmax == old.1;
             reset_min = of.seqmin == old.0;

@@ -1,4 +1,4 @@
-//! The parameters of subscriptions.
+//! The WITH options of CREATE and ALTER SUBSCRIPTION.
 
 use crate::options::option_boolean;
 use redoubt_catalog::rows::PgSubscription;
@@ -32,7 +32,8 @@ impl<'a> Options<'a> {
             .transpose()
     }
 
-    /// Whether CREATE SUBSCRIPTION does something that needs a connection, and perhaps a slot.
+    /// Whether CREATE SUBSCRIPTION should perform the action that the option `name` controls. The action needs a
+    /// connection; `lacks_slot` means that it also needs a slot and there is none.
     pub(super) fn step(&self, name: &str, lacks_slot: bool) -> PgResult<bool> {
         let excluded = |by| Err(syntax(format!("{by} and {name} = true are mutually exclusive options")));
         match (self.flag(name)?, self.flag("connect")? != Some(false)) {
@@ -45,7 +46,7 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// Takes over those that ALTER SUBSCRIPTION can set.
+    /// Copies the options that ALTER SUBSCRIPTION can set into `row`.
     pub(super) fn store(&self, tx: Transaction<'_>, row: &mut PgSubscription) -> PgResult<()> {
         for (name, field) in [
             ("binary", &mut row.subbinary),

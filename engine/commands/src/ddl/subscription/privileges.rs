@@ -1,4 +1,5 @@
-//! Who may have a subscription. Without a password, the publisher would take its owner for the account that this server runs as.
+//! Permission checks for subscriptions. Non-superusers need a password, because otherwise the publisher would
+//! authenticate them as the account that this server runs as.
 
 use crate::ddl::databases::schema::check_may_create_in_database;
 use crate::remote::ConnectionInfo;
@@ -33,7 +34,7 @@ pub(super) fn check_may_change(tx: Transaction<'_>, row: &PgSubscription) -> PgR
     ))
 }
 
-/// For RENAME TO and OWNER TO.
+/// Checks the privileges needed for RENAME TO and OWNER TO.
 pub(in crate::ddl) fn check_may_redefine(scope: &StatementScope<'_>, oid: Oid) -> PgResult<()> {
     if !Behavior::UnprivilegedSubscriptions.is_on() {
         return Ok(());
@@ -46,7 +47,7 @@ pub(super) fn needs_password(row: &PgSubscription, owner_is_superuser: bool) -> 
     row.subpasswordrequired && !owner_is_superuser
 }
 
-/// The connection string, if the owner may use it.
+/// Parses the connection string and checks that the subscription's owner may use it.
 pub(super) fn connection_info(row: &PgSubscription, owner_is_superuser: bool) -> PgResult<ConnectionInfo> {
     let info = ConnectionInfo::parse(&row.subconninfo)?;
     if needs_password(row, owner_is_superuser) && info.get("password").is_none() {

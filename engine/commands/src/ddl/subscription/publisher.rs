@@ -1,4 +1,4 @@
-//! What a subscription asks its publisher.
+//! Connects to a subscription's publisher and queries it.
 
 use super::privileges::{connection_info, needs_password, password_required};
 use crate::ddl::columns::recreate::name_of;
@@ -16,10 +16,10 @@ use redoubt_version::Behavior;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A replication connection to the publisher.
+/// Opens a replication connection to the publisher.
 pub fn connect(tx: Transaction<'_>, row: &PgSubscription, owner_is_superuser: bool) -> PgResult<Remote> {
     if !Behavior::UnprivilegedSubscriptions.is_on() {
-        // The owner may have stopped being one.
+        // The owner may no longer be an administrator.
         super::check_administrator(tx, "connect to a publisher")?;
     }
     if row.subtwophasestate != 'd' {
@@ -52,17 +52,17 @@ pub fn connect(tx: Transaction<'_>, row: &PgSubscription, owner_is_superuser: bo
     Ok(remote)
 }
 
-/// The same for a statement.
+/// Like [`connect`], for use within a statement.
 pub(super) fn connect_in(scope: &StatementScope<'_>, row: &PgSubscription) -> PgResult<Remote> {
     connect(scope.tx, row, scope.catalog().is_superuser(row.subowner)?)
 }
 
-/// The names of its publications, for IN.
+/// Returns the subscription's publication names as a list of literals for an IN clause.
 pub fn name_list(row: &PgSubscription) -> String {
     row.subpublications.iter().map(|name| quote_literal(name)).collect::<Vec<_>>().join(", ")
 }
 
-/// The table that takes the rows of the publisher's table of this name, locked.
+/// Finds and locks the local table that receives the rows of the publisher's table with this name.
 pub fn local_table(tx: Transaction<'_>, schema: &str, name: &str, mode: LockMode) -> PgResult<Arc<Relation>> {
     let table = crate::ddl::objects::lookup::lock_existing(tx, &name_of(schema, name), mode)?;
     if matches!(table.kind, 'r' | 'p') {
@@ -74,7 +74,7 @@ pub fn local_table(tx: Transaction<'_>, schema: &str, name: &str, mode: LockMode
     ))
 }
 
-/// Makes the subscription's tables those that are published now.
+/// Updates the subscription's table list to match the tables that are currently published.
 pub(super) fn take_tables(
     scope: &StatementScope<'_>,
     remote: &mut Remote,
@@ -107,7 +107,7 @@ pub(super) fn take_tables(
     })
 }
 
-/// Warns if the publisher has another version of a language's order. Its rows may violate constraints here.
+/// Warns if the publisher uses a different collation version, because its rows may then violate constraints here.
 pub(super) fn check_order(scope: &StatementScope<'_>, remote: &mut Remote) -> PgResult<()> {
     let Some(own) = scope.catalog().collation(collation::DEFAULT)?.version() else { return Ok(()) };
     let query =
@@ -126,7 +126,8 @@ pub(super) fn check_order(scope: &StatementScope<'_>, remote: &mut Remote) -> Pg
     Ok(())
 }
 
-/// For `origin = none`, which an initial copy cannot obey.
+/// Checks that the publisher supports `origin = none`, and warns if the initial copy, which cannot filter by origin,
+/// may include replicated rows.
 fn check_origins(
     tx: Transaction<'_>,
     remote: &mut Remote,

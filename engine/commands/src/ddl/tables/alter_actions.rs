@@ -1,5 +1,5 @@
-//! The actions of ALTER TABLE: what messages call them, what relations they are for, in which order they go, and
-//! which lock they need (PostgreSQL's `ATPrepCmd` and `AlterTableGetLockLevel`).
+//! Properties of ALTER TABLE subcommands: their names in messages, the relation kinds that they apply to, their
+//! execution order and their lock modes (PostgreSQL's `ATPrepCmd` and `AlterTableGetLockLevel`).
 
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
@@ -8,7 +8,7 @@ use redoubt_statement::object_names::not_for;
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 
-/// The order in which actions of one statement are carried out, whatever the order that they are written in
+/// The order in which a statement's subcommands are executed, regardless of the order in which they are written
 /// (PostgreSQL's `AlterTablePass`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Pass {
@@ -22,7 +22,7 @@ pub(crate) enum Pass {
     Rest,
 }
 
-/// When an action's turn is.
+/// Returns the pass in which a subcommand is executed.
 pub(crate) fn pass_of(command: &C) -> Pass {
     match command {
         C::DropColumn { .. }
@@ -47,7 +47,7 @@ pub(crate) fn pass_of(command: &C) -> Pass {
     }
 }
 
-/// The lock that an action needs.
+/// Returns the lock mode that a subcommand needs.
 pub(crate) fn lock_of(command: &C) -> LockMode {
     match command {
         C::DetachPartition { concurrently, finalize, .. } if *concurrently || *finalize => {
@@ -77,10 +77,10 @@ pub(crate) fn lock_of(command: &C) -> LockMode {
     }
 }
 
-/// Refuses an action on a relation of a kind that it is not for.
+/// Checks that a subcommand applies to the relation's kind.
 ///
 /// # Errors
-/// `42809`.
+/// `42809` if it does not.
 pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
     let (name, kinds) = described(command);
     if kinds.is_empty() || kinds.contains(relation.kind) {
@@ -117,7 +117,7 @@ pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
     Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(relation.kind)))
 }
 
-/// What messages call an action, and the kinds of relation that it is for; none listed means all.
+/// Returns a subcommand's name for messages, and the relation kinds that it applies to. An empty list means all kinds.
 pub(crate) fn described(command: &C) -> (&'static str, &'static str) {
     match command {
         C::AddColumn { .. } => ("ADD COLUMN", "rpfc"),

@@ -1,5 +1,5 @@
-//! What ALTER TABLE says of a relation as a whole or of how a column is treated: storage parameters, statistics
-//! targets, persistence; VALIDATE CONSTRAINT and DROP EXPRESSION.
+//! ALTER TABLE subcommands for storage parameters, statistics targets and persistence, as well as VALIDATE CONSTRAINT
+//! and DROP EXPRESSION.
 
 use super::alter_table::current;
 use super::row_check::{check_no_nulls, check_rows_satisfy, schema_of};
@@ -20,7 +20,7 @@ use redoubt_statement::transaction::Transaction;
 /// The largest statistics target (PostgreSQL's `MAX_STATISTICS_TARGET`).
 const MAX_STATISTICS_TARGET: i32 = 10_000;
 
-/// VALIDATE CONSTRAINT: the rows that are there are checked now.
+/// Implements VALIDATE CONSTRAINT, which checks the existing rows.
 pub(crate) fn validate_constraint(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()> {
     let relation = current(tx, table)?;
     let found = relation.constraints.iter().find(|row| *row.conname == *name.name);
@@ -61,7 +61,7 @@ pub(crate) fn validate_constraint(tx: Transaction<'_>, table: Oid, name: &Ident)
     ddl.change_constraint(constraint.oid, |row| row.convalidated = true)
 }
 
-/// DROP EXPRESSION: a generated column keeps its values and becomes an ordinary one.
+/// Implements DROP EXPRESSION: a generated column keeps its values and becomes an ordinary column.
 pub(crate) fn drop_expression(
     tx: Transaction<'_>,
     table: Oid,
@@ -88,7 +88,7 @@ pub(crate) fn drop_expression(
     ddl.change_column(table, attnum, |row| row.attgenerated = '\0')
 }
 
-/// SET STATISTICS, by name or for an index's column by number.
+/// Implements SET STATISTICS. The column is given by name or, for an index, by number.
 pub(crate) fn set_statistics_target(
     tx: Transaction<'_>,
     table: Oid,
@@ -134,7 +134,7 @@ pub(crate) fn set_statistics_target(
     ddl.change_column(table, attnum, |row| row.attstattarget = target)
 }
 
-/// A target within the limits.
+/// Validates a statistics target, lowering it to the maximum if necessary.
 pub(crate) fn statistics_target(tx: Transaction<'_>, target: i32) -> PgResult<i32> {
     if target < -1 {
         return Err(PgError::new(
@@ -149,7 +149,7 @@ pub(crate) fn statistics_target(tx: Transaction<'_>, target: i32) -> PgResult<i3
     Ok(target.min(MAX_STATISTICS_TARGET))
 }
 
-/// ALTER COLUMN ... SET (...) and RESET (...).
+/// Implements `ALTER COLUMN ... SET (...)` and `RESET (...)`.
 pub(crate) fn set_column_options(
     tx: Transaction<'_>,
     table: Oid,
@@ -165,7 +165,7 @@ pub(crate) fn set_column_options(
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attoptions = after)
 }
 
-/// SET (...) and RESET (...).
+/// Implements `SET (...)` and `RESET (...)` for a relation's storage parameters.
 pub(crate) fn set_relation_options(
     tx: Transaction<'_>,
     relation: Oid,
@@ -199,14 +199,14 @@ pub(crate) fn set_relation_options(
         (false, _) => table_options(before, options)?,
     };
     if matches!(relation.kind, 'r' | 'm') {
-        // Autovacuum looks at the tables whose counters were touched, and this one may have other thresholds now.
+        // Touch the table's change counters so that autovacuum reconsiders it, since its thresholds may have changed.
         tx.count_changes(relation.oid, redoubt_exec::Changes::default());
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_relation(relation.oid, |row| row.reloptions = after)
 }
 
-/// A view that checks the rows that are changed through it must be one that can be changed through.
+/// Checks that a view is automatically updatable, as WITH CHECK OPTION requires.
 fn check_updatable(scope: &StatementScope<'_>, view: &Relation) -> PgResult<()> {
     let query = redoubt_statement::stored_text::read_query(scope, view)?;
     match redoubt_analyze::not_updatable(&query) {
@@ -218,8 +218,8 @@ fn check_updatable(scope: &StatementScope<'_>, view: &Relation) -> PgResult<()> 
     }
 }
 
-/// SET LOGGED and SET UNLOGGED. All that a table holds is in the log either way, which is the database; what
-/// changes is what the catalogs say and which tables may refer to each other.
+/// Implements SET LOGGED and SET UNLOGGED. A table's data is logged either way, because the log is the database. Only
+/// the catalog entries change, and with them which tables may reference each other.
 pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char) -> PgResult<()> {
     let relation = current(tx, table)?;
     let word = if persistence == 'p' { "logged" } else { "unlogged" };
@@ -239,7 +239,7 @@ pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char
     others.extend(keys.iter().map(|key| (key.conrelid, "is referenced by")));
     for (oid, how) in others {
         let other = scope.relation(oid)?;
-        // A permanent table refers to permanent ones only.
+        // A permanent table may reference only permanent tables.
         let clash = match (persistence, how) {
             ('p', "references") => other.persistence != 'p',
             ('u', "references") => false,
@@ -264,7 +264,7 @@ pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char
     Ok(())
 }
 
-/// Whether options ask for a check option.
+/// Whether the options include `check_option`.
 fn checks_rows(options: &[DefElem]) -> bool {
     options.iter().any(|option| option.name.as_str() == "check_option")
 }

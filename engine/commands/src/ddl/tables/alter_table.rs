@@ -1,4 +1,4 @@
-//! ALTER TABLE, and what ALTER INDEX, VIEW, SEQUENCE and MATERIALIZED VIEW share with it.
+//! ALTER TABLE, and the subcommands that ALTER INDEX, VIEW, SEQUENCE and MATERIALIZED VIEW share with it.
 
 use super::alter_actions::Pass;
 use super::alter_actions::{check_kind, described, lock_of, pass_of};
@@ -38,7 +38,7 @@ use redoubt_statement::transaction::{Transaction, not_from_inside};
 use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 
-/// Carries out the actions of ALTER TABLE on a relation.
+/// Executes the subcommands of an ALTER TABLE.
 pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     tx.ensure_transaction()?;
     let mode = alter.commands.iter().map(lock_of).max().unwrap_or(LockMode::AccessExclusive);
@@ -83,7 +83,7 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     drops.iter().try_for_each(run)?;
     types.carry_out(tx)?;
     rest.iter().try_for_each(run)?;
-    // ADD COLUMN sees to that itself.
+    // ADD COLUMN takes care of the TOAST table itself.
     let only_adds = alter.commands.iter().all(|command| pass_of(command) == Pass::AddColumn);
     if mode == LockMode::AccessExclusive && !only_adds {
         super::toast::settle(tx, relation.oid, &[], false)
@@ -92,7 +92,7 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     }
 }
 
-/// `only` spares the tables that inherit from this one, where that is possible.
+/// Executes one subcommand. With `only`, the table's descendants are left unchanged where possible.
 fn alter_one(
     tx: Transaction<'_>,
     relation: &Relation,
@@ -160,7 +160,7 @@ fn alter_one(
             set_relation_options(tx, oid, options, reset)?;
             super::toast::settle(tx, oid, options, reset)
         }
-        // There are no OIDs in rows to be without.
+        // Rows never have OIDs, so there is nothing to do.
         C::SetWithoutOids => Ok(()),
         C::SetStorage { name, storage } => {
             in_tree(tx, oid, only, |oid| column_storage::set_storage(tx, oid, name, storage))
@@ -169,7 +169,7 @@ fn alter_one(
     }
 }
 
-/// The actions that change one fact in the catalogs.
+/// Executes the subcommands that change a single property in the catalogs.
 fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, only: bool) -> PgResult<()> {
     use AlterTableCommand as C;
     match command {
@@ -216,7 +216,7 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
     }
 }
 
-/// Does something to a table and, unless it is for `only` this one, to all that inherit from it.
+/// Calls `change` for a table and, unless `only` is set, for all its descendants.
 fn in_tree(
     tx: Transaction<'_>,
     table: Oid,
@@ -229,7 +229,7 @@ fn in_tree(
     })
 }
 
-/// SET NOT NULL. With ONLY, a table's partitions must have it already.
+/// Implements SET NOT NULL. With ONLY, the column must already be NOT NULL in the table's partitions.
 fn set_not_null_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
     if Behavior::NamedNotNull.is_on() {
         return not_null::set_not_null(tx, table, name, only);
@@ -252,7 +252,7 @@ fn set_not_null_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: boo
     })
 }
 
-/// ADD CONSTRAINT. Children do not inherit a primary key, but they do inherit its NOT NULL.
+/// Implements ADD CONSTRAINT. Children do not inherit a primary key, but they do inherit the NOT NULL that it implies.
 fn add_constraint_with_not_null(
     tx: Transaction<'_>,
     table: Oid,
@@ -276,7 +276,7 @@ fn add_constraint_with_not_null(
     })
 }
 
-/// A relation as it is now.
+/// Loads a relation's current definition.
 pub(crate) fn current(tx: Transaction<'_>, relation: Oid) -> PgResult<std::sync::Arc<Relation>> {
     StatementScope::current(tx)?.relation(relation)
 }

@@ -23,12 +23,12 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-/// Makes a table with its constraints and indexes.
+/// Creates a table with its constraints and indexes.
 pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
     make_table(tx, create, if create.partition_by.is_some() { 'p' } else { 'r' }, |_| Ok(()))
 }
 
-/// Makes a table of any kind. `register` is called as soon as it has its columns.
+/// Creates a table of the given kind. `register` is called as soon as the table and its columns exist.
 pub(crate) fn make_table(
     tx: Transaction<'_>,
     create: &CreateTable,
@@ -89,7 +89,7 @@ pub(crate) fn make_table(
     check_definition(create, place.persistence)?;
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    // Lists of objects go by OID, and have the sequences before their table.
+    // Allocate the sequences' OIDs first, so that object lists, which are ordered by OID, show them before their table.
     let sequences = constraints.serials.iter().map(|_| ddl.allocate_oid()).collect::<PgResult<Vec<_>>>()?;
     let table = ddl.create_relation(&relation)?;
     register(table)?;
@@ -123,7 +123,7 @@ fn check_definition(create: &CreateTable, persistence: char) -> PgResult<()> {
     Ok(())
 }
 
-/// Gives a new, empty table what its definition says beyond its columns.
+/// Adds a new, empty table's identities, defaults and constraints.
 fn add_parts(
     tx: Transaction<'_>,
     table: Oid,
@@ -150,7 +150,7 @@ fn add_parts(
     Ok(())
 }
 
-/// What says where the rows are: the tablespace, or the options of a foreign table's columns.
+/// Applies a new table's storage settings: a foreign table's column options, the TOAST table and the tablespace.
 fn place_rows(tx: Transaction<'_>, table: Oid, create: &CreateTable, kind: char) -> PgResult<()> {
     for element in &create.elements {
         if let TableElement::Column(column) = element {
@@ -167,7 +167,7 @@ fn place_rows(tx: Transaction<'_>, table: Oid, create: &CreateTable, kind: char)
 
 fn place_of(scope: &StatementScope<'_>, create: &CreateTable) -> PgResult<crate::ddl::Place> {
     place_for_relation(scope, &create.name, create.persistence).map_err(|error| {
-        // Only the refusal of `pg_catalog` has a detail, and PostgreSQL gives that no position.
+        // Only the error for `pg_catalog` has a detail, and PostgreSQL reports no position for it.
         if error.fields().detail.is_some() { error } else { error.at(Some(create.name.pos())) }
     })
 }

@@ -1,8 +1,8 @@
-//! CREATE TABLE AS and SELECT INTO: a table with the columns of a query, and its rows
-//! (PostgreSQL's src/backend/commands/createas.c).
+//! CREATE TABLE AS and SELECT INTO, which create a table from a query's columns and rows (PostgreSQL's
+//! src/backend/commands/createas.c).
 //!
-//! The query is planned before there is a table, so that no name in it can mean the new one. Its rows go straight into
-//! the heap: a new table has no indexes, no constraints and nobody else who sees it.
+//! The query is planned before the table exists, so no name in it can resolve to the new table. Rows are inserted
+//! directly into the heap, because a new table has no indexes or constraints and is invisible to other transactions.
 
 use super::storage_options::table_options;
 use crate::ddl::place_for_relation;
@@ -27,16 +27,16 @@ use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// What EXPLAIN ANALYZE wants to know of the query that fills a new relation.
+/// The EXPLAIN ANALYZE settings and results for the query that fills a new relation.
 pub struct Explained {
-    /// Whether nodes are timed.
+    /// Whether to time the plan nodes.
     pub timing: bool,
-    /// The query's plan and what was measured of it, once it has run.
+    /// The query's plan and its measurements, set once it has run.
     pub measured: Option<(Arc<Plan>, Measurements)>,
 }
 
-/// Makes the table and gives the command tag: `SELECT n` if rows were asked for. `bind` gives the plan and the
-/// values of a prepared query.
+/// Creates the table and returns the command tag, which is `SELECT n` if the table was filled. `bind` returns the plan
+/// and parameter values of a prepared query.
 pub fn create_table_as(
     tx: Transaction<'_>,
     create: &CreateTableAs,
@@ -61,7 +61,7 @@ pub fn create_table_as(
         }
         CreateTableAsSource::Execute(execute) => bind(execute)?,
     };
-    // A query of the catalogs does not find the table that it fills.
+    // Take the snapshot first, so that a query on the catalogs does not see the table that it is filling.
     let before = Some(StatementScope::current(tx)?.snapshot.clone()).filter(|_| planned.plan.read_only);
     let table = make_table_for(tx, into, &planned)?;
     if !create.with_data {
@@ -86,7 +86,8 @@ pub fn create_table_as(
     Ok(format!("SELECT {rows}"))
 }
 
-/// Whether IF NOT EXISTS leaves nothing to do; the client is told. Without it, the name must be free.
+/// Whether the relation already exists and IF NOT EXISTS applies, in which case a notice is sent. Fails if it exists
+/// without IF NOT EXISTS.
 pub fn relation_is_there(tx: Transaction<'_>, create: &CreateTableAs) -> PgResult<bool> {
     let into = &create.into;
     let scope = StatementScope::current(tx)?;
@@ -127,7 +128,8 @@ fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &Planned) -> 
     Ok(table)
 }
 
-/// Hands the rows of a plan to `store`, and says how many. They are meant for a table, which is in use meanwhile.
+/// Runs a plan, passes each row to `store`, and returns the number of rows. The target table is marked as in use while
+/// it runs.
 pub(crate) fn fill_from(
     tx: Transaction<'_>,
     table: Oid,
@@ -167,10 +169,11 @@ pub(crate) fn fill_from(
     })
 }
 
-/// The columns of a relation that a query makes: named by the statement as far as it goes, then by the query.
+/// Returns the columns of a relation created from a query. The statement's column list names the first ones, and the
+/// query names the rest.
 ///
 /// # Errors
-/// `42601` when the statement names more than there are.
+/// `42601` if the statement lists more names than there are columns.
 pub(crate) fn new_columns(
     names: &[Ident],
     columns: impl ExactSizeIterator<Item = (Arc<str>, ColumnType)>,
@@ -186,7 +189,8 @@ pub(crate) fn new_columns(
     Ok(columns.enumerate().map(column).collect())
 }
 
-/// A materialized view's query is run again when the values are gone.
+/// Rejects parameters and transition tables in a materialized view's query, because it is run again when they no longer
+/// exist.
 fn check_no_parameters(tx: Transaction<'_>, create: &CreateTableAs, bound: Bound<'_>) -> PgResult<()> {
     let (CreateTableAsSource::Query(query), [_, ..]) = (&create.source, bound.types) else { return Ok(()) };
     let (scope, select) = (StatementScope::current(tx)?, DmlStatement::Select(query.clone()));

@@ -1,4 +1,4 @@
-//! What CREATE and ALTER do to a foreign table beyond what they do to any table.
+//! The parts of CREATE and ALTER that are specific to foreign tables.
 
 use crate::ddl::foreign::{options_under, usable_server};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
@@ -39,7 +39,7 @@ pub(crate) fn create(
     })
 }
 
-/// OPTIONS of a column or of the table.
+/// Applies an OPTIONS clause to a foreign table or one of its columns.
 pub(crate) fn set_options(
     tx: Transaction<'_>,
     table: Oid,
@@ -65,7 +65,8 @@ pub(crate) fn set_options(
     ddl.change_column(table, attnum, |row| row.attfdwoptions = options)
 }
 
-/// Keys cannot be enforced over rows that are elsewhere.
+/// Rejects a foreign table as a partition of a table with unique, exclusion or foreign key constraints, which cannot be
+/// enforced on remote rows.
 pub(crate) fn check_partition(
     tx: Transaction<'_>,
     table: Oid,

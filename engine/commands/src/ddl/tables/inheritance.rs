@@ -1,5 +1,5 @@
-//! ALTER TABLE ... INHERIT and NO INHERIT (PostgreSQL's `ATExecAddInherit` and `ATExecDropInherit`), and the tables
-//! that a change of one table reaches.
+//! `ALTER TABLE ... INHERIT` and `NO INHERIT` (PostgreSQL's `ATExecAddInherit` and `ATExecDropInherit`), and locking of
+//! the descendants that a change to a table affects.
 
 use super::merge_parents::{check_parent, named_twice};
 use super::truncate::check_not_in_use;
@@ -16,13 +16,13 @@ use redoubt_txn::LockMode;
 use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
 
-/// The table and all that inherit from it, locked, each with the number of its parents among them; with `only`
-/// the table alone.
+/// Locks a table's descendants exclusively, and returns the table and its descendants, each with its number of parents
+/// in that set. With `only`, returns just the table.
 pub(crate) fn locked_tree(tx: Transaction<'_>, table: Oid, only: bool) -> PgResult<Vec<(Oid, i32)>> {
     tree_locked_in(tx, table, only, LockMode::AccessExclusive)
 }
 
-/// As [`locked_tree`], in any mode.
+/// Like [`lock_inheritors`], with a given lock mode.
 pub(crate) fn tree_locked_in(
     tx: Transaction<'_>,
     table: Oid,
@@ -40,13 +40,13 @@ pub(crate) fn tree_locked_in(
     Ok(tree)
 }
 
-/// Locks all that inherit from a locked table, and returns its tree as it is then: while a lock is waited for, tables
-/// may be attached or detached further down.
+/// Locks all descendants of an already locked table. Returns the tree as it is once the locks are held, because tables
+/// may be attached or detached further down during a wait.
 pub(crate) fn lock_descendants(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<Vec<(Oid, i32)>> {
     lock_tree(tx, mode, |scope| scope.catalog().tree_of(table))
 }
 
-/// The same for the part of a tree that `list` gives, which begins with the root.
+/// Like [`lock_descendants`], for the part of a tree that `list` returns. The root must come first.
 pub(crate) fn lock_tree(
     tx: Transaction<'_>,
     mode: LockMode,
@@ -57,12 +57,12 @@ pub(crate) fn lock_tree(
     list(&scope)
 }
 
-/// The tables that inherit directly from one, locked.
+/// Locks a table's direct children exclusively and returns them.
 pub(crate) fn locked_children(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<Arc<Relation>>> {
     children_locked_in(tx, table, LockMode::AccessExclusive)
 }
 
-/// As [`locked_children`], in any mode.
+/// Like [`lock_children`], with a given lock mode.
 pub(crate) fn children_locked_in(
     tx: Transaction<'_>,
     table: Oid,
@@ -82,7 +82,7 @@ pub(crate) fn children_locked_in(
     Ok(children)
 }
 
-/// INHERIT.
+/// Implements INHERIT.
 pub(crate) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectName) -> PgResult<()> {
     check_may_change_parents(child)?;
     let parent = lock_existing(tx, name, LockMode::ShareUpdateExclusive)?;
@@ -107,7 +107,7 @@ pub(crate) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectNam
     ddl.add_inheritance(child.oid, parent.oid, last + 1, false)
 }
 
-/// The child must have the parent's columns already; from now on they are inherited.
+/// Checks that the child already has the parent's columns, and marks them as inherited.
 pub(crate) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent: &Relation) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     for row in parent.attributes.iter().filter(|row| !row.attisdropped) {
@@ -146,7 +146,7 @@ pub(crate) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent
     Ok(())
 }
 
-/// The same for CHECK and NOT NULL constraints.
+/// Checks that the child already has the parent's CHECK and NOT NULL constraints, and marks them as inherited.
 pub(crate) fn adopt_checks(scope: &StatementScope<'_>, child: &Relation, parent: &Relation) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     for row in parent.inheritable_constraints() {
@@ -185,7 +185,7 @@ pub(crate) fn adopt_checks(scope: &StatementScope<'_>, child: &Relation, parent:
     Ok(())
 }
 
-/// NO INHERIT: what came from the parent alone is the child's own from now on.
+/// Implements NO INHERIT. Columns and constraints inherited only from this parent become local to the child.
 pub(crate) fn remove_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectName) -> PgResult<()> {
     check_may_change_parents(child)?;
     let parent = lock_existing(tx, name, LockMode::AccessShare)?;
@@ -226,7 +226,8 @@ fn check_may_change_parents(child: &Relation) -> PgResult<()> {
     Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot change inheritance of {what}")))
 }
 
-/// A statement on the parent collects no transition tables for the child's row triggers.
+/// Rejects a child that has row triggers with transition tables, because a statement on the parent does not collect
+/// those for the child.
 pub(crate) fn check_no_row_transitions(
     tx: Transaction<'_>,
     child: &Relation,

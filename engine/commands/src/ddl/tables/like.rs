@@ -1,4 +1,4 @@
-//! CREATE TABLE ... (LIKE source INCLUDING ...): a table's columns, and as much of what hangs on them as is asked for
+//! `CREATE TABLE ... (LIKE source INCLUDING ...)`: copies a table's columns and the requested related objects
 //! (PostgreSQL's `transformTableLikeClause` and `expandTableLikeClause`).
 
 use super::alter_table::current;
@@ -26,14 +26,14 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// What is to be added when the new table is there.
+/// The objects from LIKE clauses that must be added after the new table is created.
 #[derive(Default)]
 pub(crate) struct AfterLike {
-    /// The tables whose statistics objects are copied, and whether with their comments.
+    /// The tables whose statistics objects are copied, each with whether to copy their comments too.
     statistics: Vec<(Arc<Relation>, bool)>,
     indexes: Vec<(CreateIndex, Option<Arc<str>>)>,
     column_comments: Vec<(Arc<str>, Arc<str>)>,
-    /// Constraints that have indexes, with the indexes' comments.
+    /// Index-backed constraints, each with its index's comment.
     keys: Vec<(redoubt_sql::tree::TableConstraint, Option<Arc<str>>)>,
     constraint_comments: Vec<(Arc<str>, Arc<str>)>,
 }
@@ -193,7 +193,7 @@ fn take_indexes(
     Ok(())
 }
 
-/// Adds what LIKE clauses ask for beyond columns and constraints.
+/// Adds the indexes, statistics objects and comments that LIKE clauses requested.
 pub(crate) fn finish_like(tx: Transaction<'_>, table: Oid, after: AfterLike) -> PgResult<()> {
     let relation = current(tx, table)?;
     let schema = schema_of(tx, &relation)?;
@@ -207,7 +207,7 @@ pub(crate) fn finish_like(tx: Transaction<'_>, table: Oid, after: AfterLike) -> 
     for (source, with_comments) in after.statistics {
         super::statistics::copy_all(tx, &source, &relation, with_comments)?;
     }
-    // Inherited columns may have come before them.
+    // Look the columns up by name, because inherited columns may have shifted their positions.
     for (name, text) in after.column_comments {
         let attnum = crate::ddl::indexes::index_columns::column_number(&relation, &name)?;
         self::comment(tx, ObjectAddress::column(table, attnum), &text)?;
@@ -226,7 +226,7 @@ fn comment(tx: Transaction<'_>, object: ObjectAddress, text: &str) -> PgResult<(
     Ddl::new(scope.store(), &scope.path).set_comment(object, Some(text))
 }
 
-/// What is to be copied: later options override earlier ones.
+/// Returns the LIKE options in effect. Later options override earlier ones.
 fn included(like: &LikeClause) -> Vec<LikeOption> {
     const ALL: [LikeOption; 9] = [
         LikeOption::Comments,
@@ -251,7 +251,7 @@ fn included(like: &LikeClause) -> Vec<LikeOption> {
     including
 }
 
-/// A sequence's parameters, said as options.
+/// Converts a sequence's parameters to CREATE SEQUENCE options.
 fn sequence_options(sequence: &Relation) -> Vec<SequenceOption> {
     let Some(of) = &sequence.sequence else { return Vec::new() };
     let kinds = [
@@ -265,7 +265,8 @@ fn sequence_options(sequence: &Relation) -> Vec<SequenceOption> {
     kinds.into_iter().map(|kind| SequenceOption { kind, pos: 0 }).collect()
 }
 
-/// Copies the keys. They come after the table's own, and before foreign keys that may refer to them.
+/// Adds the copied key constraints. They come after the table's own keys, and before foreign keys, which may reference
+/// them.
 pub(crate) fn add_like_keys(tx: Transaction<'_>, table: Oid, after: &AfterLike) -> PgResult<()> {
     for (key, text) in &after.keys {
         crate::ddl::constraints::add_constraint::add_constraint(tx, table, key, false)

@@ -1,5 +1,5 @@
-//! CREATE TABLE ... INHERITS: the columns and constraints of the parents, merged with the new table's own
-//! (PostgreSQL's `MergeAttributes`).
+//! `CREATE TABLE ... INHERITS`: merges the parents' columns and constraints with the new table's own (PostgreSQL's
+//! `MergeAttributes`).
 
 use crate::ddl::columns::new_column::Constraints;
 use crate::ddl::constraints::check_constraint::CheckSpec;
@@ -16,26 +16,26 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// A column as it is put together.
+/// A column being merged from several definitions.
 struct Merged {
     column: NewColumn,
     default: Inherited,
 }
 
-/// The default or generation expression that comes from parents.
+/// The default or generation expression that a column inherits from its parents.
 #[derive(Clone)]
 enum Inherited {
     None,
-    /// With its canonical SQL, by which it is compared.
+    /// The expression, with its canonical SQL for comparison.
     Expression(Box<redoubt_sql::tree::Expr>, Arc<str>),
-    /// Parents disagree: the table must say which.
+    /// The parents' expressions differ, so the new table must specify its own.
     Conflict,
 }
 
-/// The tables of an INHERITS list, locked against changes of their columns.
+/// Finds the tables of an INHERITS list and locks them against changes to their columns.
 ///
 /// # Errors
-/// `42P07` for one that is named twice; `42809` for what nothing can inherit from; `42501`.
+/// `42P07` if one is listed twice, `42809` if one cannot be inherited from, `42501` if permission is denied.
 pub(crate) fn lock_parents(
     tx: Transaction<'_>,
     names: &[ObjectName],
@@ -56,7 +56,7 @@ pub(crate) fn lock_parents(
     Ok(parents)
 }
 
-/// Whether a table that lives as long as `persistence` says can inherit from this one.
+/// Checks that a table with the given `persistence` can inherit from `parent`.
 pub(crate) fn check_parent(scope: &StatementScope<'_>, parent: &Relation, persistence: char) -> PgResult<()> {
     let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     if parent.kind == 'p' {
@@ -78,11 +78,11 @@ pub(crate) fn check_parent(scope: &StatementScope<'_>, parent: &Relation, persis
     check_not_system(parent)
 }
 
-/// The columns of a table with these parents: theirs first. What `constraints` says of the table's own columns
-/// by place is moved along; defaults and CHECK constraints of the parents are added to it.
+/// Returns the columns of a table with these parents, inherited ones first. Adjusts the column positions in
+/// `constraints` accordingly, and adds the parents' defaults and CHECK constraints to it.
 ///
 /// # Errors
-/// `42804`, `42611` and the like for columns that cannot be one.
+/// `42804`, `42611` and similar codes for column definitions that cannot be merged.
 pub(crate) fn merge_parents(
     tx: Transaction<'_>,
     parents: &[Arc<Relation>],
@@ -137,7 +137,7 @@ pub(crate) fn merge_parents(
     Ok(merged.into_iter().map(|merged| merged.column).collect())
 }
 
-/// Takes a parent's column.
+/// Merges a parent's column into the list.
 fn merge_inherited(
     scope: &StatementScope<'_>,
     merged: &mut Vec<Merged>,
@@ -179,8 +179,8 @@ fn merge_inherited(
     Ok(())
 }
 
-/// Takes a column of the table's own that parents have as well. `places` are where it was written and where it
-/// goes.
+/// Merges one of the table's own columns with an inherited column of the same name. `positions` are its position as
+/// written and its final position.
 fn merge_own(
     scope: &StatementScope<'_>,
     merged: &mut Merged,
@@ -219,7 +219,7 @@ fn merge_own(
     Ok(())
 }
 
-/// The parents' CHECK constraints that children have too, those of one name and meaning once.
+/// Returns the parents' inheritable CHECK constraints, merging those with the same name and expression.
 fn inherited_checks(scope: &StatementScope<'_>, parents: &[Arc<Relation>]) -> PgResult<Vec<CheckSpec>> {
     let mut found: Vec<(Arc<str>, CheckSpec)> = Vec::new();
     for row in parents.iter().flat_map(|parent| parent.checks()).filter(|row| !row.connoinherit) {
@@ -301,7 +301,7 @@ fn conflicting_defaults(column: &NewColumn) -> PgError {
     };
     let message = format!("column \"{}\" inherits conflicting {what}", column.name);
     let error = PgError::new(code::INVALID_COLUMN_DEFINITION, message);
-    // On 15 a child cannot have an expression of its own.
+    // In version 15 a child cannot have its own generation expression, so the hint would be wrong.
     if column.generated == '\0' || redoubt_version::Behavior::VirtualColumns.is_on() {
         error.hint(hint)
     } else {
@@ -309,7 +309,7 @@ fn conflicting_defaults(column: &NewColumn) -> PgError {
     }
 }
 
-/// `42P07`.
+/// Builds the `42P07` error for a parent that is inherited more than once.
 pub(crate) fn named_twice(parent: &Relation) -> PgError {
     let message = format!("relation \"{}\" would be inherited from more than once", parent.name);
     PgError::new(code::DUPLICATE_TABLE, message)

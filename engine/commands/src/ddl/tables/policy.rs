@@ -1,4 +1,4 @@
-//! Row security policies, and switching them on for a table.
+//! Row-level security policies, and enabling row-level security on a table.
 
 use crate::ddl::objects::lookup::{check_not_system, check_owner, lock_existing};
 use crate::ddl::roles::role::role_oid;
@@ -16,10 +16,10 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// In `pg_policy.polroles`.
+/// The OID that represents PUBLIC in `pg_policy.polroles`.
 const PUBLIC: Oid = 0;
 
-/// CREATE POLICY.
+/// Implements CREATE POLICY.
 pub fn create_policy(tx: Transaction<'_>, create: &CreatePolicy) -> PgResult<()> {
     let policy = &create.policy;
     check_clauses(policy, create.command, "WITH CHECK cannot be applied to SELECT or DELETE")?;
@@ -42,7 +42,7 @@ pub fn create_policy(tx: Transaction<'_>, create: &CreatePolicy) -> PgResult<()>
     record_dependencies(&scope, &table, &row)
 }
 
-/// ALTER POLICY with roles or conditions.
+/// Implements ALTER POLICY for changes to roles or conditions.
 pub fn alter_policy(tx: Transaction<'_>, policy: &Policy) -> PgResult<()> {
     let (scope, table) = lock_table(tx, &policy.target)?;
     let mut row = policy_named(&table, &policy.target)?.clone();
@@ -52,7 +52,7 @@ pub fn alter_policy(tx: Transaction<'_>, policy: &Policy) -> PgResult<()> {
     Ddl::new(scope.store(), &scope.path).change(POLICY_OID, row.oid, |old| *old = row)
 }
 
-/// ALTER POLICY ... RENAME TO.
+/// Implements `ALTER POLICY ... RENAME TO`.
 pub(crate) fn rename_policy(tx: Transaction<'_>, target: &ObjectRef, name: &str) -> PgResult<()> {
     let (scope, table) = lock_table(tx, target)?;
     check_name_is_free(&table, name)?;
@@ -60,13 +60,13 @@ pub(crate) fn rename_policy(tx: Transaction<'_>, target: &ObjectRef, name: &str)
     Ddl::new(scope.store(), &scope.path).change::<PgPolicy>(POLICY_OID, oid, |row| row.polname = name.into())
 }
 
-/// The policy that a statement names with its table.
+/// Finds the policy that a statement names together with its table.
 pub(crate) fn find_policy(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
     let table = scope.relation_named(table_name(target)?)?;
     Ok(ObjectAddress::new(class::POLICY, policy_named(&table, target)?.oid))
 }
 
-/// ALTER TABLE ... ROW LEVEL SECURITY.
+/// Implements `ALTER TABLE ... ROW LEVEL SECURITY`.
 pub(crate) fn set_row_security(
     tx: Transaction<'_>,
     table: Oid,
@@ -76,7 +76,8 @@ pub(crate) fn set_row_security(
     Ddl::new(scope.store(), &scope.path).change_relation(table, set)
 }
 
-/// DROP OWNED: takes a role out of a policy. False if it is the last one, so that the policy has to go.
+/// Removes a role from a policy, for DROP OWNED. Returns false if it is the policy's last role, in which case the
+/// policy must be dropped.
 pub(crate) fn remove_role(tx: Transaction<'_>, policy: ObjectAddress, role: Oid) -> PgResult<bool> {
     StatementScope::current(tx)?.store().lock_for_drop(policy)?;
     let scope = StatementScope::current(tx)?;
@@ -123,7 +124,7 @@ fn check_name_is_free(table: &Relation, name: &str) -> PgResult<()> {
     Err(PgError::new(code::DUPLICATE_OBJECT, message))
 }
 
-/// SELECT and DELETE have no new rows, INSERT no old ones.
+/// Rejects WITH CHECK for SELECT and DELETE, which have no new rows, and USING for INSERT, which has no old rows.
 fn check_clauses(policy: &Policy, command: char, no_new_rows: &str) -> PgResult<()> {
     let message = match command {
         'r' | 'd' if policy.with_check.is_some() => no_new_rows,
@@ -133,7 +134,7 @@ fn check_clauses(policy: &Policy, command: char, no_new_rows: &str) -> PgResult<
     Err(PgError::new(code::SYNTAX_ERROR, message))
 }
 
-/// Puts what a statement says into the row, and leaves the rest.
+/// Stores the statement's roles and conditions in `row`, leaving unspecified ones unchanged.
 fn take_clauses(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -173,7 +174,7 @@ fn take_clauses(
 }
 
 fn record_dependencies(scope: &StatementScope<'_>, table: &Relation, row: &PgPolicy) -> PgResult<()> {
-    // The conditions may have waited for locks.
+    // Take a new scope, because analyzing the conditions may have waited for locks.
     let scope = &StatementScope::current(scope.tx)?;
     let mut needs = Vec::new();
     for text in row.polqual.iter().chain(&row.polwithcheck) {

@@ -1,5 +1,5 @@
-//! ALTER TABLE ... REPLICA IDENTITY: what identifies a changed row to those who follow the changes
-//! (PostgreSQL's `ATExecReplicaIdentity`).
+//! `ALTER TABLE ... REPLICA IDENTITY`, which sets how logical replication identifies a changed row (PostgreSQL's
+//! `ATExecReplicaIdentity`).
 
 use super::alter_table::current;
 use redoubt_catalog::ddl::Ddl;
@@ -34,7 +34,7 @@ pub(crate) fn set_replica_identity(
     Ok(())
 }
 
-/// The index of this name, if it can tell any row of the table from the others.
+/// Finds the named index and checks that it uniquely identifies every row of the table.
 fn identifying_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<Oid> {
     let shown = &name.name;
     let refuse = |code: SqlState, message: String| Err(PgError::new(code, message));

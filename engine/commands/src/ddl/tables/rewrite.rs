@@ -1,5 +1,5 @@
-//! Rewriting a table: every row is read from the old storage, changed, and written into new, which takes the old one's
-//! place when the transaction commits; then the indexes are made again (PostgreSQL's `ATRewriteTable`).
+//! Table rewrites. Every row is read from the old storage, converted, and written to new storage, which replaces the
+//! old when the transaction commits. The indexes are then rebuilt (PostgreSQL's `ATRewriteTable`).
 
 use super::alter_table::current;
 use super::row_check::schema_of;
@@ -20,17 +20,18 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::Param;
 
-/// Which versions of its rows a rewritten table gets.
+/// Which row versions a table rewrite copies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Versions {
-    /// The latest, as new rows. The table looks empty to older snapshots, as in PostgreSQL: a conversion may fail for
-    /// a deleted row, or have effects.
+    /// Only the latest versions, as new rows. As in PostgreSQL, the table then looks empty to older snapshots. Deleted
+    /// rows are skipped because converting them could fail or have side effects.
     Latest,
-    /// All that anybody may see, with their stamps. For commands that rewrite nothing in PostgreSQL.
+    /// All versions that any snapshot may see, with their visibility information. Used for commands that need no
+    /// rewrite in PostgreSQL.
     All,
 }
 
-/// Computes an expression that reads no table, now.
+/// Evaluates an expression that references no table.
 pub(crate) fn evaluate(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Datum> {
     let columns = TupleDesc::new(Vec::new());
     let mut evaluator = self::evaluator(scope, std::slice::from_ref(expr), &columns)?;
@@ -52,11 +53,11 @@ pub(crate) fn evaluator(
     Ok(RowEvaluator::new(plan_row(exprs, desc, &planner)?))
 }
 
-/// Rewrites a table that the transaction has locked. `values` are the columns that change, by attribute number,
-/// each an expression over the row as it was; `desc` is what rows are to be.
+/// Rewrites a table that the transaction has locked. `values` gives, by attribute number, the expression over the old
+/// row for each column that changes. `descs` are the old and new row descriptors.
 ///
 /// # Errors
-/// `23502` when a column that must have values gets none; those of the expressions and of the indexes.
+/// `23502` if a NOT NULL column gets a NULL, or an error from the expressions or the indexes.
 pub(crate) fn rewrite_table(
     tx: Transaction<'_>,
     table: Oid,
@@ -79,7 +80,7 @@ pub(crate) fn rewrite_table(
     })
 }
 
-/// `tableoid` is the same in all rows that are rewritten.
+/// Replaces `tableoid` with a constant, since it is the same for all rewritten rows.
 fn with_tableoid(mut expr: Expr, table: Oid) -> Expr {
     const TABLEOID: i16 = -6;
     redoubt_analyze::visit::rewrite(&mut expr, 0, &mut |node, _| {
@@ -91,7 +92,8 @@ fn with_tableoid(mut expr: Expr, table: Oid) -> Expr {
     expr
 }
 
-/// Passes every row through `change`. It is read as the first description says, and written as the second does.
+/// Rewrites a table by passing every row through `change`. Rows are read with the first descriptor and written with the
+/// second.
 pub(crate) fn rewrite_rows(
     tx: Transaction<'_>,
     table: Oid,
@@ -99,7 +101,7 @@ pub(crate) fn rewrite_rows(
     versions: Versions,
     change: impl FnMut(&mut [Datum]) -> PgResult<()>,
 ) -> PgResult<()> {
-    // The rows of a partitioned table are its partitions', and a composite type has none.
+    // Partitioned tables and composite types store no rows themselves.
     if !current(tx, table)?.has_storage() {
         return Ok(());
     }
@@ -155,7 +157,7 @@ fn move_rows(
         }
     }
     ddl.adopt_storage(table, heap.node())?;
-    // Every row has all its columns now.
+    // Every row now stores all its columns, so the missing values are no longer needed.
     for attribute in relation.attributes.iter().filter(|attribute| attribute.atthasmissing) {
         ddl.change_column(table, attribute.attnum, |row| {
             row.atthasmissing = false;
@@ -176,10 +178,10 @@ fn check_values(tx: Transaction<'_>, relation: &Relation, desc: &TupleDesc, row:
         .column(&*column.name))
 }
 
-/// Makes the indexes of a table again.
+/// Rebuilds all indexes of a table.
 ///
 /// # Errors
-/// `23505` when a unique index would have duplicates.
+/// `23505` if a unique index would have duplicates.
 pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let relation = current(tx, table)?;
     if relation.kind == 'p' {
@@ -195,7 +197,8 @@ pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
             drop(scope);
             rebuild_index(tx, table, *index)?;
         } else {
-            // A failed concurrent build has left it. Nobody keeps it up, and the rows may not fit it.
+            // The index was left by a failed concurrent build. It is not maintained and the rows may violate it, so
+            // just give it empty storage.
             tx.lock_relation(&scope, *index, LockMode::AccessExclusive)?;
             Ddl::new(scope.store(), &scope.path).replace_storage(*index)?;
         }
@@ -204,10 +207,10 @@ pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     Ok(())
 }
 
-/// Makes one index again.
+/// Rebuilds one index.
 ///
 /// # Errors
-/// As [`rebuild_indexes`].
+/// The same as [`rebuild_indexes`].
 pub(crate) fn rebuild_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);

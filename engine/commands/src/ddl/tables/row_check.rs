@@ -1,4 +1,4 @@
-//! Checking the rows that a table has already: queries that look for one that breaks a rule.
+//! Validates a table's existing rows by running queries that search for a violation.
 
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{Params, analyze_statement, equal};
@@ -14,14 +14,14 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
 
-/// Runs a query of the server's own over the latest rows, and gives up to `limit` of its rows. Names in the text
-/// are qualified unless they are in `pg_catalog`.
+/// Runs an internal query against the latest snapshot and returns up to `limit` rows. Names in the text must be
+/// qualified unless they are in `pg_catalog`.
 pub(crate) fn query_latest(tx: Transaction<'_>, text: &str, limit: usize) -> PgResult<Vec<Vec<Datum>>> {
     run_latest(tx, &|_| parsed(text), limit)
 }
 
-/// Calls a function with arguments of exactly its types. Its name is printed and resolved under one snapshot, since the owner
-/// of its schema can give that name to another function at any time.
+/// Calls a function with arguments of exactly its declared types. Its name is formatted and resolved under one
+/// snapshot, because the schema's owner could give that name to another function at any time.
 pub(crate) fn call_function(tx: Transaction<'_>, function: Oid, arguments: &str) -> PgResult<()> {
     let call = |scope: &StatementScope<'_>| {
         let row: PgProc = scope.catalog().row_by_oid(function)?;
@@ -31,7 +31,7 @@ pub(crate) fn call_function(tx: Transaction<'_>, function: Oid, arguments: &str)
     run_latest(tx, &call, 1).map(drop)
 }
 
-/// Whether a stored condition is false for one of the latest rows of a FROM item.
+/// Whether a stored condition is false for any current row of a FROM item.
 pub(crate) fn any_row_fails(tx: Transaction<'_>, from: &str, condition: &str) -> PgResult<bool> {
     let mut dml = parsed(&format!("SELECT 1 FROM {from}"))?;
     if let DmlStatement::Select(query) = &mut dml
@@ -79,17 +79,17 @@ fn run_latest(
     Ok(rows)
 }
 
-/// Whether a column has no NULLs.
+/// Checks that a column contains no NULLs.
 ///
 /// # Errors
-/// `23502` when it has.
+/// `23502` if it does.
 pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<()> {
     let text = format!(
         "SELECT 1 FROM ONLY {} WHERE {} IS NOT DISTINCT FROM NULL",
         qualified(tx, table)?,
         quote_identifier(column)
     );
-    // What is said of a foreign table's rows is believed.
+    // Constraints on a foreign table are assumed to hold.
     if table.kind == 'f' || is_checked_not_null(tx, table, column)? || query_latest(tx, &text, 1)?.is_empty()
     {
         return Ok(());
@@ -100,7 +100,8 @@ pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str
         .column(column))
 }
 
-/// Whether a valid CHECK says so. The column itself may have been marked NOT NULL already.
+/// Whether a validated CHECK constraint proves that the column has no NULLs. The column's own NOT NULL flag is ignored,
+/// because it may already have been set.
 fn is_checked_not_null(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<bool> {
     let scope = StatementScope::current(tx)?;
     let is_column = |expr: &Analyzed| matches!(expr, Analyzed::Var(var) if table.desc.position(column).is_some_and(|at| at as i16 + 1 == var.attno));
@@ -109,7 +110,7 @@ fn is_checked_not_null(tx: Transaction<'_>, table: &Relation, column: &str) -> P
         .any(|known| matches!(known, Analyzed::IsNull { arg, negated: true, .. } if is_column(arg))))
 }
 
-/// Conditions that are false for no row of a table.
+/// Returns the conjuncts of a table's validated CHECK constraints. None of them is false for any row.
 fn valid_checks(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Analyzed>> {
     let mut known = Vec::new();
     for row in table.checks().filter(|row| row.convalidated) {
@@ -130,7 +131,7 @@ fn add_conjuncts(condition: Analyzed, to: &mut Vec<Analyzed>) {
     }
 }
 
-/// Whether a table's constraints show that a partition's bound is false for none of its rows.
+/// Whether a table's constraints prove that none of its rows violates a partition bound.
 pub(crate) fn constraints_imply(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -151,7 +152,7 @@ pub(crate) fn constraints_imply(
         parts.iter().try_fold(true, |all, part| {
             Ok(all
                 && match part {
-                    // NULL passes a comparison in a CHECK, so none proves this.
+                    // A CHECK passes when a comparison yields NULL, so no comparison proves IS NOT NULL.
                     Analyzed::IsNull { arg, negated: true, .. } => is_never_null(arg),
                     _ => redoubt_plan::is_implied(query.clone(), &conditions, part, context)?,
                 })
@@ -159,10 +160,10 @@ pub(crate) fn constraints_imply(
     })
 }
 
-/// Whether all rows satisfy a CHECK constraint.
+/// Checks that all rows satisfy a CHECK constraint.
 ///
 /// # Errors
-/// `23514` when one does not.
+/// `23514` if a row does not.
 pub(crate) fn check_rows_satisfy(
     tx: Transaction<'_>,
     table: &Relation,
@@ -179,12 +180,12 @@ pub(crate) fn check_rows_satisfy(
         .constraint(constraint))
 }
 
-/// A table's name with its schema.
+/// Returns a table's quoted, schema-qualified name.
 pub(crate) fn qualified(tx: Transaction<'_>, table: &Relation) -> PgResult<String> {
     Ok(quote_qualified(Some(&schema_of(tx, table)?), &table.name))
 }
 
-/// The name of a table's schema.
+/// Returns the name of a table's schema.
 pub(crate) fn schema_of(tx: Transaction<'_>, table: &Relation) -> PgResult<String> {
     let scope = StatementScope::current(tx)?;
     let schema = scope.catalog().namespace_by_oid(table.namespace)?;

@@ -1,4 +1,4 @@
-//! What hangs on the row type of a table: columns of other tables, whose values are whole rows of it
+//! Finds the objects that depend on a table's row type, such as columns of other tables that store whole rows of it
 //! (PostgreSQL's `find_composite_type_dependencies` and `CheckAttributeType`).
 
 use crate::ddl::objects::lookup::lock_object;
@@ -14,16 +14,16 @@ use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
 use std::collections::BTreeSet;
 
-/// Refuses to change the rows of a table that are stored in columns of other tables, too.
+/// Rejects changing a table's row type if values of that type are stored in columns of other tables.
 ///
 /// # Errors
-/// `0A000` when there is such a column, also of an array of rows, or of a domain over them.
+/// `0A000` if there is such a column, including one of an array or domain of the row type.
 pub(crate) fn check_rows_stored_nowhere_else(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     let Some((other, attnum)) = stored_columns(scope, table)?.into_iter().next() else { return Ok(()) };
     Err(row_type_in_use(table, &other, attnum as usize - 1))
 }
 
-/// The same for the indexes of other tables, before a column changes its type.
+/// Rejects changing a column's type if an index of another table stores the table's row type.
 pub(crate) fn check_rows_not_indexed(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     if !scope.tx.refuses(Leniency::RetypeIndexedRowType) {
         return Ok(());
@@ -37,7 +37,8 @@ pub(crate) fn check_rows_not_indexed(scope: &StatementScope<'_>, table: &Relatio
     Ok(())
 }
 
-/// Rows of a table that are stored in other tables do not get the default of a new column.
+/// Rejects a default for a new column if the table's row type is stored in other tables, because those values would not
+/// get it.
 pub(crate) fn check_stored_rows_take_default(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
     if !tx.refuses(Leniency::DefaultInStoredRowType) {
         return Ok(());
@@ -64,7 +65,8 @@ fn row_type_in_use(table: &Relation, other: &Relation, at: usize) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }
 
-/// Rows of a table that are stored in other tables get NULL for a new column, so its domain must allow that.
+/// Checks that a new column's domain allows NULL if the table's row type is stored in other tables, because those
+/// values get NULL for the column.
 pub(crate) fn check_stored_rows_take_null(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -84,7 +86,8 @@ pub(crate) fn check_stored_rows_take_null(
     }
 }
 
-/// Waits for the open transactions that have made a column or type of one that holds rows of `table`, and keeps others from that.
+/// Locks the types that contain `table`'s row type. This waits for open transactions that have used them in a new
+/// column or type, and blocks further such uses.
 pub(crate) fn lock_row_types(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     loop {
         let mut any_new = false;
@@ -97,7 +100,7 @@ pub(crate) fn lock_row_types(tx: Transaction<'_>, table: &Relation) -> PgResult<
     }
 }
 
-/// The columns of tables whose values are, or contain, rows of `table`.
+/// Returns the table columns whose type is or contains `table`'s row type.
 pub(crate) fn stored_columns(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -105,7 +108,7 @@ pub(crate) fn stored_columns(
     Ok(users_of(scope, table)?.columns)
 }
 
-/// The indexes with an expression whose values are, or contain, rows of `table`.
+/// Returns the indexes with an expression whose type is or contains `table`'s row type.
 pub(crate) fn indexes_of_rows(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -119,7 +122,7 @@ pub(crate) fn indexes_of_rows(
     Ok(found)
 }
 
-/// The indexes that enforce a constraint on the text of values which are, or contain, those of a type.
+/// Returns the unique and exclusion indexes that depend on the text form of a type, or of types that contain it.
 pub(crate) fn constraints_on_text(
     scope: &StatementScope<'_>,
     type_oid: Oid,
@@ -141,7 +144,7 @@ pub(crate) fn constraints_on_text(
     Ok(found)
 }
 
-/// What depends on a row type, directly or through other types and functions.
+/// The objects that depend on a row type, directly or through other types and functions.
 struct Users {
     columns: Vec<(std::sync::Arc<Relation>, i16)>,
     relations: BTreeSet<Oid>,
@@ -185,10 +188,10 @@ fn users_of_type(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Users> {
     Ok(Users { columns: found, relations, types: seen })
 }
 
-/// Refuses a column whose type holds rows of its own table.
+/// Rejects a column whose type contains its own table's row type.
 ///
 /// # Errors
-/// `42P16`.
+/// `42P16` if it does.
 pub(crate) fn check_no_member_of_itself(
     scope: &StatementScope<'_>,
     table: &Relation,

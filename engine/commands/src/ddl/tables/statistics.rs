@@ -83,7 +83,7 @@ pub(crate) fn create(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult
     Ok(Some(row.oid))
 }
 
-/// A free name in the table's schema, made of the table's and the keys'.
+/// Chooses an unused name in the table's schema, derived from the names of the table and the key columns.
 fn choose_name(scope: &StatementScope<'_>, table: &Relation, keys: &[ast::Expr]) -> PgResult<ObjectName> {
     let words = Vec::from_iter(keys.iter().map(|key| match key {
         ast::Expr::Column(column) if column.parts.len() == 1 => column.parts[0].as_str(),
@@ -114,7 +114,7 @@ pub(crate) fn set_target(
     skipping(tx, if_exists, changed)
 }
 
-/// LIKE ... INCLUDING STATISTICS.
+/// Copies a table's statistics objects, for `LIKE ... INCLUDING STATISTICS`.
 pub(crate) fn copy_all(
     tx: Transaction<'_>,
     source: &Relation,
@@ -144,7 +144,7 @@ pub(crate) fn copy_all(
     Ok(())
 }
 
-/// Analyzes the SQL of the expressions over these columns again, after they have changed their types.
+/// Reanalyzes the statistics expressions that reference these columns, after the columns' types have changed.
 pub(crate) fn retype_expressions(tx: Transaction<'_>, table: Oid, columns: &[i16]) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);

@@ -1,8 +1,7 @@
-//! WITH (...) of tables and indexes: which parameters there are, and what values they take
-//! (PostgreSQL's reloptions.c).
+//! Storage parameters (`WITH (...)`) of tables and indexes, and their allowed values (PostgreSQL's reloptions.c).
 //!
-//! A parameter is taken only if it is obeyed, or if nothing there is could go against it: rows are never frozen (their
-//! transaction numbers have 64 bits), no statement runs in parallel workers, no output plugin reads a user's table.
+//! A parameter is accepted only if it is honored, or if the engine can never act against it: rows are never frozen
+//! (transaction IDs have 64 bits), no statement runs in parallel workers, and no output plugin reads a user's table.
 
 use redoubt_catalog::{BLOOM, BRIN, GIN, GIST, HASH, HNSW, IVFFLAT, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
@@ -11,7 +10,7 @@ use redoubt_sql::tree::DefElem;
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// What a parameter's value must be.
+/// The type and allowed range of a parameter's value.
 #[derive(Clone, Copy)]
 enum Kind {
     Bool,
@@ -52,34 +51,34 @@ const ADDED_TABLE: &[(&str, Kind)] = &[
     ("vacuum_max_eager_freeze_failure_rate", Kind::Real(0.0, 1.0)),
 ];
 
-/// The last is there for old dumps, and has no effect in PostgreSQL either.
+/// B-tree parameters. The last one is accepted for old dumps, and has no effect in PostgreSQL either.
 const BTREE_OPTIONS: &[(&str, Kind)] = &[
     ("fillfactor", Kind::Int(10, 100)),
     ("deduplicate_items", Kind::Bool),
     ("vacuum_cleanup_index_scale_factor", Kind::Real(0.0, 1e10)),
 ];
-/// An index is built by insertions; to buffer them or not leaves no trace.
+/// GiST parameters. `buffering` affects only how the index is built, not the result.
 const GIST_OPTIONS: &[(&str, Kind)] =
     &[("fillfactor", Kind::Int(10, 100)), ("buffering", Kind::OneOf(&["on", "off", "auto"]))];
-/// Entries go straight into the tree: the pending list is always empty, and so within any limit.
+/// GIN parameters. Entries go directly into the tree, so the pending list is always empty and within any limit.
 const GIN_OPTIONS: &[(&str, Kind)] =
     &[("fastupdate", Kind::Bool), ("gin_pending_list_limit", Kind::Int(64, i32::MAX as i64))];
-/// Every range is summarized at all times, with `autosummarize` or without.
+/// BRIN parameters. Every range is always summarized, regardless of `autosummarize`.
 const BRIN_OPTIONS: &[(&str, Kind)] =
     &[("pages_per_range", Kind::Int(1, 131_072)), ("autosummarize", Kind::Bool)];
 const FILL_OPTION: &[(&str, Kind)] = &[("fillfactor", Kind::Int(10, 100))];
 
-/// Parameters that TOAST tables have as well.
+/// Whether a table parameter also applies to TOAST tables.
 fn is_toast_option(name: &str) -> bool {
     name.starts_with("autovacuum_") && !name.contains("analyze")
         || Behavior::VacuumCapParameters.is_on() && ADDED_TABLE.iter().any(|(known, _)| *known == name)
         || matches!(name, "vacuum_index_cleanup" | "vacuum_truncate" | "log_autovacuum_min_duration")
 }
 
-/// `reloptions` of a table: those before, overridden by the new ones.
+/// Returns a table's `reloptions`: the existing ones, overridden by the new ones.
 ///
 /// # Errors
-/// `22023` for what is no parameter, or a value that it cannot have.
+/// `22023` for an unknown parameter or an invalid value.
 pub(crate) fn table_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
@@ -87,7 +86,7 @@ pub(crate) fn table_options(
     merged(before, options, &[TABLE, Behavior::VacuumCapParameters.choose(ADDED_TABLE, &[])].concat())
 }
 
-/// A partitioned table has no storage to have parameters for.
+/// Rejects storage parameters on a partitioned table, which has no storage.
 pub(crate) fn check_for_partitioned(options: &[DefElem]) -> PgResult<()> {
     if !Behavior::NoPartitionedStorageParameters.is_on() || table_options(None, options)?.is_none() {
         return Ok(());
@@ -96,7 +95,7 @@ pub(crate) fn check_for_partitioned(options: &[DefElem]) -> PgResult<()> {
         .hint("Specify storage parameters for its leaf partitions instead."))
 }
 
-/// `reloptions` of an index with this access method.
+/// Returns the `reloptions` of an index with this access method.
 ///
 /// # Errors
 /// As for [`table_options`].
@@ -122,7 +121,7 @@ pub(crate) fn index_options(
     merged(before, options, known)
 }
 
-/// `attoptions` of a column.
+/// Returns a column's `attoptions`.
 ///
 /// # Errors
 /// As for [`table_options`].
@@ -134,7 +133,7 @@ pub(crate) fn column_options(
     merged(before, options, &[("n_distinct", DISTINCT), ("n_distinct_inherited", DISTINCT)])
 }
 
-/// `reloptions` without some parameters.
+/// Returns `reloptions` with the given parameters removed.
 pub(crate) fn without(before: Option<&[Arc<str>]>, options: &[DefElem]) -> Option<Vec<Arc<str>>> {
     let gone = |option: &str| {
         options.iter().any(|reset| reset.namespace.is_none() && has_name(option, reset.name.as_str()))
@@ -227,12 +226,12 @@ fn check_value(name: &str, value: &str, kind: Kind) -> PgResult<()> {
             Err(out_of_range(format!("Valid values are between \"{low:.6}\" and \"{high:.6}\".")))
         }
         Kind::OneOf(values) if values.contains(&value.to_lowercase().as_str()) => Ok(()),
-        // PostgreSQL names only the canonical ones of its enumerations.
+        // PostgreSQL's message lists only the canonical values of an enum parameter.
         Kind::OneOf(_) => Err(invalid("enum").detail("Valid values are \"on\", \"off\", and \"auto\".")),
     }
 }
 
-/// A tablespace's parameters.
+/// Returns a tablespace's parameters: the existing ones, overridden by the new ones.
 pub(crate) fn tablespace_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
@@ -251,7 +250,8 @@ pub(crate) fn tablespace_options(
     )
 }
 
-/// What the `toast.` options among a table's make of its TOAST table's. Their names have been checked.
+/// Applies a statement's `toast.` options to the TOAST table's `reloptions`. Their names must already have been
+/// validated.
 pub(crate) fn toast_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
@@ -268,7 +268,7 @@ pub(crate) fn toast_options(
     Some(Vec::from_iter(without(before, &own).into_iter().flatten().chain(set))).filter(|all| !all.is_empty())
 }
 
-/// `attoptions` of an index column.
+/// Returns the `attoptions` of an index column: the parameters of its operator class.
 pub(crate) fn class_options(
     class: &redoubt_catalog::rows::PgOpclass,
     options: &[DefElem],

@@ -1,4 +1,4 @@
-//! Dropping and emptying temporary objects: ON COMMIT, DISCARD TEMP, and what a crash has left.
+//! Drops and truncates temporary objects: for ON COMMIT, for DISCARD TEMP, and after a crash.
 
 use super::truncate::{empty, referencing};
 use crate::ddl::objects::drop::drop_unused;
@@ -12,10 +12,10 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::temporary::PREFIX;
 use redoubt_statement::transaction::Transaction;
 
-/// Does what ON COMMIT says, as the last thing before the transaction commits.
+/// Runs the ON COMMIT actions, as the last step before the transaction commits.
 ///
 /// # Errors
-/// Those of dropping and of writing pages.
+/// Fails if dropping a table or writing pages fails.
 pub fn act_on_commit(tx: Transaction<'_>) -> PgResult<()> {
     let actions = tx.state.temporary.on_commit.borrow().clone();
     if actions.is_empty() || tx.txn.get().is_none() {
@@ -31,7 +31,7 @@ pub fn act_on_commit(tx: Transaction<'_>) -> PgResult<()> {
             OnCommit::Drop => dropped.push(ObjectAddress::relation(table)),
             _ => {
                 left.push((table, action));
-                // A partitioned table has no rows of its own, and its partitions say themselves what happens to theirs.
+                // A partitioned table has no rows of its own, and its partitions have their own ON COMMIT actions.
                 if relation.has_storage() && scope.open(relation.oid)?.heap.nblocks() > 0 {
                     empty(tx, relation.oid)?;
                 }
@@ -46,7 +46,7 @@ pub fn act_on_commit(tx: Transaction<'_>) -> PgResult<()> {
     Ok(())
 }
 
-/// A table that is emptied at commit may be referred to only by tables that are emptied with it.
+/// Checks that a table truncated at commit is referenced only by tables that are truncated with it.
 fn check_emptied_together(tx: Transaction<'_>, actions: &[(Oid, OnCommit)]) -> PgResult<()> {
     let is_emptied = |oid| actions.contains(&(oid, OnCommit::DeleteRows));
     for (oid, _) in actions.iter().filter(|(_, action)| *action == OnCommit::DeleteRows) {
@@ -67,10 +67,10 @@ fn check_emptied_together(tx: Transaction<'_>, actions: &[(Oid, OnCommit)]) -> P
     Ok(())
 }
 
-/// DISCARD TEMP: drops everything in the session's temporary schema.
+/// Implements DISCARD TEMP, which drops everything in the session's temporary schema.
 ///
 /// # Errors
-/// Those of dropping.
+/// Fails if an object cannot be dropped.
 pub fn discard_temporary(tx: Transaction<'_>) -> PgResult<()> {
     let Some(name) = tx.state.temporary.schema_name() else { return Ok(()) };
     let scope = StatementScope::current(tx)?;
@@ -80,7 +80,7 @@ pub fn discard_temporary(tx: Transaction<'_>) -> PgResult<()> {
     crate::ddl::columns::reshape::after_drop(tx, &dropped.objects)
 }
 
-/// Empties every temporary schema of the database.
+/// Drops the contents of every temporary schema in the database.
 pub fn sweep_schemas(tx: Transaction<'_>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let schemas = scope.catalog().scan::<PgNamespace>()?;

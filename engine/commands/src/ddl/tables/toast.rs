@@ -1,5 +1,5 @@
-//! TOAST tables. A table's long values lie in a fork of its own storage. The TOAST table is that fork's name in the
-//! catalogs, by which tools ask for its size and `pg_dump` finds its parameters.
+//! TOAST tables. A table's TOASTed values are stored in a fork of its own storage. The TOAST table only represents that
+//! fork in the catalogs, so that tools can query its size and `pg_dump` can find its parameters.
 
 use super::alter_table::current;
 use super::storage_options::toast_options;
@@ -15,10 +15,11 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 
-/// PostgreSQL gives a TOAST table to a table whose rows can be longer.
+/// PostgreSQL creates a TOAST table for a table whose rows can be longer than this.
 const SHORT_ROW_BYTES: i64 = 2000;
 
-/// Makes a table's TOAST table if it needs one, keeps it like the table, and sets or resets the `toast.` options.
+/// Creates a table's TOAST table if it needs one, keeps its persistence and access method in sync with the table's, and
+/// sets or resets the `toast.` options.
 pub(crate) fn settle(tx: Transaction<'_>, table: Oid, options: &[DefElem], reset: bool) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
@@ -48,12 +49,12 @@ pub(crate) fn is_needless(table: &Relation) -> bool {
     table.class.reltoastrelid != 0 && !table.is_built_in() && !can_be_long(table)
 }
 
-/// Drops such a TOAST table if a rewrite has left it empty.
+/// Drops an unneeded TOAST table if a rewrite has left it empty.
 pub(crate) fn after_rewrite(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(table)?;
     if is_needless(&table) && scope.overflow_blocks_of(&table)? == 0 {
-        // Event triggers are not told: nobody has asked for this.
+        // Hide the drop from event triggers, because the user did not request it.
         let journal = tx.catalog.journal().lock().take();
         let dropped = Ddl::new(scope.store(), &scope.path).drop_toast_table(&table);
         *tx.catalog.journal().lock() = journal;
@@ -62,7 +63,7 @@ pub(crate) fn after_rewrite(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     Ok(())
 }
 
-/// If the name is a TOAST table's or its index's, locks the table that owns the storage, and returns it.
+/// If the name refers to a TOAST table or its index, locks and returns the table that owns the storage.
 pub(crate) fn lock_owner(tx: Transaction<'_>, name: &ObjectName, mode: LockMode) -> PgResult<Option<Oid>> {
     let scope = StatementScope::current(tx)?;
     let owners = scope.lock_listed(mode, || {
@@ -75,8 +76,8 @@ pub(crate) fn lock_owner(tx: Transaction<'_>, name: &ObjectName, mode: LockMode)
     Ok(owners.first().copied())
 }
 
-/// REINDEX of a TOAST table or its index; false if the statement names something else. Pieces are found by their links,
-/// so there is no tree to build. The links are checked instead.
+/// Implements REINDEX of a TOAST table or its index. Returns false if the statement names something else. TOAST chunks
+/// are linked to each other directly, so there is no index to build; the links are verified instead.
 pub(crate) fn reindex(
     tx: Transaction<'_>,
     kind: ReindexKind,

@@ -1,4 +1,4 @@
-//! CREATE TRIGGER, and what ALTER does to triggers (PostgreSQL's src/backend/commands/trigger.c).
+//! CREATE TRIGGER, and renaming, enabling and disabling triggers (PostgreSQL's src/backend/commands/trigger.c).
 
 use crate::ddl::objects::lookup::{check_owner, lock_existing};
 use crate::ddl::partitions::partition_trigger::{each_counterpart, share_trigger};
@@ -26,7 +26,7 @@ fn invalid(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
 }
 
-/// CREATE TRIGGER.
+/// Implements CREATE TRIGGER.
 pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<()> {
     tx.ensure_transaction()?;
     let table = lock_existing(tx, &create.relation, LockMode::ShareRowExclusive)?;
@@ -88,7 +88,7 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
     }
 }
 
-/// TRIGGER on the table is what it takes.
+/// Checks that the current role has the TRIGGER privilege on the table.
 fn check_may_trigger(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     crate::ddl::objects::lookup::check_not_system(table)?;
     let held = scope.catalog().privileges_on_relation(scope.facts().user_oid(), table)?;
@@ -100,7 +100,7 @@ fn check_may_trigger(scope: &StatementScope<'_>, table: &Relation) -> PgResult<(
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
-/// `tgtype` and the columns of UPDATE OF.
+/// Returns the trigger's `tgtype` and the columns of its UPDATE OF clause.
 fn trigger_type(create: &CreateTrigger, table: &Relation) -> PgResult<(i16, Vec<i16>)> {
     let mut tgtype = if create.for_each_row { PgTrigger::ROW } else { 0 };
     tgtype |= match create.timing {
@@ -153,7 +153,7 @@ fn trigger_type(create: &CreateTrigger, table: &Relation) -> PgResult<(i16, Vec<
     Ok((tgtype, columns))
 }
 
-/// The function that the trigger calls: it has no arguments and returns `trigger`.
+/// Finds the function that a trigger calls. It must have no arguments and return the type `result`.
 pub(crate) fn trigger_function(
     scope: &StatementScope<'_>,
     name: &ObjectName,
@@ -179,7 +179,7 @@ pub(crate) fn trigger_function(
     Ok(row)
 }
 
-/// The trigger that a statement names with its table.
+/// Finds the trigger that a statement names together with its table.
 pub(crate) fn find_trigger(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
     let of = target.of.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
     let table = scope.relation_named(of)?;
@@ -190,7 +190,7 @@ pub(crate) fn find_trigger(scope: &StatementScope<'_>, target: &ObjectRef) -> Pg
     }
 }
 
-/// ALTER TRIGGER ... RENAME TO.
+/// Implements `ALTER TRIGGER ... RENAME TO`.
 pub(crate) fn rename_trigger(tx: Transaction<'_>, target: &ObjectRef, new_name: &str) -> PgResult<()> {
     let of = target.of.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
     let table = lock_existing(tx, of, LockMode::AccessExclusive)?;
@@ -219,7 +219,7 @@ pub(crate) fn rename_trigger(tx: Transaction<'_>, target: &ObjectRef, new_name: 
     each_counterpart(tx, table.oid, trigger.oid, &rename)
 }
 
-/// ALTER TABLE ... ENABLE TRIGGER and its kin; `only` spares the partitions.
+/// Implements `ALTER TABLE ... ENABLE TRIGGER` and its variants. With `only`, partitions are left unchanged.
 pub(crate) fn enable_triggers(
     tx: Transaction<'_>,
     table: &Relation,
@@ -230,7 +230,7 @@ pub(crate) fn enable_triggers(
     let letter = state.letter();
     let mut chosen = Vec::new();
     for trigger in &table.triggers {
-        // An owner can turn a deferrable key's check on, but not off.
+        // The table's owner may enable a deferrable key's recheck trigger, but not disable it.
         let is_tolerated = matches!(target, TriggerTarget::All)
             && trigger.rechecks_key()
             && !tx.facts.superuser()
@@ -255,8 +255,9 @@ pub(crate) fn enable_triggers(
     }
 }
 
-/// Changes all these triggers of a table before it looks at the partitions: each change makes the table's definition void,
-/// and reading that again reads all its triggers.
+/// Sets the enabled state of these triggers and their clones. All of a table's triggers are changed before its
+/// partitions are visited, because each change invalidates the table's cached definition and reloading it reads all its
+/// triggers.
 fn set_enabled(
     tx: Transaction<'_>,
     table: Oid,
@@ -264,7 +265,7 @@ fn set_enabled(
     letter: char,
     only: bool,
 ) -> PgResult<()> {
-    // A partition may have been attached while a lock was waited for.
+    // Take a new scope, because a partition may have been attached during a lock wait.
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     triggers.iter().try_for_each(|oid| ddl.change_trigger(*oid, |row| row.tgenabled = letter))?;
@@ -290,7 +291,7 @@ pub(crate) fn duplicate(name: &str, table: &Relation) -> PgError {
     PgError::new(code::DUPLICATE_OBJECT, message)
 }
 
-/// Whether the relation can have such a trigger.
+/// Checks that the relation can have this kind of trigger.
 fn check_table(create: &CreateTrigger, table: &Relation) -> PgResult<()> {
     let wrong =
         |message: String, detail: &str| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail));
@@ -343,7 +344,7 @@ fn check_table(create: &CreateTrigger, table: &Relation) -> PgResult<()> {
     }
 }
 
-/// Whether a trigger may take the place of another of its name.
+/// Checks that a new trigger may replace an existing one with the same name.
 fn check_replaceable(create: &CreateTrigger, old: &PgTrigger, table: &Relation) -> PgResult<()> {
     if !create.or_replace {
         return Err(duplicate(&old.tgname, table));
@@ -363,7 +364,7 @@ fn check_replaceable(create: &CreateTrigger, old: &PgTrigger, table: &Relation) 
     Ok(())
 }
 
-/// The names of the old and the new transition table.
+/// Validates the REFERENCING clause and returns the names of the old and new transition tables.
 fn transition_names(create: &CreateTrigger, tgtype: i16, columns: &[i16]) -> PgResult<[Option<Arc<str>>; 2]> {
     let mut names: [Option<Arc<str>>; 2] = [None, None];
     let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -405,7 +406,7 @@ fn transition_names(create: &CreateTrigger, tgtype: i16, columns: &[i16]) -> PgR
     Ok(names)
 }
 
-/// WHEN: as the catalogs keep it, and what it refers to.
+/// Analyzes the WHEN condition, and returns its stored form and the objects that it references.
 fn condition(
     scope: &StatementScope<'_>,
     create: &CreateTrigger,
@@ -440,7 +441,8 @@ fn condition(
             }
             _ => None,
         };
-        // Releases judged by the last row that is named. That stands where a NULL for the missing row lets the trigger fire.
+        // Earlier releases checked only the last reference to OLD or NEW. Keep that leniency if the trigger can still
+        // fire when the missing row is NULL.
         is_final = error.as_ref().is_some_and(|error| {
             error.code() == code::FEATURE_NOT_SUPPORTED
                 || needs_row(&expr, *number)
@@ -461,7 +463,7 @@ fn condition(
     Ok((store_expression(scope, &expr)?, references))
 }
 
-/// Whether a condition cannot hold while this one of its rows is NULL.
+/// Whether a condition can never be true when the given row parameter (OLD or NEW) is NULL.
 fn needs_row(condition: &Expr, row: usize) -> bool {
     match condition {
         Expr::And(parts) => parts.iter().any(|part| needs_row(part, row)),
@@ -482,7 +484,7 @@ fn needs_row(condition: &Expr, row: usize) -> bool {
     }
 }
 
-/// A condition as canonical SQL.
+/// Deparses a trigger condition to canonical SQL.
 pub(crate) fn condition_text(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
     let printing = printing(scope);
     let context =
@@ -490,7 +492,7 @@ pub(crate) fn condition_text(scope: &StatementScope<'_>, expr: &Expr) -> PgResul
     Ok(deparse_over_rows(expr, ROWS, context)?.into())
 }
 
-/// What a condition refers to, the table's columns included.
+/// Returns the objects that a condition references, including the table's columns.
 pub(crate) fn condition_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
     let mut objects = references_of(expr).objects;
     visit::visit(expr, 0, &mut |node, _| {
@@ -504,11 +506,12 @@ pub(crate) fn condition_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress
     objects
 }
 
-/// Drops the trigger of the same name, and those that partitions have of their own.
+/// For OR REPLACE, drops the existing trigger with the same name, including same-named triggers defined directly on
+/// partitions.
 fn drop_replaced(tx: Transaction<'_>, create: &CreateTrigger, table: &Relation) -> PgResult<()> {
     if let Some(old) = table.triggers.iter().find(|trigger| *trigger.tgname == *create.name.name) {
         check_replaceable(create, old, table)?;
-        // Only writers use a trigger, or its counterparts in partitions.
+        // Only writers fire a trigger or its clones, so it is enough to block those.
         super::inheritance::tree_locked_in(tx, table.oid, table.kind != 'p', LockMode::ShareRowExclusive)?;
         let (scope, old) = (StatementScope::current(tx)?, ObjectAddress::new(class::TRIGGER, old.oid));
         Ddl::new(scope.store(), &scope.path).drop_unlocked(old)?;

@@ -1,5 +1,5 @@
-//! TRUNCATE: new, empty storage in the place of the old, which stays if the transaction fails
-//! (PostgreSQL's `ExecuteTruncate`).
+//! TRUNCATE, which gives a table new, empty storage. The old storage is kept if the transaction aborts (PostgreSQL's
+//! `ExecuteTruncate`).
 
 use crate::ddl::objects::lookup::{check_not_system, lock_existing};
 use crate::ddl::objects::move_object::lock_owned_sequences;
@@ -19,7 +19,7 @@ use redoubt_txn::{LockMode, Write};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-/// Empties tables.
+/// Implements TRUNCATE.
 pub fn truncate(
     tx: Transaction<'_>,
     relations: &[RelationName],
@@ -29,7 +29,7 @@ pub fn truncate(
     tx.ensure_transaction()?;
     let mut tables: Vec<Arc<Relation>> = Vec::with_capacity(relations.len());
     for relation in relations {
-        // Whoever may not empty a table does not wait for it either.
+        // Check privileges before locking, so that an unprivileged role cannot queue for the lock.
         let scope = StatementScope::current(tx)?;
         check_may_truncate(&scope, &*scope.relation_named(&relation.name)?)?;
         let table = lock_existing(tx, &relation.name, LockMode::AccessExclusive)?;
@@ -64,7 +64,7 @@ pub fn truncate(
     fire_truncate(tx, &tables, TriggerTiming::After)
 }
 
-/// Fires the triggers of tables that are emptied.
+/// Fires the TRUNCATE triggers of the tables.
 fn fire_truncate(tx: Transaction<'_>, tables: &[Arc<Relation>], timing: TriggerTiming) -> PgResult<()> {
     let event = TriggerEvent::Truncate;
     for table in tables {
@@ -82,7 +82,8 @@ fn fire_truncate(tx: Transaction<'_>, tables: &[Arc<Relation>], timing: TriggerT
     Ok(())
 }
 
-/// RESTART IDENTITY: the sequences of a table's columns begin again, unless the transaction fails.
+/// Implements RESTART IDENTITY: restarts the sequences owned by a table's columns. This is undone if the transaction
+/// aborts.
 fn restart_sequences_of(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -123,7 +124,7 @@ fn check_truncatable(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     check_storage_not_in_use(tx, table, "TRUNCATE")
 }
 
-/// A table is emptied with those that inherit from it; the privilege for the one is enough.
+/// Adds a table's descendants to the list to truncate. The privilege on the parent is sufficient.
 fn add_inheriting(
     tx: Transaction<'_>,
     table: &Relation,
@@ -137,7 +138,7 @@ fn add_inheriting(
         let mut reached = Vec::new();
         for member in scope.catalog().tree_of(table.oid)? {
             let child = scope.relation(member.0)?;
-            // Nobody else can reach what is in another session's temporary tables.
+            // Skip other sessions' temporary tables, which this session cannot access.
             if child.persistence != 't' || scope.own_temporary_schema() == Some(child.namespace) {
                 reached.push(member);
             }
@@ -159,7 +160,7 @@ fn add_inheriting(
     Ok(())
 }
 
-/// CASCADE: whatever refers to a table is emptied too.
+/// Implements CASCADE: adds every table that references a listed table.
 fn add_referencing(tx: Transaction<'_>, tables: &mut Vec<Arc<Relation>>) -> PgResult<()> {
     let mut done = 0;
     while done < tables.len() {
@@ -179,10 +180,11 @@ fn add_referencing(tx: Transaction<'_>, tables: &mut Vec<Arc<Relation>>) -> PgRe
     Ok(())
 }
 
-/// RESTRICT: what refers to a table must be emptied by the same statement.
+/// Implements RESTRICT: checks that every table that references a listed table is also listed.
 fn refuse_referencing(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    // Keys that were never enforced are not in the way.
+    // A table without triggers has no enforced foreign key referencing it, and unenforced ones do not prevent
+    // truncation.
     for table in tables.iter().filter(|table| table.class.relhastriggers || table.kind == 'p') {
         for oid in referencing(&scope, table)? {
             if tables.iter().any(|known| known.oid == oid) {
@@ -201,7 +203,7 @@ fn refuse_referencing(tx: Transaction<'_>, tables: &[Arc<Relation>]) -> PgResult
     Ok(())
 }
 
-/// The tables with foreign keys to a table, in order of OID.
+/// Returns the tables that have foreign keys to a table, in OID order.
 pub(crate) fn referencing(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Oid>> {
     let mut found = Vec::new();
     for row in Ddl::new(scope.store(), &scope.path).foreign_keys_to(table.oid)? {
@@ -228,14 +230,14 @@ pub(crate) fn empty(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     for index in &relation.indexes {
         tx.lock_relation(&scope, *index, LockMode::AccessExclusive)?;
         ddl.replace_storage(*index)?;
-        // Nothing is in it, so nothing is missing for older snapshots; they see the table empty as well.
+        // Older snapshots also see the table as empty, so they can use the empty index.
         ddl.change_index(*index, |row| row.indcheckxmin = false)?;
     }
     Ok(())
 }
 
-/// No portal of the session may be reading a table that is about to change under it, and no statement that has
-/// called the function which is about to change it.
+/// Checks that a table about to be changed is not in use by an open portal of this session, or by a statement that
+/// called the function making the change.
 pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement: &str) -> PgResult<()> {
     if tx.is_in_use(table.oid) {
         return Err(in_use(statement, &table.name));
@@ -246,7 +248,8 @@ pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement:
     tx.check_no_pending_events(table, statement)
 }
 
-/// The same before a relation's storage is replaced or dropped: then the queries of routines and commands count too.
+/// Like [`check_not_in_use`], before a relation's storage is replaced or dropped. Queries run by routines and commands
+/// also count as uses then.
 pub(crate) fn check_storage_not_in_use(
     tx: Transaction<'_>,
     relation: &Relation,
@@ -256,12 +259,12 @@ pub(crate) fn check_storage_not_in_use(
     check_not_in_use(tx, relation, statement)
 }
 
-/// No unfinished query of the session may be using the storage of a table or an index.
+/// Checks that no unfinished query of this session is using a table's or index's storage.
 pub(crate) fn check_not_scanned(tx: Transaction<'_>, relation: &Relation, statement: &str) -> PgResult<()> {
     if tx.storage_in_use().contains(&relation.oid) { Err(in_use(statement, &relation.name)) } else { Ok(()) }
 }
 
-/// `55006`.
+/// Builds the `55006` error for a relation that active queries are using.
 pub(crate) fn in_use(statement: &str, relation: &str) -> PgError {
     let message = format!(
         "cannot {statement} \"{relation}\" because it is being used by active queries in this session"

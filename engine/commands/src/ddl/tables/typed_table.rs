@@ -1,4 +1,4 @@
-//! Typed tables: their columns are the attributes of a composite type, and change only with it.
+//! Typed tables, whose columns are the attributes of a composite type and change only when the type does.
 
 use crate::ddl::columns::new_column::Constraints;
 use redoubt_catalog::Relation;
@@ -14,7 +14,7 @@ use redoubt_txn::LockMode;
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// The relation that holds a composite type's attributes, locked against change.
+/// Locks the relation that holds a composite type's attributes against changes, and returns it.
 pub(crate) fn lock_type(tx: Transaction<'_>, name: &TypeName) -> PgResult<Arc<Relation>> {
     let scope = StatementScope::current(tx)?;
     let found = with_analysis(&scope, |context| redoubt_analyze::resolve_type_name(name, context));
@@ -38,7 +38,7 @@ pub(crate) fn lock_type(tx: Transaction<'_>, name: &TypeName) -> PgResult<Arc<Re
     super::alter_table::current(tx, relation.oid)
 }
 
-/// The type's attributes, with what CREATE TABLE says about some of them.
+/// Returns a typed table's columns: the type's attributes, with the statement's column options applied.
 pub(crate) fn columns_of(
     scope: &StatementScope<'_>,
     of: &Arc<Relation>,
@@ -61,7 +61,7 @@ pub(crate) fn columns_of(
     Ok(columns.into_iter().map(|column| NewColumn { is_local: true, inherited_count: 0, ..column }).collect())
 }
 
-/// OF, and without a type NOT OF.
+/// Implements `ALTER TABLE ... OF`, or `NOT OF` if `name` is `None`.
 pub(crate) fn set_type(tx: Transaction<'_>, table: Oid, name: Option<&TypeName>) -> PgResult<()> {
     let of = name.map(|name| lock_type(tx, name)).transpose()?;
     let scope = StatementScope::current(tx)?;
@@ -110,7 +110,7 @@ fn check_same_columns(table: &Relation, of: &Relation) -> PgResult<()> {
     Err(PgError::new(code::DATATYPE_MISMATCH, message))
 }
 
-/// The tables that have to follow a change of a composite type, locked.
+/// Locks and returns the typed tables that a change to a composite type must be applied to.
 pub(crate) fn tables_of(tx: Transaction<'_>, of: &Relation, cascade: bool) -> PgResult<Vec<Oid>> {
     let (scope, mut tables) = (StatementScope::current(tx)?, Vec::new());
     for row in Ddl::new(scope.store(), &scope.path).dependents_of(ObjectAddress::type_(of.class.reltype))? {

@@ -1,4 +1,5 @@
-//! Turns definitions that are stored as SQL into trees: those of formats 2 and 3, and those that an extension brings.
+//! Converts definitions stored as SQL text into analyzed trees. Such text comes from storage formats 2 and 3, and from
+//! extensions.
 
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{
@@ -23,11 +24,11 @@ use redoubt_version::is_built_in;
 use std::cell::Cell;
 use std::sync::Arc;
 
-/// Binds the definitions of this database's objects from the OID `first` on. One whose SQL means nothing any more is
-/// logged and left as it is; the answer is whether there was none.
+/// Binds the definitions of this database's objects whose OID is at least `first`. A definition whose SQL no longer
+/// resolves is logged and left unchanged. Returns whether all were bound.
 ///
 /// # Errors
-/// Those of reading and writing pages.
+/// Fails if the catalogs cannot be read or written.
 pub fn bind_texts(tx: Transaction<'_>, first: Oid) -> PgResult<bool> {
     let scope = StatementScope::current(tx)?;
     let binder = Binder {
@@ -44,7 +45,8 @@ pub fn bind_texts(tx: Transaction<'_>, first: Oid) -> PgResult<bool> {
     Ok(binder.is_complete.get())
 }
 
-/// Notes those of the functions, operators, types and collations that are not noted yet. A tree must not outlive them.
+/// Records the missing dependencies on functions, operators, types and collations, so that they cannot be dropped while
+/// a stored tree refers to them.
 pub(crate) fn add_dependencies(
     ddl: &Ddl<'_>,
     holder: ObjectAddress,
@@ -66,32 +68,33 @@ struct Binder<'a> {
     is_complete: Cell<bool>,
 }
 
-/// One definition in SQL.
+/// One definition stored as SQL text.
 struct Text<'a> {
     binder: &'a Binder<'a>,
     holder: ObjectAddress,
     sql: &'a str,
     path: &'a [Oid],
-    /// Whether to refuse functions and operators that `pg_depend` does not list for it.
+    /// Whether to reject functions and operators that `pg_depend` does not list for this definition.
     only_recorded: bool,
 }
 
-/// Where formats 2 and 3 looked for the names in a definition when they ran it.
+/// The search path that formats 2 and 3 used to resolve a definition's names at run time.
 #[derive(Clone, Copy, PartialEq)]
 enum Path {
     Catalog,
-    /// Also in its relation's schema: views and column defaults.
+    /// `pg_catalog` and the relation's own schema. Used for views and column defaults.
     OwnSchema,
 }
 
-/// Whether the definition is at fault and not the server. A constant of a domain runs checks, which may raise anything.
+/// Whether an error is caused by the definition rather than by the server. Most error classes count, because a domain
+/// constant runs checks that may raise any error.
 fn is_of_definition(error: &PgError) -> bool {
     !error.is_transient()
         && !matches!(error.class(), ErrorClass::ObjectNotInPrerequisiteState | ErrorClass::InternalError)
 }
 
 impl Binder<'_> {
-    /// Calls `bind` if there is a definition and it is SQL. `table` is what it belongs to, or 0.
+    /// Calls `bind` if the definition exists and is SQL text. `table` is the table that it belongs to, or 0.
     fn each(
         &self,
         holder: (Oid, Oid),
@@ -102,7 +105,8 @@ impl Binder<'_> {
         self.each_under(Path::Catalog, holder, table, sql, bind)
     }
 
-    /// SQL has no place for the schema of the operator in USING, NULLIF, CASE and IS DISTINCT FROM.
+    /// Returns the schemas of the `=` operators that a definition depends on. SQL cannot qualify the operator in USING,
+    /// NULLIF, CASE and IS DISTINCT FROM.
     fn equality_schemas(&self, holder: ObjectAddress) -> PgResult<Vec<Oid>> {
         let mut schemas = Vec::new();
         for row in self.ddl.dependencies_of(holder)?.iter().filter(|row| row.refclassid == class::OPERATOR) {
@@ -123,7 +127,8 @@ impl Binder<'_> {
         let Some(sql) = sql.filter(|sql| oid >= self.first && !is_stored_tree(sql)) else { return Ok(()) };
         let holder = ObjectAddress::new(class, oid);
         let schema = self.scope.catalog().relation_by_oid(table)?.map(|table| table.namespace);
-        // Rows were indexed, routed and checked under this path. Another schema may hold a closer overload.
+        // Prefer the path under which rows were indexed, routed and checked, because another schema may have a
+        // better-matching overload.
         let used: Vec<Oid> =
             [PG_CATALOG].into_iter().chain(schema.filter(|_| path == Path::OwnSchema)).collect();
         let mut wider = [used.clone(), self.equality_schemas(holder)?].concat();
@@ -309,7 +314,7 @@ impl Text<'_> {
         self.over(Some(&shape_of(&*self.binder.scope.relation(table)?)))
     }
 
-    /// The stored form of its expressions.
+    /// Analyzes the definition's expressions against `shape` and returns their stored form.
     fn over(&self, shape: Option<&TableShape>) -> PgResult<Arc<str>> {
         let read = |sql: &Arc<str>| {
             self.analyzed(|context| analyze_expression(&parse_expression(sql)?, Place::Other, shape, context))

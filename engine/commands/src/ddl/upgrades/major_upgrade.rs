@@ -1,7 +1,8 @@
-//! One database's part in a major upgrade.
+//! Upgrades one database's catalogs during a major version upgrade.
 //!
-//! A stored tree names columns by number and functions by OID. One that names something that changes is printed before the
-//! change and bound again after it, as a dump and a restore would. It blocks the upgrade if it then means something else.
+//! A stored tree refers to columns by number and to functions by OID. If it refers to something that changes, it is
+//! deparsed before the change and bound again afterwards, as a dump and restore would do. If its meaning then differs,
+//! it blocks the upgrade.
 
 mod results;
 
@@ -30,7 +31,8 @@ use std::sync::Arc;
 
 const PATH: &[Oid] = &[PG_CATALOG];
 
-/// The catalogs that hold definitions, the class of their first column, and the column that names the table.
+/// The catalogs that contain definitions. Each entry has the catalog, the object class of its first column, and the
+/// column with the table's OID.
 const HOLDERS: &[(Oid, Oid, Option<&str>)] = &[
     (class::PROC, class::PROC, None),
     (class::TYPE, class::TYPE, None),
@@ -45,10 +47,11 @@ const HOLDERS: &[(Oid, Oid, Option<&str>)] = &[
     (PgPartitionedTable::CATALOG.oid, class::RELATION, Some("partrelid")),
 ];
 
-/// Upgrades the catalogs of the transaction's database. Returns what is in the way; if anything is, it must not commit.
+/// Upgrades the catalogs of the transaction's database. Returns descriptions of the objects that block the upgrade; if
+/// there are any, the transaction must not commit.
 ///
 /// # Errors
-/// Those of reading and writing pages.
+/// Fails if the catalogs cannot be read or written.
 pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult<Vec<String>> {
     let scope = StatementScope::current(tx)?;
     let mut blockers = upgrade.convert_rows(scope.store())?;
@@ -85,7 +88,8 @@ pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult
     Ok(blockers)
 }
 
-/// A function that sets a parameter which is gone, or cannot be set back, could not be called.
+/// Reports the functions whose SET clause names a parameter that no longer exists or cannot be reset. They could not be
+/// called after the upgrade.
 fn removed_settings(scope: &StatementScope<'_>) -> PgResult<Vec<String>> {
     let mut blockers = Vec::new();
     for row in scope.catalog().scan::<PgProc>()? {
@@ -102,7 +106,7 @@ fn removed_settings(scope: &StatementScope<'_>) -> PgResult<Vec<String>> {
     Ok(blockers)
 }
 
-/// A row with definitions.
+/// A catalog row that contains stored definitions.
 struct Holder {
     catalog: &'static SystemCatalog,
     id: RowId,
@@ -111,13 +115,13 @@ struct Holder {
     table: Oid,
 }
 
-/// What the definitions of a row mean.
+/// A summary of a catalog row's definitions, for comparing them before and after the upgrade.
 #[derive(Default)]
 struct Meaning {
-    /// The row, with its definitions printed.
+    /// The catalog row, with its definitions deparsed to SQL.
     as_sql: Vec<Datum>,
     references: BTreeSet<ObjectAddress>,
-    /// The columns that it reads of relations that change.
+    /// The columns that the definitions read from relations that the upgrade changes.
     columns: BTreeSet<(Oid, Arc<str>)>,
     /// A view's columns and their types.
     results: Vec<(Arc<str>, Oid)>,
@@ -139,7 +143,7 @@ fn holders(scope: &StatementScope<'_>, is_wanted: impl Fn(&Holder) -> bool) -> P
 }
 
 impl Holder {
-    /// Its definitions, each with the name of its column.
+    /// Returns the row's definitions, each with the name of its column.
     fn texts(&self) -> impl Iterator<Item = (&'static str, &str)> {
         self.catalog.columns.columns.iter().zip(&self.row).filter_map(|((name, type_oid), value)| match value
         {
@@ -268,7 +272,7 @@ impl Holder {
 }
 
 impl Meaning {
-    /// How `now` differs, if it does.
+    /// Describes how `now` differs from this summary, or returns `None` if it does not.
     fn difference(
         &self,
         now: &Self,

@@ -1,4 +1,4 @@
-//! The work of each [`Migration`] in one database. All of it can be done again.
+//! Applies each [`Migration`] to one database. All steps are idempotent.
 
 use redoubt_analyze::stored;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
@@ -17,13 +17,13 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::{FIRST_NORMAL_OID, is_built_in};
 
-/// Where the operator classes with the hash of format 4 are made.
+/// The schema for the operator classes that use format 4's hash function.
 const SCHEMA: &str = "redoubt_format_4";
 
-/// Changes the catalogs, and says whether nothing is left of that.
+/// Applies a migration's catalog changes and returns whether they are complete.
 ///
 /// # Errors
-/// Those of reading and writing pages.
+/// Fails if the catalogs cannot be read or written.
 pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<bool> {
     match migration {
         Migration::BoundDefinitions => crate::ddl::bind_texts(tx, FIRST_NORMAL_OID),
@@ -37,10 +37,10 @@ pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<b
     }
 }
 
-/// The indexes whose keys it changes, each after its table.
+/// Returns the indexes whose keys a migration changes, as pairs of table OID and index OID.
 ///
 /// # Errors
-/// Those of reading pages.
+/// Fails if the catalogs cannot be read.
 pub fn outdated_indexes(tx: Transaction<'_>, migration: Migration) -> PgResult<Vec<(Oid, Oid)>> {
     let (scope, mut found) = (StatementScope::current(tx)?, Vec::new());
     for class in scope.catalog().scan::<PgClass>()? {
@@ -57,10 +57,10 @@ pub fn outdated_indexes(tx: Transaction<'_>, migration: Migration) -> PgResult<V
     Ok(found)
 }
 
-/// Builds one of [`outdated_indexes`] again.
+/// Rebuilds one of the [`outdated_indexes`].
 ///
 /// # Errors
-/// `23505` if its old keys have let duplicates in.
+/// `23505` if its old keys allowed duplicates to be inserted.
 pub fn rebuild_outdated(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
     tx.lock_relation(&StatementScope::current(tx)?, table, LockMode::AccessExclusive)?;
     crate::ddl::tables::rewrite::rebuild_index(tx, table, index)
@@ -90,8 +90,8 @@ fn show_view_origins(tx: Transaction<'_>) -> PgResult<()> {
     Ok(())
 }
 
-/// No row moves: its new partition might be missing or refuse it. The key gets an operator class with the old hash
-/// instead, which a dump takes along.
+/// Gives hash partition keys on `jsonb` an operator class with the old hash function, which dumps preserve. Rows are
+/// not moved, because their new partition might not exist or might reject them.
 fn keep_partition_hashes(tx: Transaction<'_>) -> PgResult<()> {
     let tables = StatementScope::current(tx)?.catalog().scan::<PgPartitionedTable>()?;
     tables
@@ -100,7 +100,8 @@ fn keep_partition_hashes(tx: Transaction<'_>) -> PgResult<()> {
         .try_for_each(|table| keep_partition_hash(tx, table.partrelid))
 }
 
-/// A dump fills each partition by its name, so a table from an older one has to place rows as its original did.
+/// Gives a new table the old hash function if it is restored from an older dump. A dump loads each partition by name,
+/// so rows must be routed as in the original table.
 pub(crate) fn choose_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     if tx.settings.bool(Parameter::Format4Partitions) { keep_partition_hash(tx, table) } else { Ok(()) }
 }
@@ -122,7 +123,8 @@ fn keep_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     Ok(())
 }
 
-/// Their places in the partition key, and the types of their operator classes.
+/// Returns the partition key columns that hash `jsonb`: each one's position in the key and its operator class's input
+/// type.
 fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize, Oid)>> {
     let scope = StatementScope::current(tx)?;
     let (catalog, env, mut found) = (scope.catalog(), scope.env(), Vec::new());
@@ -139,7 +141,7 @@ fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize
     Ok(found)
 }
 
-/// The operator class for `jsonb`, or for all arrays, rows or ranges. It is made when it is first needed.
+/// Returns the format 4 hash operator class for `jsonb`, or for all arrays, records or ranges. Creates it on first use.
 fn format_4_class(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
     let scope = StatementScope::current(tx)?;
     let schema = match scope.catalog().namespace_by_name(SCHEMA)? {
@@ -165,7 +167,7 @@ fn format_4_class(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
          CREATE OPERATOR CLASS {SCHEMA}.{class_name} FOR TYPE pg_catalog.{name} USING hash
              AS OPERATOR 1 pg_catalog.=, FUNCTION 2 {function}"
     );
-    // Not through the session, which would fire event triggers.
+    // Run the statements directly, because going through the session would fire event triggers.
     for statement in redoubt_sql::parse(&script)? {
         let StatementKind::Utility(utility) = statement.kind else { return Err(unknown()) };
         match &*utility {

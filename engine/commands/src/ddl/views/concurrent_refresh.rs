@@ -1,9 +1,10 @@
-//! REFRESH MATERIALIZED VIEW CONCURRENTLY: the difference between a view's rows and its query's.
+//! REFRESH MATERIALIZED VIEW CONCURRENTLY: computes and applies the difference between a view's rows and its query's
+//! result.
 //!
-//! Two rows are the same if their stored forms are, so `1.0` differs from `1.00`, and a column needs no equality operator.
-//! Both sets are sorted by the SHA-256 of that form and merged. The old rows that are left over are deleted. Then the new ones
-//! that are left over are inserted in the query's order, as by INSERT. The rows and each of the four sorts take up to `work_mem`,
-//! and then temporary files.
+//! Two rows are equal if their stored forms are, so `1.0` differs from `1.00` and columns need no equality operator.
+//! Both sets are sorted by the SHA-256 of that form and merged. Unmatched old rows are deleted, and then unmatched new
+//! rows are inserted in the query's order, as by INSERT. The stored rows and each of the four sorts use up to
+//! `work_mem` before spilling to temporary files.
 
 use crate::ddl::tables::create_table_as::fill_from;
 use redoubt_access::{Direction, FetchBuf, Heap, HeapScan, Tid, deform, form_tuple};
@@ -23,23 +24,23 @@ use sha2::{Digest, Sha256};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// The rows of a view's query.
+/// The result rows of a view's query.
 pub(super) struct NewRows {
     rows: TupleStore,
     by_digest: Sort,
 }
 
-/// What a view lacks, and what it has too much.
+/// The rows to insert into and delete from a view.
 pub(super) struct Difference {
     rows: TupleStore,
-    /// Of the view's rows, by place.
+    /// The view's rows to delete, sorted by TID.
     gone: Sort,
-    /// Of `rows`, by place.
+    /// The entries of `rows` to insert, sorted by row number.
     added: Sort,
 }
 
 impl NewRows {
-    /// Runs the query.
+    /// Runs the view's query and collects its rows.
     pub(super) fn of(tx: Transaction<'_>, view: &Relation, planned: &Planned) -> PgResult<NewRows> {
         let work = StatementScope::current(tx)?.storage().work;
         let (mut rows, mut by_digest) = (TupleStore::new(&work, view.desc.len()), Sort::by_digest(&work));
@@ -52,10 +53,11 @@ impl NewRows {
         Ok(NewRows { rows, by_digest })
     }
 
-    /// Compares them with the view's.
+    /// Compares the new rows with the view's current rows.
     ///
     /// # Errors
-    /// `21000` if two of them are the same and have no NULL; `40001` if the transaction sees older rows of the view.
+    /// `21000` if two new rows are identical and have no NULLs, `40001` if the transaction sees outdated rows of the
+    /// view.
     pub(super) fn compare_with(self, tx: Transaction<'_>, view: &Relation) -> PgResult<Difference> {
         let NewRows { mut rows, by_digest: mut new } = self;
         let scope = StatementScope::current(tx)?;
@@ -63,7 +65,7 @@ impl NewRows {
         let (mut gone, mut added) = (Sort::by_place(&work), Sort::by_place(&work));
         let duplicate = redoubt_buffer::blocking(|| {
             let mut old = Sort::by_digest(&work);
-            // Rows that the transaction cannot see are replaced, or its own queries would miss them.
+            // Replace the rows that this transaction cannot see, or its own later queries would miss them.
             let may_stay =
                 tx.txn().isolation() == Isolation::ReadCommitted || sees_latest_rows(&heap, tx.txn())?;
             add_old_rows(&heap, tx.txn(), &view.desc, if may_stay { &mut old } else { &mut gone })?;
@@ -77,7 +79,7 @@ impl NewRows {
 }
 
 impl Difference {
-    /// Writes it. Deletions come first, since they free the keys of the rows that have changed.
+    /// Applies the changes to the view. Deletions come first, because they free the keys of changed rows.
     pub(super) fn apply(mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
         let txn = tx.txn();
         self.delete_gone(tx, view)?;
@@ -115,9 +117,9 @@ impl Difference {
         let plan =
             tx.with_planner(&scope, &settings, |context| redoubt_plan::plan_copy(query, None, context))?;
         let plan = Arc::new(plan);
-        // For the functions of the indexes.
+        // Check the privileges on the functions that the indexes call.
         tx.check_permissions(&scope, &plan)?;
-        // The view's own lock has kept all DDL away, so the plan stays good.
+        // The view's own lock has blocked all DDL, so the plan remains valid.
         tx.lock_tables(&scope, &plan)?;
         let storage = scope.storage();
         let context = ExecContext { env: &env, storage: &storage };
@@ -139,13 +141,14 @@ impl RowSource for Difference {
         Ok(Some(entry.place))
     }
 
-    /// A query's rows have no lines that an error could name.
+    /// Does nothing, because a query's rows have no line numbers for an error to report.
     fn blame(&mut self, _: u64) {}
 
     fn all_stored(&mut self) {}
 }
 
-/// The view's lock keeps writers out, so the latest snapshot sees all its living rows.
+/// Adds the view's current rows to a sort. The view's lock blocks writers, so the latest snapshot sees all its live
+/// rows.
 fn add_old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, sort: &mut Sort) -> PgResult<()> {
     let mut scan = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
     let (mut row, mut tuple) = (Vec::new(), Vec::new());
@@ -157,8 +160,8 @@ fn add_old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, sort: &mut Sort) 
     Ok(())
 }
 
-/// Pairs equal rows, and hands the others to `gone` and `added`. Returns the place of the first new row that has no NULL and
-/// comes twice.
+/// Matches equal rows, and adds unmatched old rows to `gone` and unmatched new rows to `added`. Returns the number of
+/// the first new row that has no NULLs and occurs twice.
 fn merge(old: &mut Sort, new: &mut Sort, gone: &mut Sort, added: &mut Sort) -> PgResult<Option<u64>> {
     old.finish()?;
     new.finish()?;
@@ -196,10 +199,12 @@ fn duplicate_row(scope: &StatementScope<'_>, view: &Relation, row: &[Datum]) -> 
     Ok(PgError::new(code::CARDINALITY_VIOLATION, message).detail(format!("Row: {text}")))
 }
 
-/// Whether the transaction's snapshot sees the view's latest rows. If not, it sees none.
+/// Whether the transaction's snapshot sees the view's latest rows. If it returns false, the snapshot sees no rows at
+/// all.
 ///
 /// # Errors
-/// `40001` if it sees the rows from before another's refresh: it would go on to see a mixture of those and its own.
+/// `40001` if the snapshot sees the rows from before another transaction's refresh, because it would then see a mixture
+/// of those and its own.
 fn sees_latest_rows(heap: &Arc<Heap>, txn: &Txn) -> PgResult<bool> {
     let mut seen = HeapScan::new(heap.clone(), txn.statement_snapshot()?);
     let mut latest = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
@@ -227,11 +232,11 @@ fn tid_at(place: u64) -> Tid {
     Tid::new((place >> u16::BITS) as u32, place as u16)
 }
 
-/// What is sorted of a row.
+/// The sort entry for one row.
 #[derive(Clone, Copy)]
 struct Entry {
     digest: [u8; 32],
-    /// Where an old row is in the view, or the number of a new one.
+    /// The encoded TID of an old row, or the row number of a new one.
     place: u64,
     has_null: bool,
 }
@@ -265,7 +270,7 @@ impl Sortable for Entry {
     }
 }
 
-/// A sort of entries, with its order.
+/// An external sort of entries, with its comparison function.
 struct Sort {
     entries: ExternalSort<Entry>,
     order: fn(&Entry, &Entry) -> PgResult<Ordering>,
@@ -282,7 +287,7 @@ impl Sort {
     }
 
     fn new(work: &Work, order: fn(&Entry, &Entry) -> PgResult<Ordering>) -> Sort {
-        // The query has not asked for these sorts, so they get the limit of stored results.
+        // The query did not request these sorts, so apply the temporary file limit for stored results.
         let work = &Work { file_bytes: work.result_file_bytes.or(work.file_bytes), ..work.clone() };
         Sort { entries: ExternalSort::new(work, work.sort_bytes), order, is_empty: true }
     }

@@ -1,5 +1,5 @@
-//! Materialized views: a view's query and a table with the rows that it had when it was last refreshed
-//! (PostgreSQL's src/backend/commands/matview.c).
+//! Materialized views: a stored query, and a table with its result as of the last refresh (PostgreSQL's
+//! src/backend/commands/matview.c).
 
 use super::concurrent_refresh::NewRows;
 use super::view::{lock_referenced, uses_temporary};
@@ -28,7 +28,7 @@ use redoubt_txn::{LockMode, Write};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// CREATE MATERIALIZED VIEW; gives the command tag.
+/// Implements CREATE MATERIALIZED VIEW and returns the command tag.
 pub(crate) fn create_materialized_view(
     tx: Transaction<'_>,
     create: &CreateTableAs,
@@ -84,7 +84,7 @@ pub(crate) fn create_materialized_view(
     Ok(format!("SELECT {}", refill(tx, view, logs_rows, explained)?))
 }
 
-/// REFRESH MATERIALIZED VIEW.
+/// Implements REFRESH MATERIALIZED VIEW.
 pub fn refresh_materialized_view(
     tx: Transaction<'_>,
     name: &ObjectName,
@@ -113,9 +113,9 @@ pub fn refresh_materialized_view(
     refill(tx, view.oid, false, None).map(|_| ())
 }
 
-/// Runs the query as the view's owner and puts its rows in the place of those that are there, which the query may still read.
-/// The new rows are frozen: the old ones go with their storage, and older snapshots must not find the view empty.
-/// Logical decoding sees them only with `logs_rows`.
+/// Runs the query as the view's owner and replaces the view's rows with the result. The query may still read the old
+/// rows. The new rows are frozen, because the old ones are dropped with their storage and older snapshots must not see
+/// an empty view. Logical decoding sees the new rows only with `logs_rows`.
 fn refill(
     tx: Transaction<'_>,
     view: Oid,
@@ -162,11 +162,11 @@ fn check_concurrent_refresh(tx: Transaction<'_>, view: &Relation, with_data: boo
         .hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."))
 }
 
-/// Deletes the rows that the query no longer has and inserts its new ones, so that others go on reading meanwhile.
+/// Refreshes a view by deleting obsolete rows and inserting new ones, so that readers are not blocked.
 fn write_changes(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
-    // The query's functions may read the view, so it stays as it is until the query has ended.
+    // The query's functions may read the view, so leave it unchanged until the query has finished.
     let new_rows = NewRows::of(tx, view, &plan_of_view(tx, view)?)?;
-    // The query may have dropped the index.
+    // Reload the view, because the query may have dropped its unique index.
     let view = current(tx, view.oid)?;
     let difference = new_rows.compare_with(tx, &view)?;
     if !has_key(tx, &view)? {
@@ -197,7 +197,7 @@ fn has_key(tx: Transaction<'_>, view: &Relation) -> PgResult<bool> {
     Ok(false)
 }
 
-/// Whether the constant parts of an index's predicate make it true.
+/// Whether the constant parts of an index's predicate make it always true.
 fn is_always_true(scope: &StatementScope<'_>, predicate: &Expr) -> PgResult<bool> {
     match predicate {
         Expr::And(parts) => parts.iter().try_fold(true, |all, part| Ok(all && is_always_true(scope, part)?)),

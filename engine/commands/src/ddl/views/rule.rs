@@ -1,4 +1,4 @@
-//! CREATE RULE, and what ALTER does to rules. The analyzer's rewriter applies them.
+//! CREATE RULE, and renaming, enabling and disabling rules. The analyzer's rewriter applies them.
 
 use super::view::lock_referenced;
 use crate::ddl::objects::lookup::{check_owner, lock_existing};
@@ -65,7 +65,7 @@ pub(crate) fn create(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
     ddl.record_dependencies(address, &references, DependencyKind::Normal)
 }
 
-/// `ev_qual` and `ev_action`.
+/// Returns the `ev_qual` and `ev_action` texts of a rule.
 pub(crate) fn texts_of(
     scope: &StatementScope<'_>,
     rule: &Rule,
@@ -147,7 +147,7 @@ fn check_returning(
     }))
 }
 
-/// The list has to make a row of the relation.
+/// Checks that a target list matches the relation's row type.
 fn check_row(
     scope: &StatementScope<'_>,
     list: &[TargetEntry],
@@ -185,7 +185,8 @@ fn check_row(
     columns.next().map_or(Ok(()), |_| Err(invalid(format!("{whole} has too few entries"))))
 }
 
-/// ON SELECT: older dumps make a view that is part of a circle as a table first.
+/// Handles an ON SELECT rule. Older dumps create a view that is part of a dependency cycle as a table first, and then
+/// add this rule.
 fn define_view(
     scope: &StatementScope<'_>,
     create: &CreateRule,

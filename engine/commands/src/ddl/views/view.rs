@@ -1,5 +1,5 @@
-//! CREATE VIEW (PostgreSQL's src/backend/commands/view.c). A view's query is kept as the canonical text of
-//! its analyzed tree, with every name qualified, and read back whenever the view is used.
+//! CREATE VIEW (PostgreSQL's src/backend/commands/view.c). A view's query is stored as the canonical text of its
+//! analyzed tree, with every name qualified, and is read back whenever the view is used.
 
 use crate::ddl::place_for_relation;
 use crate::ddl::roles::owner::check_object_owner;
@@ -18,7 +18,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// CREATE VIEW.
+/// Implements CREATE VIEW.
 pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     if create.persistence == Persistence::Unlogged {
         let message = "views cannot be unlogged because they do not have storage";
@@ -32,8 +32,8 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     let query = loop {
         let scope = StatementScope::current(tx)?;
         let Some(query) = scope.analyze_unlocked(|| analyzed(&scope, raw.clone()))? else { continue };
-        // What is read must not be renamed or dropped before the view says that it depends on it. A lock that is
-        // new may have been waited for: names may mean something else by then.
+        // The referenced relations must not be renamed or dropped before the view's dependencies are recorded. If a new
+        // lock was taken, it may have involved a wait after which names resolve differently, so analyze again.
         if !lock_referenced(&scope, &references_of_query(&query))? {
             break query;
         }
@@ -91,13 +91,13 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
     ddl.set_view_query(view, &text, &references)
 }
 
-/// Locks the relations that a query reads; says whether some lock is new.
+/// Locks the relations that a query references, and returns whether any lock was newly acquired.
 pub(crate) fn lock_referenced(scope: &StatementScope<'_>, references: &[ObjectAddress]) -> PgResult<bool> {
     let mut any_new = false;
     for object in references.iter().filter(|object| object.class == class::RELATION && object.sub == 0) {
         any_new |= scope.tx.lock_relation(scope, object.object, LockMode::AccessShare)?;
     }
-    // The definition is to depend on these fields of row types.
+    // The definition will also depend on these fields of row types.
     for field in references.iter().filter(|object| object.class == class::TYPE && object.sub > 0) {
         let Some(info) = scope.catalog().type_info(field.object)? else { return Ok(true) };
         any_new |= info.relation != 0 && scope.await_row_types(&[info.relation])?;
@@ -105,7 +105,7 @@ pub(crate) fn lock_referenced(scope: &StatementScope<'_>, references: &[ObjectAd
     Ok(any_new)
 }
 
-/// Whether a query reads something that goes with the session.
+/// Whether a query references a temporary relation.
 pub(crate) fn uses_temporary(scope: &StatementScope<'_>, references: &[ObjectAddress]) -> PgResult<bool> {
     for object in references.iter().filter(|object| object.class == class::RELATION) {
         let relation = scope.catalog().relation_by_oid(object.object)?;
@@ -116,7 +116,7 @@ pub(crate) fn uses_temporary(scope: &StatementScope<'_>, references: &[ObjectAdd
     Ok(false)
 }
 
-/// OR REPLACE: the old columns stay as they are, new ones may follow.
+/// Implements OR REPLACE. The existing columns must be unchanged; new ones may be appended.
 fn replace_view(
     scope: &StatementScope<'_>,
     view: &Relation,
@@ -148,7 +148,7 @@ fn replace_view(
                 shown(new.type_oid, new.typmod)?
             )));
         }
-        // The first release gave the default collation to a cast of a `name`.
+        // The first release gave a cast from `name` the default collation instead of C, so allow that change.
         if old.attcollation != new.collation
             && (old.attcollation, new.collation) != (collation::DEFAULT, collation::C)
         {
@@ -179,8 +179,7 @@ fn analyzed(scope: &StatementScope<'_>, raw: Box<redoubt_sql::tree::Query>) -> P
     analyze_for_names(&DmlStatement::Select(raw), context)
 }
 
-/// `CREATE RECURSIVE VIEW v (a, b) AS q` is short for a view of
-/// `WITH RECURSIVE v (a, b) AS (q) SELECT a, b FROM v`.
+/// Expands `CREATE RECURSIVE VIEW v (a, b) AS q` to the query `WITH RECURSIVE v (a, b) AS (q) SELECT a, b FROM v`.
 fn recursive_query(create: &CreateView) -> PgResult<Box<redoubt_sql::tree::Query>> {
     let name = quote_identifier(create.name.last().as_str());
     let columns: Vec<String> =
@@ -197,7 +196,7 @@ fn recursive_query(create: &CreateView) -> PgResult<Box<redoubt_sql::tree::Query
     Ok(query)
 }
 
-/// The view's columns: named by the statement as far as it goes, then by the query.
+/// Returns the view's columns. The statement's column list names the first ones, and the query names the rest.
 fn view_columns(scope: &StatementScope<'_>, create: &CreateView, query: &Query) -> PgResult<Vec<NewColumn>> {
     let shown: Vec<&TargetEntry> = query.target_list.iter().filter(|entry| !entry.junk).collect();
     if create.columns.len() > shown.len() {
@@ -223,7 +222,7 @@ fn view_columns(scope: &StatementScope<'_>, create: &CreateView, query: &Query) 
     Ok(columns)
 }
 
-/// `reloptions` of a view.
+/// Validates a view's options and returns its `reloptions`.
 pub(crate) fn view_options(options: &[DefElem], check: Option<CheckOption>) -> PgResult<Vec<Arc<str>>> {
     let invalid = |message: String| PgError::new(code::INVALID_PARAMETER_VALUE, message);
     let mut texts: Vec<Arc<str>> = Vec::new();

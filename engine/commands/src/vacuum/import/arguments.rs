@@ -8,7 +8,7 @@ use redoubt_statement::transaction::Transaction;
 use std::cell::Cell;
 use std::sync::Arc;
 
-/// Names, with the types of their values.
+/// The accepted argument names, each with its type.
 type Known = &'static [(&'static str, Oid)];
 
 pub(super) struct Arguments<'a> {
@@ -55,7 +55,7 @@ impl<'a> Arguments<'a> {
             }
             let name = name.as_str()?;
             let taken = match known.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
-                // Statistics mean the same in all versions so far.
+                // Ignore `version`, because statistics have the same meaning in all versions so far.
                 _ if value.is_null() || name.eq_ignore_ascii_case("version") => None,
                 None => given.skip(invalid(format!("unrecognized argument name: \"{name}\""))),
                 Some(&(name, wanted)) if wanted == value_type => Some((name, value.clone())),
@@ -76,7 +76,7 @@ impl<'a> Arguments<'a> {
         self.get(name).ok_or_else(|| invalid(format!("argument \"{name}\" must not be null")))
     }
 
-    /// Whether arguments that go together are there. Half a pair is warned of.
+    /// Whether all of the given related arguments are present. Warns if only one of a pair is.
     pub(super) fn has_all(&self, one: Option<&str>, other: Option<&str>) -> bool {
         let (there, missing): (Vec<&str>, _) =
             one.into_iter().chain(other).partition(|name| self.get(name).is_some());
@@ -88,7 +88,7 @@ impl<'a> Arguments<'a> {
         missing.is_empty()
     }
 
-    /// A number or an array of them, as `stanumbers`.
+    /// Converts an argument that is a number or an array of numbers to a `stanumbers` value.
     pub(super) fn numbers(&self, name: &str) -> Option<Datum> {
         let wrong = |how| self.skip(invalid(format!("argument \"{name}\" {how}")));
         let value = self.get(name)?;
@@ -102,7 +102,8 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// The text of an array, as `stavalues`. Its elements may be arrays themselves, so each is read alone.
+    /// Parses an argument's array text into a `stavalues` value. Each element is parsed separately, because it may
+    /// itself be an array.
     pub(super) fn values(
         &self,
         scope: &StatementScope<'_>,
@@ -129,7 +130,7 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// Leaves something out, with a warning.
+    /// Warns that an argument is ignored, and records that one was skipped.
     pub(super) fn skip<T>(&self, reason: PgError) -> Option<T> {
         self.tx.notice(reason.with_severity(Severity::Warning));
         self.has_skipped.set(true);

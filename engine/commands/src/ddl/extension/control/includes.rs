@@ -5,10 +5,10 @@ use redoubt_statement::settings::file::{Assignment, lines};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// PostgreSQL's limit, which also ends a cycle.
+/// The maximum nesting depth of includes, as in PostgreSQL. It also stops include cycles.
 const MAX_DEPTH: usize = 10;
 
-/// Those of a file with this text, with the included ones in their places.
+/// Parses the assignments in a file's text, expanding includes in place.
 pub(super) fn assignments(text: &str, file: &Path, depth: usize) -> PgResult<Vec<Assignment>> {
     if depth > MAX_DEPTH {
         let message = format!(

@@ -15,17 +15,17 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_version::{Leniency, is_built_in};
 use std::sync::Arc;
 
-/// A family that is being changed.
+/// An operator family being modified.
 pub(super) struct Family<'a, 's> {
     pub scope: &'a StatementScope<'s>,
     pub oid: Oid,
     pub name: &'a ObjectName,
     pub method: Method<'a>,
-    /// The class that the new members come with.
+    /// The operator class being created along with the new members, if any.
     pub class: Option<&'a PgOpclass>,
 }
 
-/// The place of a member in its family.
+/// Identifies a member within its family, by kind, strategy or support number, and operand types.
 #[derive(Clone, Copy, PartialEq)]
 struct Slot {
     is_operator: bool,
@@ -124,7 +124,7 @@ impl Family<'_, '_> {
                 self.method.name
             )));
         }
-        // The family's indexes would answer for the operator without calling it.
+        // Indexes of a built-in family would evaluate the operator without calling its function.
         if is_built_in(self.oid) && redoubt_functions::builtin(&self.proc(row.oprcode)?.prosrc).is_none() {
             return Err(PgError::unsupported("an operator with a function of its own in a built-in family"));
         }
@@ -155,7 +155,8 @@ impl Family<'_, '_> {
             if !self.has_only_new_class()? || self.scope.tx.refuses(Leniency::LeftoverFamilyMembers) {
                 return Err(PgError::new(code::DUPLICATE_OBJECT, self.about(slot, "already exists")?));
             }
-            // A dropped class has left it behind. Unlike in PostgreSQL, the class can be made again.
+            // The member was left behind by a dropped class. Replace it, so that unlike in PostgreSQL the class can be
+            // recreated.
             ddl.drop_objects(&[occupant], Behavior::Restrict)?;
         }
         let btree = Method { oid: BTREE, name: "btree" };
@@ -203,7 +204,7 @@ impl Family<'_, '_> {
         ddl.create_object(&row, oid, &ties)
     }
 
-    /// Whether a class cannot do without a member. The others belong to the family, and can be dropped from it.
+    /// Whether a member is essential to its class. Other members belong to the family and can be dropped from it.
     fn is_required(&self, class: &PgOpclass, slot: Slot, object: Oid) -> PgResult<bool> {
         let is_own_type = slot.operands == [class.opcintype; 2];
         Ok(match (IndexMethod::behind(self.method.oid), slot.is_operator) {
@@ -217,7 +218,7 @@ impl Family<'_, '_> {
         })
     }
 
-    /// Whether a class is being made, and no other of the family is for its type.
+    /// Whether a class is being created and is the family's only class for its type.
     fn has_only_new_class(&self) -> PgResult<bool> {
         let Some(new) = self.class.filter(|_| !is_built_in(self.oid)) else { return Ok(false) };
         let classes = self.scope.catalog().opclasses_of(self.method.oid)?;

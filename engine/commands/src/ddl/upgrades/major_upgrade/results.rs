@@ -1,4 +1,5 @@
-//! Immutable functions whose results differ between versions. A search would miss the rows that were filed under the old ones.
+//! Immutable functions whose results differ between versions. A lookup would miss the rows that were indexed or
+//! partitioned by the old results.
 
 use super::{Holder, holders};
 use redoubt_analyze::query::Expr;
@@ -11,7 +12,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{read_over, shape_of};
 use redoubt_version::Behavior;
 
-/// `date_part` and `extract` of an interval. Only the quarter differs.
+/// `date_part` and `extract` for intervals. Only their result for `quarter` differs.
 const INTERVAL_FIELD: &[Oid] = &[1172, 6204];
 
 const REVISED: &[(Behavior, &[Oid])] = &[
@@ -24,7 +25,7 @@ const REVISED: &[(Behavior, &[Oid])] = &[
     (Behavior::IntervalWeeksAndQuarters, INTERVAL_FIELD),
 ];
 
-/// The indexes and partition keys that call one.
+/// Reports the indexes and partition keys that call one of the changed functions.
 pub(super) fn blockers(scope: &StatementScope<'_>, upgrade: &MajorUpgrade) -> PgResult<Vec<String>> {
     let is_revised =
         |oid: Oid| REVISED.iter().any(|(behavior, oids)| oids.contains(&oid) && upgrade.gains(*behavior));
