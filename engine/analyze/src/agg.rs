@@ -42,7 +42,7 @@ impl Placed {
     }
 }
 
-/// The clause name for the error message if this kind of call is not allowed in `place`; `None` if it is allowed.
+/// The clause name for the error message if this kind of call is not allowed in `expr_kind`; `None` if it is allowed.
 fn refused_place(place: Place, placed: Placed) -> Option<&'static str> {
     let window = placed == Placed::Window;
     Some(match place {
@@ -120,7 +120,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// ORDER BY inside an aggregate call. With DISTINCT the keys must be arguments.
+    /// Analyzes the ORDER BY inside an aggregate call. With DISTINCT, the keys must be arguments.
     pub(crate) fn aggregate_order(&mut self, call: &ast::FuncCall, args: &[Expr]) -> PgResult<Vec<OrderKey>> {
         let place = self.place();
         let mut keys = Vec::with_capacity(call.order_by.len());

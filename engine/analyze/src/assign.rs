@@ -164,7 +164,7 @@ impl Analyzer<'_> {
         analyzer.default_expression(&raw, attribute).map(Some).map_err(crate::view::without_position)
     }
 
-    /// A default, cast to its column's type (`cookDefault`).
+    /// Analyzes a default expression and casts it to its column's type (`cookDefault`).
     pub(crate) fn default_expression(&mut self, raw: &ast::Expr, attribute: &Attribute) -> PgResult<Expr> {
         let value = self.in_level(|analyzer| analyzer.expr(raw, Place::ColumnDefault))?;
         self.cast_default(value, attribute, raw.location())

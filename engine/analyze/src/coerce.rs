@@ -87,7 +87,7 @@ impl Analyzer<'_> {
                 && self.type_info(from.elem)?.typtype == 'c'))
     }
 
-    /// How to get from `source` to `target` in this context (`find_coercion_pathway`).
+    /// Finds the way to convert `source` to `target` in this context (`find_coercion_pathway`).
     pub(crate) fn find_pathway(&self, target: Oid, source: Oid, context: Coercion) -> PgResult<Pathway> {
         let (source, target) = (self.catalog.base_type(source, -1)?.0, self.catalog.base_type(target, -1)?.0);
         if source == target {

@@ -105,7 +105,7 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// ON CONFLICT ON CONSTRAINT: the constraint's index.
+    /// Resolves ON CONFLICT ON CONSTRAINT to the OIDs of the constraint and its index.
     fn constraint_index(
         &mut self,
         name: &ast::Ident,
@@ -161,8 +161,7 @@ impl Analyzer<'_> {
         Ok(ConflictTarget { elements, condition, constraint: 0 })
     }
 
-    /// The unique indexes over exactly these columns and expressions (`infer_arbiter_indexes`). `rt` is the table's
-    /// range-table index.
+    /// Finds the unique indexes over exactly the target's columns and expressions (`infer_arbiter_indexes`).
     fn infer_indexes(&mut self, wanted: &ConflictTarget, relation: &Relation) -> PgResult<Vec<Oid>> {
         let mut matching = Vec::new();
         for index in self.catalog.indexes_of(relation)? {
@@ -286,7 +285,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// An index's expression or predicate over the target table.
+    /// Analyzes an index's stored expression or predicate over the target table.
     pub(crate) fn index_expression(&mut self, text: &str, relation: &Relation) -> PgResult<Expr> {
         let raw = redoubt_sql::parse_expression(text)?;
         let path = [crate::view::PG_CATALOG, relation.namespace];

@@ -288,7 +288,7 @@ impl Analyzer<'_> {
         None
     }
 
-    /// A reference in FROM to a WITH query, if the name is one.
+    /// Adds a FROM item that refers to a WITH query. Returns `None` if no visible WITH query has this name.
     pub(crate) fn range_cte(
         &mut self,
         name: &ast::Ident,

@@ -33,7 +33,7 @@ impl Expr {
 }
 
 impl Analyzer<'_> {
-    /// The WHERE of UPDATE and DELETE, whose target is the range-table entry `rt`.
+    /// Analyzes the WHERE clause of UPDATE or DELETE, whose target is the range-table entry `rt`.
     pub(crate) fn target_condition(
         &mut self,
         raw: Option<&ast::Expr>,

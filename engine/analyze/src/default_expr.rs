@@ -225,7 +225,7 @@ pub fn analyze_generated(
     Ok(expr)
 }
 
-/// Whether a generation expression is immutable but for the cast to its column's type.
+/// Whether a generation expression is immutable except for the cast to its column's type.
 pub fn ends_in_mutable_cast(expr: &Expr) -> bool {
     !may_be_stored(expr) && may_be_stored(&strip_casts(expr.clone()))
 }

@@ -150,8 +150,8 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Starts a line with a keyword: `before` and `after` change the indentation, `extra` is for
-    /// this line alone.
+    /// Starts a new line with a keyword. `before` and `after` change the indentation, and `extra` indents this line
+    /// only.
     fn keyword(&mut self, word: &str, before: i32, after: i32, extra: i32) {
         if self.is_one_line {
             return self.text(word);

@@ -8,7 +8,7 @@ use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_sql::tree as ast;
 
 impl Analyzer<'_> {
-    /// Analyzes an expression in the context `place`. Literals in the result may still be of unknown type.
+    /// Analyzes an expression in the context `expr_kind`. Literals in the result may still be of unknown type.
     pub(crate) fn expr(&mut self, expr: &ast::Expr, place: Place) -> PgResult<Expr> {
         let level = self.levels.last_mut().expect("expressions are analyzed at some level");
         let before = level.place.replace(place);
@@ -207,7 +207,7 @@ impl Analyzer<'_> {
         self.func_call(&ast::FuncCall::system(function, args, position))
     }
 
-    /// BETWEEN is two comparisons; SYMMETRIC tries both orders of the bounds. A volatile argument is
+    /// Expands BETWEEN into two comparisons; SYMMETRIC tries both orders of the bounds. A volatile argument is
     /// evaluated once per comparison, as in PostgreSQL.
     fn between(&mut self, between: &ast::Between) -> PgResult<Expr> {
         let (arg, low, high) = (&between.arg, &between.low, &between.high);

@@ -56,7 +56,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// `(a, b) op (c, d)`.
+    /// Analyzes the row comparison `(a, b) op (c, d)`.
     pub(crate) fn row_comparison(
         &mut self,
         name: &ast::OpName,

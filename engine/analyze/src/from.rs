@@ -13,7 +13,7 @@ pub(crate) struct Ranged {
     pub item: FromItem,
     /// The namespace item that holds its output columns.
     pub top: NsItem,
-    /// All namespace items that it makes visible, including `top`.
+    /// All namespace items that the FROM item makes visible, including `top_ns_item`.
     pub names: Vec<NsItem>,
 }
 

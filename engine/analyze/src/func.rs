@@ -466,7 +466,7 @@ impl Analyzer<'_> {
         Ok(args)
     }
 
-    /// One sort key with its operators and NULLS rule.
+    /// Builds a sort key with its operators and NULLS order.
     pub(crate) fn order_key(&self, expr: Expr, sort: &ast::SortBy, position: usize) -> PgResult<OrderKey> {
         self.check_determinate(&expr)?;
         let (less, equal, greater) = self.sort_group_operators(expr.ty().type_oid, Some(position))?;

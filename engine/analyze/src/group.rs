@@ -123,7 +123,7 @@ impl Analyzer<'_> {
         Ok(targets.push(name, expr, true, raw.location()))
     }
 
-    /// ORDER BY (`transformSortClause`).
+    /// Analyzes ORDER BY (`transformSortClause`).
     pub(crate) fn sort_clause(
         &mut self,
         raw: &[ast::SortBy],
@@ -295,7 +295,7 @@ impl Analyzer<'_> {
         Ok(Distinct::On(keys))
     }
 
-    /// WHERE, HAVING and the like (`transformWhereClause`).
+    /// Analyzes a boolean condition such as WHERE or HAVING (`transformWhereClause`).
     pub(crate) fn condition(
         &mut self,
         raw: Option<&ast::Expr>,

@@ -131,7 +131,7 @@ impl Analyzer<'_> {
         items.iter().map(|item| self.grouping_exprs(item, targets, sort, keys)).collect()
     }
 
-    /// The keys of one expression; `(a, b)` is a list of two.
+    /// Resolves one GROUP BY expression to indexes of grouping keys. `(a, b)` is a list of two keys.
     fn grouping_exprs(
         &mut self,
         raw: &ast::Expr,
@@ -159,7 +159,7 @@ impl Analyzer<'_> {
         Ok(vec![keys.len() - 1])
     }
 
-    /// PARTITION BY: keys by SQL99's rules.
+    /// Resolves the keys of PARTITION BY, by SQL99's rules.
     pub(crate) fn partition_clause(
         &mut self,
         raw: &[ast::Expr],

@@ -61,7 +61,7 @@ impl Analyzer<'_> {
         Ok(query)
     }
 
-    /// `INSERT INTO relation VALUES ($1, ...)`, whose parameters have exactly the columns' types.
+    /// Builds `INSERT INTO relation VALUES ($1, ...)`, whose parameters have exactly the columns' types.
     pub(crate) fn insert_parameters(&mut self, relation: &Relation) -> PgResult<Query> {
         let target = self.add_relation(relation, None, Perms(0))?;
         let columns = self.insert_columns(&[], relation)?;
@@ -223,7 +223,7 @@ impl Analyzer<'_> {
         Ok(Source { values, item: Some(FromItem::Rte(item.rt)) })
     }
 
-    /// INSERT ... SELECT: the query becomes a subquery.
+    /// Analyzes the query of INSERT ... SELECT, and adds it to the range table as a subquery.
     fn insert_query(
         &mut self,
         query: &ast::Query,

@@ -216,7 +216,7 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// `USING (...) AS alias` names the merged columns only.
+    /// Builds the namespace item for `USING (...) AS alias`, which has only the merged columns.
     fn using_alias(&mut self, alias: &ast::Ident, top: &NsItem, merged: usize) -> NsItem {
         let NsColumns::Values(columns) = &top.columns else { unreachable!("a join has values for columns") };
         NsItem {

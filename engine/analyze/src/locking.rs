@@ -66,8 +66,7 @@ fn locked_materialized_view(query: &Query) -> Option<Oid> {
     })
 }
 
-/// Rows can be locked only where each output row comes from one row of each table
-/// (`CheckSelectLocking`).
+/// Checks that each output row comes from one row of each table, as row locking requires (`CheckSelectLocking`).
 fn check_lockable(query: &Query, words: &str) -> PgResult<()> {
     let with = if query.set_operation.is_some() {
         "UNION/INTERSECT/EXCEPT"

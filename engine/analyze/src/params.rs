@@ -25,7 +25,7 @@ pub(crate) enum ParamValues {
     /// The query must be valid for any values.
     #[default]
     Any,
-    /// The query is not going to be planned.
+    /// The query is only described and not planned, so no values are needed.
     Later,
     Known(Arc<[Datum]>),
 }

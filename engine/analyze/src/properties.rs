@@ -5,10 +5,10 @@
 //! |---|---|
 //! | compute it more often, or less often | not [`is_volatile`] |
 //! | keep its value beyond the statement | [`is_immutable`] |
-//! | rely on what it gave when a row was stored | [`keeps_its_value`] |
-//! | compute it for rows that the query leaves out | not [`can_fail`] |
+//! | rely on the value that it had when a row was stored | [`is_reproducible`] |
+//! | compute it for rows that the query filters out | not [`can_fail`] |
 //! | compute it for rows that a policy hides | [`is_leakproof`] |
-//! | test it before equal rows are taken together | [`respects_equality`] |
+//! | test it before equal rows are grouped or deduplicated | [`respects_equality`] |
 //! | compute it before the statement's earlier rows are stored | not [`may_read_changes`] |
 //! | call it for an estimate, and ignore its error | [`Call::is_safe_to_try`] |
 

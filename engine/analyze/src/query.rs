@@ -47,7 +47,7 @@ impl CommandType {
     }
 }
 
-/// One analyzed SELECT, INSERT, UPDATE or DELETE, or a subquery of one.
+/// One analyzed SELECT, INSERT, UPDATE, DELETE or MERGE, or a subquery of one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Query {
     /// The statement type.
@@ -56,7 +56,7 @@ pub struct Query {
     pub rtable: Vec<RangeTblEntry>,
     /// FROM list and WHERE.
     pub jointree: FromExpr,
-    /// Output columns, `junk` ones included (sort keys, UPDATE's assignments carry `target_attno`).
+    /// The output columns, including `junk` ones such as sort keys. UPDATE's assignments have `target_attno` set.
     pub target_list: Vec<TargetEntry>,
     /// The range-table index that INSERT, UPDATE or DELETE changes.
     pub result_relation: Option<usize>,
@@ -170,11 +170,11 @@ pub struct RangeTblEntry {
     /// Conditions of policies and barrier views on a table's rows. Each is tested before those after it, and before any
     /// condition of the query that could leak a value.
     pub security_quals: Vec<Expr>,
-    /// Named in FROM (or the target of DML), as opposed to made by the analyzer.
+    /// Whether the entry is named in FROM or is the target of DML, as opposed to being added by the analyzer.
     pub in_from_clause: bool,
     /// Privileges that the statement requires on the entry; for relations only.
     pub required_perms: Perms,
-    /// Attribute numbers (1-based) read, and written, for column privileges.
+    /// The 1-based attribute numbers of the columns read, for column privileges.
     pub selected_columns: Vec<i16>,
     /// Attribute numbers inserted or updated.
     pub modified_columns: Vec<i16>,
@@ -494,7 +494,7 @@ pub enum SetOp {
 pub struct OnConflict {
     /// The conflict target, kept until the rewriter has chosen the arbiter indexes.
     pub target: Option<Box<ConflictTarget>>,
-    /// The unique indexes that arbitrate (inferred by the analyzer); empty for "any".
+    /// The arbiter indexes, as inferred by the analyzer. If empty, a conflict in any unique index counts.
     pub arbiter_indexes: Vec<Oid>,
     /// DO UPDATE's assignments (`target_attno` set); empty for DO NOTHING.
     pub set: Vec<TargetEntry>,

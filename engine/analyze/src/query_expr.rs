@@ -59,7 +59,7 @@ pub enum Expr {
     Or(Vec<Expr>),
     /// NOT.
     Not(Box<Expr>),
-    /// IS [NOT] NULL; on a row, PostgreSQL's all-fields rule.
+    /// IS [NOT] NULL. On a composite value it tests all fields, as in PostgreSQL.
     IsNull {
         /// Argument.
         arg: Box<Expr>,
@@ -370,7 +370,7 @@ pub enum CallForm {
 /// An aggregate call.
 #[derive(Clone, Debug)]
 pub struct Aggregate {
-    /// A unique identity if the call has a volatile argument.
+    /// A unique ID if the call has a volatile argument.
     pub identity: Identity,
     /// `pg_proc.oid` of the aggregate.
     pub proc_oid: Oid,
@@ -418,7 +418,7 @@ pub struct OrderKey {
 /// A window function call.
 #[derive(Clone, Debug)]
 pub struct WindowFunc {
-    /// A unique identity if the call has a volatile argument, and otherwise the identity of its query level.
+    /// A unique ID if the call has a volatile argument, and otherwise the ID of its query level.
     pub identity: Identity,
     /// `pg_proc.oid`.
     pub proc_oid: Oid,
@@ -482,7 +482,7 @@ pub enum SubLinkKind {
     Any,
     /// `x op ALL (...)`, NOT IN.
     All,
-    /// A scalar.
+    /// A scalar subquery.
     Expr,
     /// ARRAY(...).
     Array,

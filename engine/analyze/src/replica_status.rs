@@ -48,7 +48,7 @@ pub(crate) fn is_in_star(call: &Expr, index: usize) -> bool {
 }
 
 impl Analyzer<'_> {
-    /// Resolves an otherwise unknown column name as one of [`IMPLIED_COLUMNS`].
+    /// Resolves an otherwise unknown column name as one of [`HIDDEN_COLUMNS`].
     pub(crate) fn implied_column(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
         let (found, name) = match column.parts.as_slice() {
             [name] => (self.only_replica_status(), name),

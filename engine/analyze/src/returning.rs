@@ -70,7 +70,7 @@ impl Analyzer<'_> {
         Ok(targets.entries)
     }
 
-    /// The RETURNING of MERGE, which is its last clause.
+    /// Analyzes the RETURNING of MERGE, which is its last clause.
     pub(crate) fn merge_returning(&mut self, raw: &ast::Returning) -> PgResult<Vec<TargetEntry>> {
         if !raw.targets.is_empty() {
             let (name, ty) = (Arc::from(Returned::MergeAction.name()), self.plain_type(types::TEXT)?);

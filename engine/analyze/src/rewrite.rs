@@ -1,7 +1,7 @@
 //! The rewriter: turns analyzed INSERT, UPDATE and DELETE statements into the queries that are executed.
 //!
-//! Each round handles one target relation: its defaults are filled in, its rules fire, and a view is replaced by its
-//! base relation. Every query produced by a round gets a round of its own.
+//! Each step handles one target relation: its defaults are filled in, its rules fire, and a view is replaced by its
+//! base relation. Every query that a step produces is rewritten in turn.
 
 pub(crate) mod action;
 

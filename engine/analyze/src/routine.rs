@@ -98,7 +98,7 @@ pub fn label_results(
     Ok(targets.next().is_none().then_some(query))
 }
 
-/// Whether values of `found` are valid values of `wanted` without conversion. Never true for a domain, whose
+/// Whether values of `found` are valid values of `expected` without conversion. Never true for a domain, whose
 /// constraints must be checked.
 fn is_same_value(analyzer: &crate::analyzer::Analyzer<'_>, found: Oid, wanted: Oid) -> PgResult<bool> {
     if analyzer.catalog.type_info_must(wanted)?.typtype == 'd' {

@@ -75,7 +75,7 @@ pub struct RowSecurity<'a> {
 }
 
 impl<'a> RowSecurity<'a> {
-    /// Creates the state for `user`. If `allowed` is false, any query that policies would affect is rejected.
+    /// Creates the state for `user`. If `is_enabled` is false, any query that policies would affect is rejected.
     pub fn new(catalog: CatalogView<'a>, env: &'a dyn Env, user: Oid, allowed: bool) -> Self {
         RowSecurity {
             catalog,

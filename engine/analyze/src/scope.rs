@@ -25,7 +25,7 @@ pub(crate) struct Scope {
     pub pending_ctes: Vec<ast::Cte>,
     /// Stack of this level's possibly recursive CTEs under analysis. Each one is referenced by the one before it.
     pub recursive: Vec<crate::cte::Recursion>,
-    /// Whether this level is the body of such a CTE, so that its set operation has a recursive term.
+    /// Whether this level is the body of a possibly recursive CTE, so that its set operation has a recursive term.
     pub parent_cte: bool,
     /// The enclosing construct that forbids a recursive reference here, if any.
     pub blocked: Option<&'static str>,
@@ -321,7 +321,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The item before `.*`; `None` for a bare star.
+    /// Resolves the qualifiers before `.*` to a namespace item. Returns `None` for a bare star.
     pub(crate) fn star_item(&mut self, column: &ast::ColumnRef) -> PgResult<Option<(usize, usize)>> {
         if column.parts.is_empty() {
             return Ok(None);

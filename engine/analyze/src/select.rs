@@ -10,7 +10,7 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    /// A subquery of an expression.
+    /// Analyzes a subquery that appears in an expression.
     pub(crate) fn sub_query(&mut self, query: &ast::Query) -> PgResult<Query> {
         // In a policy or a rule's condition, the subquery has no enclosing statement.
         match self.merge_rules {
@@ -112,7 +112,7 @@ impl Analyzer<'_> {
         Ok(result)
     }
 
-    /// OFFSET and LIMIT.
+    /// Analyzes OFFSET and LIMIT.
     pub(crate) fn limits(&mut self, limit: &ast::Limit) -> PgResult<(Option<Expr>, Option<Expr>)> {
         let offset = self.limit_clause(limit.offset.as_ref(), Place::Offset, false)?;
         let count = self.limit_clause(limit.count.as_ref(), Place::Limit, limit.with_ties)?;

@@ -61,7 +61,7 @@ impl Analyzer<'_> {
         Ok(result)
     }
 
-    /// ORDER BY of a set operation can name result columns only.
+    /// Analyzes the ORDER BY of a set operation, which can name result columns only.
     fn set_operation_sort(&mut self, query: &ast::Query, targets: &mut Targets) -> PgResult<Vec<SortGroup>> {
         let visible = targets.entries.len();
         let columns: Arc<[(Arc<str>, Expr)]> =

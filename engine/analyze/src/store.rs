@@ -50,8 +50,8 @@ impl Path {
 }
 
 impl Analyzer<'_> {
-    /// Resolves the subscripts and field selections after a target column's name. `place` is the context for analyzing
-    /// subscripts.
+    /// Resolves the subscripts and field selections after a target column's name. `expr_kind` is the context for
+    /// analyzing subscripts.
     pub(crate) fn target_path(
         &mut self,
         attribute: &Attribute,

@@ -65,7 +65,7 @@ pub fn objects_in(text: &str) -> impl Iterator<Item = ObjectAddress> {
     })
 }
 
-/// `pg_class.relpartbound`.
+/// A partition bound, as stored in `pg_class.relpartbound`.
 #[derive(Debug)]
 pub enum StoredBound {
     /// DEFAULT.

@@ -85,7 +85,7 @@ impl Analyzer<'_> {
         Ok(visible.into_iter().flat_map(|item| self.star_columns(0, item, column.pos)).collect())
     }
 
-    /// `t.*` as fields of a row.
+    /// Expands `t.*` into the fields of a row constructor.
     pub(crate) fn expand_row_star(&mut self, column: &ast::ColumnRef) -> PgResult<Vec<Expr>> {
         Ok(self.expand_star(column)?.into_iter().map(|(_, value)| value).collect())
     }
@@ -177,7 +177,7 @@ impl Analyzer<'_> {
         Ok(row)
     }
 
-    /// Output columns whose type is still unknown become text (`resolveTargetListUnknowns`).
+    /// Resolves output columns whose type is still unknown to text (`resolveTargetListUnknowns`).
     pub(crate) fn resolve_unknown_targets(&mut self, targets: &mut Targets) -> PgResult<()> {
         for (entry, position) in targets.entries.iter_mut().zip(&targets.positions) {
             if entry.expr.ty().type_oid == types::UNKNOWN || matches!(entry.expr, Expr::Row { .. }) {
@@ -220,7 +220,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// A function in column notation, `row.f` for `f(row)`; `None` when there is no such function.
+    /// Resolves `row.f` as the function call `f(row)`. Returns `None` if there is no such function.
     pub(crate) fn call_on_row(
         &mut self,
         name: &Arc<str>,

@@ -103,7 +103,7 @@ impl Analyzer<'_> {
         Ok((self.expr(raw, Place::UpdateSource)?, raw.location()))
     }
 
-    /// `(a, b) = ROW(x, y)` (`transformMultiAssignRef`).
+    /// Analyzes the right-hand side of `(a, b) = ROW(x, y)` (`transformMultiAssignRef`).
     fn multiple_values(&mut self, source: &ast::Expr, wanted: usize) -> PgResult<Vec<(Expr, usize)>> {
         let position = source.location();
         let mismatch = || {

@@ -1,4 +1,5 @@
-//! The SQL parser. It uses no catalog, and imports no other engine crate except for the error type.
+//! The SQL parser. It uses no catalog, and imports only the engine's crates for errors, interrupts and
+//! version-dependent behavior.
 //!
 //! [`parse`] turns a query string into raw parse trees, whose nodes are defined in [`tree`]. [`parse_expression`] and
 //! [`parse_stored_query`] read definitions stored in the catalogs.

@@ -1,4 +1,4 @@
-//! Lifts literals out of a parse tree into parameters, where they serve only as values: comparisons in WHERE,
+//! Replaces literals in a parse tree with parameters, where they serve only as values: comparisons in WHERE,
 //! assignments in SET, rows of INSERT ... VALUES, and LIMIT counts.
 //!
 //! A literal that the walk does not reach is left in place, which is always correct. In GROUP BY and ORDER BY a number
@@ -17,15 +17,15 @@ pub struct Lifted {
     pub is_negative: bool,
 }
 
-/// Replaces literals with parameters and returns the lifted literals, `$1` first. `literals` must come from the text of
-/// `statement`.
+/// Replaces literals with parameters and returns the replaced literals, `$1` first. `literals` must come from the text
+/// of `statement`.
 pub fn lift_literals(statement: &mut DmlStatement, literals: &[LiteralToken]) -> Vec<Lifted> {
     let mut lifter = Lifter { literals, lifted: Vec::new() };
     lifter.statement(statement);
     lifter.lifted
 }
 
-/// The kinds of literal that may be lifted in a given context. Subqueries do not inherit the mode.
+/// The kinds of literal that may become parameters in a given context. Subqueries do not inherit the mode.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Lift {
     Nothing,
@@ -112,8 +112,8 @@ impl Lifter<'_> {
         }
     }
 
-    /// Lifts literals in conditions, except constant ones: the planner must be able to drop the expressions they guard,
-    /// which might fail if evaluated.
+    /// Replaces literals in conditions, except constant ones: the planner must be able to drop the expressions they
+    /// guard, which might fail if evaluated.
     fn conditions<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, lift: Lift) {
         self.each(exprs.into_iter().filter(|expr| !is_constant(expr)), lift);
     }

@@ -1,7 +1,7 @@
 //! Separates a statement's literals from its other tokens, so that the plan cache can recognize the same statement with
 //! different values.
 //!
-//! This module does not interpret literals. `lift.rs` uses the parse tree to decide which of them can become
+//! This module does not interpret literals. `parameterize.rs` uses the parse tree to decide which of them can become
 //! parameters.
 
 use crate::hint_comment::HintComment;

@@ -1,4 +1,4 @@
-//! Bodies of routines.
+//! Deparsing of SQL-standard routine bodies.
 
 use super::{DeparseContext, Printer};
 use crate::{RoutineBody, VariableNames};

@@ -1,4 +1,4 @@
-//! Functions, operators, casts, aggregates, window functions.
+//! Deparsing of function calls, operators, casts, aggregates and window functions.
 
 use super::Printer;
 use super::constant::Label;
@@ -239,7 +239,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// The frame, as it was written.
+    /// Prints the frame clause as it was written.
     fn frame(&mut self, frame: &WindowFrame, separator: &str) -> PgResult<()> {
         if frame.is_default() && !frame.repeats_default {
             return Ok(());

@@ -18,7 +18,8 @@ impl Printer<'_> {
         redoubt_functions::interrupts::check_periodically()?;
         let scope = self.scope_of(query);
         let (indent, prefix, in_group_by) = (self.indent, self.prefix, self.in_group_by);
-        // Statements of rules and routines arrive with `prefix` already set, because other names are in scope there.
+        // Statements of rules and routines arrive with `qualify_columns` already set, because other names are in scope
+        // there.
         self.prefix |=
             !Behavior::RevisedDeparsing.is_on() || !self.scopes.is_empty() || query.rtable.len() != 1;
         self.in_group_by = false;

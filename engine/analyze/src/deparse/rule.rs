@@ -57,7 +57,7 @@ impl DeparseContext<'_> {
         Ok((condition.unwrap_or_else(|| NO_CONDITION.into()), actions))
     }
 
-    /// The condition and the actions as SQL.
+    /// Prints a rule's condition and actions as SQL.
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
@@ -278,7 +278,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// A column, with the fields and subscripts of the part that is assigned to.
+    /// Prints an assignment's target column, with the fields and subscripts of the part that is assigned to.
     fn assigned_column(&mut self, target: &TargetEntry, table: &RangeTblEntry) -> PgResult<()> {
         self.ident(&table.column_names[target.target_attno as usize - 1]);
         let mut value = &target.expr;

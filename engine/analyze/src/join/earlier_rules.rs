@@ -1,12 +1,13 @@
 //! Keeps statements working that rely on how releases up to 0.5.0 treated the columns that USING merges.
 //!
-//! Those releases differed from PostgreSQL in two ways:
+//! The legacy rules of those releases differed from PostgreSQL's in two ways:
 //!
-//! - A key of GROUP BY, ORDER BY or DISTINCT ON that named one side meant the output column that was a cast of that side.
+//! - A key of GROUP BY, ORDER BY or DISTINCT ON that named one side meant the output column that was a cast of that
+//!   side.
 //! - An inner join chose the side of a merged column by type alone, without the type's modifier.
 //!
-//! Every statement is analyzed by PostgreSQL's rules first. It is analyzed again by the earlier rules only if that
-//! fails and the two sets of rules made different choices for it.
+//! Every statement is analyzed by PostgreSQL's rules first. It is analyzed again by the legacy rules only if that fails
+//! and the two sets of rules made different choices for it.
 
 use crate::analyzer::Analyzer;
 use redoubt_error::{ErrorClass, PgError, PgResult};
@@ -18,16 +19,16 @@ pub(crate) enum MergeRules {
     /// No statement is being analyzed.
     #[default]
     Idle,
-    /// PostgreSQL's rules apply, and the earlier ones have agreed with them so far.
+    /// PostgreSQL's rules apply, and the legacy rules would have made the same choices so far.
     Current,
-    /// PostgreSQL's rules apply, and the earlier ones would have made another choice.
+    /// PostgreSQL's rules apply, and the legacy rules would have made a different choice.
     CurrentAndDiffering,
-    /// The earlier rules apply.
+    /// The legacy rules of releases up to 0.5.0 apply.
     Earlier,
 }
 
 impl Analyzer<'_> {
-    /// Analyzes a statement or a subquery. At the top level, a failure may be retried with the earlier rules.
+    /// Analyzes a statement or a subquery. At the top level, a failure may be retried with the legacy rules.
     #[inline(never)] // The frames of nested subqueries must not hold two results.
     pub(crate) fn with_either_merge_rules<T>(
         &mut self,

@@ -22,7 +22,7 @@ pub fn is_immutable_cast(from: Oid, to: Oid) -> bool {
 }
 
 /// Whether the expression is allowed in an index, a partition key or a generated column. Unlike PostgreSQL, every
-/// release accepts some expressions for which [`has_varying_cast`] holds.
+/// release accepts some expressions for which [`has_varying_cast`] is true.
 pub fn may_be_stored(expr: &Expr) -> bool {
     is_immutable_given(expr, &|type_oid, half| !is_refused(type_oid, half))
 }
@@ -99,7 +99,7 @@ pub(super) fn has_immutable_text(type_oid: Oid, half: Half) -> bool {
     }
 }
 
-/// As [`has_immutable_text`], also for domains and for the types of extensions.
+/// Like [`has_immutable_io`], but also handles domains and extension types.
 fn is_declared_immutable(type_oid: Oid, half: Half, env: &dyn Env) -> PgResult<bool> {
     match env.type_info(type_oid)? {
         Some(info) if info.typtype == 'd' => is_declared_immutable(info.basetype, half, env),

@@ -158,7 +158,7 @@ impl<'r> Reader<'r, '_> {
     }
 }
 
-/// Implements `omitted` and `is_omitted` for types whose default value is not written.
+/// Implements `default_if_omitted` and `is_omitted` for types whose default value is not written.
 macro_rules! omit_default {
     () => {
         omit_default!(|value: &Self| *value == Self::default());

@@ -150,7 +150,7 @@ impl<'a> Joins<'a> {
         }
     }
 
-    /// Restores the names that `clear_own_names` cleared. `others` are the entry's other column names.
+    /// Restores the names that `clear_unaliased_names` cleared. `others` are the entry's other column names.
     fn present_names(&self, stored: &[Arc<str>], others: &[Arc<str>], desc: &TupleDesc) -> Vec<Arc<str>> {
         let all = stored.iter().chain(others).chain(&self.using);
         let mut taken: Vec<Arc<str>> = all.filter(|name| !name.is_empty()).cloned().collect();

@@ -170,7 +170,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// IS ..., ISNULL, NOTNULL.
+    /// Parses an IS test, ISNULL or NOTNULL after its operand.
     fn is_test(&mut self, left: Expr, pos: usize, mode: Mode) -> PgResult<(Expr, bool)> {
         let arg = Box::new(left);
         if self.eat("isnull") {
@@ -290,7 +290,7 @@ pub(crate) enum Paren {
     Row(Vec<Expr>),
 }
 
-/// `left AND right`, flattened on the left as PostgreSQL's grammar does.
+/// Builds `left AND right` or `left OR right`, flattened on the left as in PostgreSQL's grammar.
 fn conjoin(is_and: bool, left: Expr, right: Expr, pos: usize) -> Expr {
     match (is_and, left) {
         (true, Expr::And { mut args, pos }) => {

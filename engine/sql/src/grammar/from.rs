@@ -144,7 +144,7 @@ impl Cursor<'_> {
         Ok(TableRef::Subquery { lateral, query: Box::new(query), alias, pos })
     }
 
-    /// A join in parentheses may carry an alias.
+    /// Parses the optional alias of a parenthesized join.
     fn aliased_join(&mut self, table: TableRef) -> PgResult<TableRef> {
         let TableRef::Join(mut join) = table else { return Ok(table) };
         if join.alias.is_none() {

@@ -124,7 +124,7 @@ impl Cursor<'_> {
         self.at_query_start_nth(self.leading_parens())
     }
 
-    /// `row OVERLAPS row`, if that is what follows.
+    /// Parses `OVERLAPS row` after `row` if it follows, and otherwise returns `row` unchanged.
     fn overlaps(&mut self, row: Expr, mode: Mode) -> PgResult<Expr> {
         if mode == Mode::Restricted || !self.at("overlaps") {
             return Ok(row);
@@ -201,7 +201,8 @@ impl Cursor<'_> {
         }
     }
 
-    /// A word that is a function or type name but no column name: LEFT, AUTHORIZATION, ...
+    /// Parses an operand that starts with a keyword that can name a function or type but not a column, such as LEFT or
+    /// AUTHORIZATION.
     fn function_keyword_primary(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         match self.word().unwrap_or_default() {

@@ -71,7 +71,8 @@ impl Cursor<'_> {
         Ok(query)
     }
 
-    /// Operands and set operators; INTERSECT (2) binds tighter than UNION and EXCEPT (1).
+    /// Parses set operators and their operands after `left`. INTERSECT (level 2) binds tighter than UNION and EXCEPT
+    /// (level 1).
     fn set_operations(&mut self, mut left: Query, level: u8) -> PgResult<Query> {
         for _ in 0..MAX_QUERY_CHAIN {
             let (op, own) = match self.word() {

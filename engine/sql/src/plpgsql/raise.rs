@@ -61,7 +61,7 @@ impl Cursor<'_> {
     }
 }
 
-/// Each `%` takes an argument; `%%` is a percent sign.
+/// Checks the number of RAISE arguments against the message. Each `%` takes an argument, and `%%` is a percent sign.
 fn check_placeholders(message: &str, arguments: usize) -> PgResult<()> {
     let wanted = message.replace("%%", "").matches('%').count();
     let wrong = |few: &str| {

@@ -175,7 +175,8 @@ pub enum Over {
 #[derive(Clone, Debug)]
 pub enum StatementKind {
     Block(Block),
-    /// An assignment. `whole` is the entire statement, and `value` is the offset of the right-hand side within it.
+    /// An assignment. `statement` is the entire statement, and `value_offset` is the offset of the right-hand side
+    /// within it.
     Assign {
         target: Target,
         whole: Fragment,

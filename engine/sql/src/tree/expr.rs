@@ -71,7 +71,7 @@ impl OpName {
     }
 }
 
-/// A literal as the lexer saw it.
+/// A literal, as read by the lexer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Literal {
     /// An integer that fits in int4.
@@ -319,7 +319,7 @@ pub struct FuncCall {
     pub within_group: bool,
     pub filter: Option<Expr>,
     pub over: Option<WindowSpec>,
-    /// Written in SQL's special syntax (EXTRACT, OVERLAY, ...), and to be printed so.
+    /// Whether the call was written in SQL's special syntax (EXTRACT, OVERLAY, ...), and so is printed that way.
     pub sql_syntax: bool,
     pub pos: usize,
 }

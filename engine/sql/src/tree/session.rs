@@ -35,7 +35,7 @@ pub struct TransactionModes {
     pub deferrable: Option<bool>,
 }
 
-/// The four levels by name; READ UNCOMMITTED behaves as READ COMMITTED.
+/// A transaction isolation level. READ UNCOMMITTED behaves as READ COMMITTED.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IsolationLevel {
     ReadUncommitted,

@@ -89,7 +89,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// RENAME TO, OWNER TO and SET SCHEMA, which nearly every object has.
+    /// Parses RENAME TO, OWNER TO or SET SCHEMA, which nearly every object type supports.
     fn alter_shared(&mut self, object: ObjectType, target: ObjectRef) -> PgResult<Option<UtilityStatement>> {
         if self.eat_seq(&["rename", "to"]) {
             return Ok(Some(UtilityStatement::Rename(Rename {

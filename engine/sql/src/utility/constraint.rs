@@ -65,7 +65,8 @@ impl Cursor<'_> {
         Err(PgError::new(code, format!("specifying constraint {what} not supported for domains")).at(pos))
     }
 
-    /// DEFERRABLE and INITIALLY apply to the foreign key, unique or primary key before them.
+    /// Parses DEFERRABLE or INITIALLY, if next, and applies it to the preceding foreign key, unique or primary key
+    /// constraint.
     fn column_constraint_attribute(&mut self, constraints: &mut [ColumnConstraint]) -> PgResult<bool> {
         let pos = self.pos();
         let clause = match self.word() {

@@ -30,7 +30,7 @@ impl Cursor<'_> {
         Ok(Some(word))
     }
 
-    /// ALL [PRIVILEGES] [(columns)], or a list; empty is ALL without columns.
+    /// Parses ALL [PRIVILEGES] [(columns)] or a list of privileges. An empty result means ALL without columns.
     fn privileges(&mut self) -> PgResult<Vec<Privilege>> {
         if self.eat("all") {
             self.eat("privileges");

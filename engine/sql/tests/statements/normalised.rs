@@ -1,8 +1,8 @@
-//! Literals lifted out of statements.
+//! Tests of replacing the literals of statements with parameters.
 
 use redoubt_sql::{Lifted, lift_literals, normalise, parse};
 
-/// Checks that lifting the literals of `text` gives the parameter values in `want`.
+/// Checks that parameterizing the literals of `text` gives the parameter values in `want`.
 fn check(text: &str, want: &str) {
     let literals = normalise(text).unwrap().literals;
     let lifted = lift_literals(&mut parse(text).unwrap()[0].kind.as_dml().unwrap(), &literals);
