@@ -1,5 +1,5 @@
-//! What the engine does for each row, over a volume in memory: changing a page, finding a key, adding one, a new
-//! version of a row, and telling who sees it.
+//! Microbenchmarks of the engine's per-row work on an in-memory volume: page changes, index lookups and inserts, row
+//! updates and visibility checks.
 
 use divan::Bencher;
 use redoubt_access::{
@@ -13,7 +13,7 @@ use redoubt_txn::{Backend, CommandId, Isolation, LockWait, Stamps, ViewCache, Xi
 use std::sync::Arc;
 
 const TABLE: TableId = TableId { database: 5, relation: 16_384 };
-/// Entries of the index: three levels.
+/// The number of index entries, enough for a B-tree of three levels.
 const ENTRIES: u64 = 100_000;
 
 fn main() {
@@ -49,7 +49,7 @@ fn row(id: i64, amount: i64) -> Vec<u8> {
     out
 }
 
-/// A row that is there and committed.
+/// Inserts and commits one row, and returns its TID.
 fn inserted(table: &Table) -> Tid {
     let txn = table.engine.txns().begin(&table.backend, Isolation::ReadCommitted);
     let tid = table.heap.insert(&txn, &mut row(1, 0), InsertOptions::default()).expect("inserted");
@@ -57,7 +57,7 @@ fn inserted(table: &Table) -> Tid {
     tid
 }
 
-/// One page latched, eight bytes changed, the record appended.
+/// Measures an MTR that latches one page, changes eight bytes and appends the log record.
 #[divan::bench]
 fn mtr(bencher: Bencher<'_, '_>) {
     let table = table();
@@ -80,7 +80,7 @@ fn mtr(bencher: Bencher<'_, '_>) {
     });
 }
 
-/// A key as the order-preserving encoding makes them: eight bytes.
+/// Returns an eight-byte key in the order-preserving encoding.
 fn key(number: u64) -> [u8; 8] {
     number.to_be_bytes()
 }
@@ -98,7 +98,7 @@ fn index() -> (Arc<Engine>, Arc<BTree>) {
     (engine, tree)
 }
 
-/// Numbers that jump about, and repeat from run to run.
+/// Returns the next number of a pseudo-random sequence that is the same in every run.
 fn next(number: &mut u64) -> u64 {
     *number = (*number * 48_271) % 0x7fff_ffff;
     *number
@@ -121,13 +121,13 @@ fn btree_insert(bencher: Bencher<'_, '_>) {
     let (mut number, mut count) = (1, 0);
     bencher.bench_local(|| {
         count += 1;
-        // Between two that are there; places differ, so that no entry comes twice.
+        // The key falls between two existing keys. The TIDs differ, so that no entry is inserted twice.
         let between = key(next(&mut number) % ENTRIES * 2 + 1);
         tree.insert(&between, place(ENTRIES + count), b"").expect("inserted");
     });
 }
 
-/// One transaction that makes a new version of a row on the row's own page, with its commit record.
+/// Measures a transaction that does one HOT update, including its commit record.
 #[divan::bench(sample_count = 50, sample_size = 200)]
 fn heap_update(bencher: Bencher<'_, '_>) {
     let table = table();
@@ -144,7 +144,7 @@ fn heap_update(bencher: Bencher<'_, '_>) {
     });
 }
 
-/// A row fetched through an index's entry: pinned, looked at, copied.
+/// Measures fetching the row that an index entry points to: pinning the page, checking visibility and copying the row.
 #[divan::bench]
 fn heap_fetch(bencher: Bencher<'_, '_>) {
     let table = table();
@@ -155,7 +155,7 @@ fn heap_fetch(bencher: Bencher<'_, '_>) {
     bencher.bench_local(|| table.heap.fetch_from_index(tid, &snapshot, &mut buffer).expect("read"));
 }
 
-/// Whether a snapshot sees a version that a committed transaction has made, its fate not yet looked up.
+/// Measures the visibility check for a row version of a committed transaction whose commit status is not cached yet.
 #[divan::bench]
 fn visibility(bencher: Bencher<'_, '_>) {
     let table = table();

@@ -1,4 +1,4 @@
-//! What a session does for a statement it has met before, and what a row costs on its way to the client.
+//! Microbenchmarks of a session: running a cached statement, and encoding a row for the client.
 
 use bytes::BytesMut;
 use divan::Bencher;
@@ -17,7 +17,7 @@ fn main() {
     divan::main();
 }
 
-/// Everything is durable at once, in memory.
+/// A `Durability` for which every LSN is durable immediately, because the volume is in memory.
 struct AtOnce;
 
 impl Durability for AtOnce {
@@ -30,7 +30,7 @@ impl Durability for AtOnce {
     }
 }
 
-/// A client that takes everything and keeps nothing.
+/// A client that discards all output.
 struct Nobody;
 
 impl Drain for Nobody {
@@ -46,7 +46,7 @@ impl Receive for Nobody {
     }
 }
 
-/// A session beside a table of a thousand accounts.
+/// Starts a session on a database that has a table of 1,000 accounts.
 fn session(client: &mut Output<Nobody, Nobody>) -> (Arc<Instance>, Session) {
     let (engine, _volume) = Engine::in_memory().expect("an engine");
     redoubt_catalog::bootstrap(&engine).expect("catalogs");
@@ -76,7 +76,7 @@ fn run(session: &mut Session, client: &mut Output<Nobody, Nobody>, statement: &s
     });
 }
 
-/// Does what writing to a client would: empties the buffer, which stays.
+/// Passes the output to `inspect`, then empties the buffer for reuse, as sending it to a client would.
 fn take_answer(client: &Output<Nobody, Nobody>, look: impl FnOnce(&[u8])) {
     let (mut buffer, drain) = client.take(1).expect("an answer");
     look(&buffer);
@@ -84,7 +84,8 @@ fn take_answer(client: &Output<Nobody, Nobody>, look: impl FnOnce(&[u8])) {
     client.written(buffer, drain);
 }
 
-/// A point query as text, its plan kept: normalised, its literal lifted, run, answered.
+/// Measures a point query in the simple protocol whose plan is cached: normalisation, extraction of the literal,
+/// execution and output.
 #[divan::bench]
 fn statement_cache_hit(bencher: Bencher<'_, '_>) {
     let mut client = Output::new(Nobody, Nobody);
@@ -98,7 +99,7 @@ fn statement_cache_hit(bencher: Bencher<'_, '_>) {
     });
 }
 
-/// The same, planned each time: what the cache saves.
+/// Measures the same point query when it is planned every time, to show what the statement cache saves.
 #[divan::bench]
 fn statement_cache_miss(bencher: Bencher<'_, '_>) {
     let mut client = Output::new(Nobody, Nobody);
@@ -106,20 +107,20 @@ fn statement_cache_miss(bencher: Bencher<'_, '_>) {
     let mut at = 0u64;
     bencher.bench_local(|| {
         at += 1;
-        // Another name of the column each time is another statement.
+        // A different column alias makes each statement a cache miss.
         let statement = format!("SELECT abalance AS a{at} FROM accounts WHERE aid = {};", at % 1000 + 1);
         run(&mut session, &mut client, &statement);
     });
 }
 
-/// Only the first half of it: the text's tokens and its literals.
+/// Measures only the normalisation of a statement: tokenising the text and extracting its literals.
 #[divan::bench]
 fn normalise(bencher: Bencher<'_, '_>) {
     let text = "SELECT abalance FROM accounts WHERE aid = 4711;";
     bencher.bench_local(|| redoubt_sql::normalise(divan::black_box(text)).expect("one statement"));
 }
 
-/// One row of pgbench's accounts as a DataRow message, as text.
+/// Measures encoding one row of `pgbench_accounts` as a DataRow message in text format.
 #[divan::bench]
 fn data_row_encode(bencher: Bencher<'_, '_>) {
     let column = |name: &str, type_oid, type_length| OutputColumn {

@@ -1,4 +1,5 @@
-//! What a storage node and a writer do for each record: applying it to a page, and following the quorum.
+//! Microbenchmarks of the per-record work in storage: a node applying a record to a page, and the writer tracking the
+//! quorum.
 
 use divan::Bencher;
 use redoubt_page::{
@@ -53,7 +54,7 @@ fn decode(bytes: &[u8]) -> RecordRef<'_> {
     decode_record(bytes).expect("a whole record")
 }
 
-/// A row's counter changed in place, as a node applies it: checked, applied, the page's LSN moved.
+/// Measures a node applying an in-place change to a row: checking the record, applying it and advancing the page LSN.
 #[divan::bench]
 fn apply_patch(bencher: Bencher<'_, '_>) {
     let page = heap_page();
@@ -65,7 +66,7 @@ fn apply_patch(bencher: Bencher<'_, '_>) {
     bencher.with_inputs(|| page.clone()).bench_refs(|page| apply(page, &decode(&record)).expect("applied"));
 }
 
-/// A new version of a row, as an update that stays on its page makes it.
+/// Measures a node applying the record of a HOT update.
 #[divan::bench]
 fn apply_hot_update(bencher: Bencher<'_, '_>) {
     let page = heap_page();
@@ -82,7 +83,7 @@ fn address(segment: u64) -> Address {
     Address { pg: GROUP, segment: SegmentId::new(segment) }
 }
 
-/// A writer of one group, all six segments of which are connected and empty.
+/// Returns a writer with one protection group whose six segments are connected and empty.
 fn writer() -> WriterCore {
     let member = |segment: u64| Member {
         segment: SegmentId::new(segment),
@@ -124,8 +125,8 @@ fn writer() -> WriterCore {
     core
 }
 
-/// One commit's way through the writer: numbered, a batch for each of six segments, six acknowledgements, the durable
-/// end moved by the fourth.
+/// Measures one commit in the writer: assigning the LSN, building a batch for each of six segments, and handling six
+/// acknowledgements, the fourth of which advances the VDL.
 #[divan::bench]
 fn quorum_step(bencher: Bencher<'_, '_>) {
     let mut core = writer();

@@ -1,32 +1,32 @@
-//! What processes have cost, by the kernel's accounting (proc(5)).
+//! Reads the resource usage of processes from `/proc` (see proc(5)).
 
 use std::collections::HashMap;
 use std::fs;
 
-/// Kernel clock ticks in a second, as `/proc` counts (USER_HZ; 100 on every Linux that runs this).
+/// Clock ticks per second in `/proc` (USER_HZ, which is 100 on all supported Linux systems).
 const TICKS_PER_SECOND: u64 = 100;
 
-/// What all processes of a server have used so far, those that have ended and were waited for included.
+/// The total resource usage of a server's processes, including children that have exited and been reaped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Used {
-    /// Processor time, user and system.
+    /// CPU time, user plus system.
     pub cpu_us: u64,
-    /// Bytes sent to storage.
+    /// Bytes written to the storage device.
     pub written_bytes: u64,
 }
 
-/// The fields of `/proc/pid/stat` that count.
+/// The fields of `/proc/pid/stat` that the benchmark uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stat {
     parent: u32,
     ticks: u64,
 }
 
-/// Reads one line of `/proc/pid/stat`. The name, in parentheses, may contain anything.
+/// Parses one line of `/proc/pid/stat`. The process name, in parentheses, may contain any character.
 fn parse_stat(line: &str) -> Option<Stat> {
     let fields: Vec<&str> = line[line.rfind(')')? + 1..].split_ascii_whitespace().collect();
     let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
-    // utime, stime and the same of children that were waited for.
+    // The sum of utime, stime, cutime and cstime.
     let ticks = (11..=14).map(number).sum::<Option<u64>>()?;
     Some(Stat { parent: u32::try_from(number(1)?).ok()?, ticks })
 }
@@ -38,7 +38,7 @@ fn all_stats() -> HashMap<u32, Stat> {
         .collect()
 }
 
-/// A process and all its descendants.
+/// Returns the IDs of a process and all its descendants.
 pub fn tree(root: u32) -> Vec<u32> {
     tree_in(&all_stats(), root)
 }
@@ -54,7 +54,7 @@ fn tree_in(stats: &HashMap<u32, Stat>, root: u32) -> Vec<u32> {
     all
 }
 
-/// What the processes below `roots` have used.
+/// Returns the resource usage of the processes in `roots` and their descendants.
 pub fn used(roots: &[u32]) -> Used {
     let stats = all_stats();
     let mut used = Used::default();
@@ -67,7 +67,8 @@ pub fn used(roots: &[u32]) -> Used {
     used
 }
 
-/// Memory of the processes below `roots`, in KiB: what is their own, and the largest shared part once.
+/// Returns the memory of the processes in `roots` and their descendants, in KiB: the sum of their anonymous memory,
+/// plus the largest amount of shared memory in any one of them.
 pub fn memory_kb(roots: &[u32]) -> u64 {
     let stats = all_stats();
     let (mut own, mut shared) = (0, 0);
@@ -79,14 +80,14 @@ pub fn memory_kb(roots: &[u32]) -> u64 {
     own + shared
 }
 
-/// Bytes that have gone over the loopback device: what clients and servers said to each other, and servers among
-/// themselves, headers included.
+/// Returns the bytes sent over the loopback device, including headers. This covers traffic between clients and servers
+/// as well as among servers.
 pub fn loopback_bytes() -> u64 {
     let text = fs::read_to_string("/proc/net/dev").unwrap_or_default();
     text.lines().find_map(|line| field(line.trim_start(), "lo:")).unwrap_or(0)
 }
 
-/// The number behind a name at the beginning of a line.
+/// Returns the number that follows `name` at the start of a line.
 fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.split_ascii_whitespace().next()?.parse().ok())
 }
@@ -116,7 +117,7 @@ mod tests {
         assert_eq!(field("rchar: 5\nwrite_bytes: 4096\n", "write_bytes:"), Some(4096));
         assert_eq!(field("RssAnon:\t  12 kB\n", "RssAnon:"), Some(12));
         assert_eq!(field("nothing\n", "RssAnon:"), None);
-        // This very process has used something.
+        // The test's own process must use some memory.
         assert!(memory_kb(&[std::process::id()]) > 0);
     }
 }

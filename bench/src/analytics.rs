@@ -1,4 +1,4 @@
-//! Analytic queries: how long each takes on each peer, and whether its answer is PostgreSQL's.
+//! Times analytic queries on each peer and checks their results against PostgreSQL's.
 
 use crate::peer::{Peer, PeerName, output_of};
 use crate::results::Results;
@@ -8,67 +8,71 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Seconds after which a query is given up.
+/// The statement timeout for each query, in seconds.
 const LIMIT_SECONDS: u32 = 300;
-/// How DataFusion's refusal of a query that it is forced to run ends; it falls back to nothing.
+/// The end of the error message for a query that is forced onto DataFusion but not supported there. A forced query does
+/// not fall back to the row executor.
 const REFUSAL: &str = " in DataFusion is not supported yet";
-/// Times that each query is run on each peer.
+/// The number of times each query is run on each peer.
 const ROUNDS: u32 = 3;
-/// More over readers: one core may be slower than the other for seconds.
+/// The number of rounds in the passes over readers. It is higher because one core may be slower than another for
+/// seconds at a time.
 const READER_ROUNDS: u32 = 7;
-/// Passes whose queries are divided among readers.
+/// The names of the passes that divide each query among readers.
 const READERS: [&str; 3] = ["one reader", "two readers", "three readers"];
 
 type Generator = dyn Fn(&Path) -> std::io::Result<()>;
 
-/// Tables and the queries over them.
+/// An analytic benchmark: its tables and its queries.
 pub struct Workload {
-    /// What the results call it.
+    /// The workload's name in the results.
     pub name: String,
-    /// Makes the tables.
+    /// The SQL that creates the tables.
     pub schema: String,
-    /// Each is loaded from a CSV file of its name.
+    /// The table names. Each table is loaded from a CSV file of the same name.
     pub tables: Vec<String>,
-    /// Run after the load.
+    /// The SQL that creates the indexes after the data is loaded.
     pub indexes: String,
-    /// Writes the files into a directory.
+    /// Writes the CSV files into a directory.
     pub generate: Box<Generator>,
-    /// What is timed.
+    /// The queries to time.
     pub queries: Vec<Query>,
-    /// A script of pgbench that goes on beside the last pass, 500 times a second, and changes no answer.
+    /// A pgbench script that runs 500 times per second during the last pass. It must not change any query result.
     pub writes: String,
-    /// Only peers without copies in other processes take part: most of the time would go into loading.
+    /// Whether the data is so large that the multi-process peers are skipped, because loading them would take most of
+    /// the time.
     pub is_large: bool,
 }
 
-/// One of them.
+/// One query of a workload.
 pub struct Query {
-    /// What is timed.
+    /// The SQL to time.
     pub text: String,
-    /// If ties leave open which rows it returns: then their number and the answer to this are compared.
+    /// A check query, for when ties make the returned rows nondeterministic. The row count and the result of the check
+    /// query are then compared instead of the rows.
     pub check: Option<String>,
 }
 
-/// A query on a peer.
+/// The outcome of running one query on one peer.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq)]
 pub struct Answered {
     /// The peer's name.
     pub peer: String,
-    /// `redoubt.executor` where it is forced, or what else is special about the pass.
+    /// The forced value of `redoubt.executor`, or another label that distinguishes the pass.
     pub executor: Option<String>,
-    /// From 1.
+    /// The query's number, starting at 1.
     pub query: u32,
-    /// Seconds of each run; none if it failed.
+    /// The duration of each run in seconds. Empty if the query failed.
     pub seconds: Vec<f64>,
-    /// What is wrong with it, if something is: another answer than PostgreSQL's, or an error.
+    /// The failure, if any: an error, or a result that differs from PostgreSQL's.
     pub trouble: Option<String>,
-    /// What the executor that was forced has no counterpart for; it has said so and run nothing.
+    /// The error message, if the forced executor rejected the query as unsupported and did not run it.
     #[serde(default)]
     pub refused: Option<String>,
 }
 
-/// Loads the data and runs all queries on all peers, in turn. The first peer's answers are held to be right. Without
-/// PostgreSQL, which is for sizes that would take it too long, no executor is forced either.
+/// Loads the data and runs all queries on each peer in turn. The first peer's results are the reference. If PostgreSQL
+/// does not take part, as for sizes that would take it too long, the passes with a forced executor are skipped too.
 pub fn run(
     suite: &Suite,
     peers: &mut [Peer],
@@ -117,14 +121,14 @@ pub fn run(
     results.note_answers(&workload.name, passes.all)
 }
 
-/// PostgreSQL's pass on one core, which is all that the row executor has.
+/// The name of PostgreSQL's pass without parallel workers. It is comparable to the row executor, which uses one core.
 pub const NO_WORKERS: &str = "no workers";
 
-/// Passes over all queries.
+/// Runs passes over all queries of a workload and collects their outcomes.
 struct Passes<'a> {
     suite: &'a Suite,
     workload: &'a Workload,
-    /// Those that were first given.
+    /// The first result of each query, which later results are compared with.
     answers: HashMap<u32, Vec<String>>,
     all: Vec<Answered>,
 }
@@ -134,7 +138,7 @@ impl Passes<'_> {
         self.passes_in_turns(peer, &[kind], rounds);
     }
 
-    /// The kinds take turns with each query, so that they meet the same machine.
+    /// Runs several kinds of pass, alternating between them for each query so that all see the same machine conditions.
     fn passes_in_turns(&mut self, peer: &Peer, kinds: &[Option<&str>], rounds: u32) {
         let names: Vec<_> = kinds.iter().flatten().copied().collect();
         eprintln!("{}: {} {}", self.workload.name, peer.name, names.join(", "));
@@ -160,7 +164,7 @@ impl Passes<'_> {
         }
     }
 
-    /// A cluster of its own, whose readers have one core each as far as there are cores.
+    /// Runs the reader passes on a separate cluster, with each reader pinned to its own core if there are enough cores.
     fn over_readers(&mut self, home: &Path, dir: &Path) -> Result<(), String> {
         let settings = [format!("--readers={}", READERS.len()), "redoubt.metrics_address=".into()];
         let peer = Peer::start(PeerName::Processes, self.suite, home, &settings)?;
@@ -202,7 +206,7 @@ impl Passes<'_> {
         writer.kill().and_then(|()| writer.wait()).map(drop).map_err(|error| format!("pgbench: {error}"))
     }
 
-    /// Runs a query once, and notes psql's time of it.
+    /// Runs a query once, records the time that psql reports, and checks the result.
     fn ask(&mut self, peer: &Peer, answered: &mut Answered) -> Result<(), String> {
         let mut settings = format!("SET statement_timeout = '{LIMIT_SECONDS}s'; ");
         if let Some(executor @ ("row" | "datafusion")) = answered.executor.as_deref() {
@@ -217,7 +221,7 @@ impl Passes<'_> {
             (self.suite.program("psql"), &self.workload.queries[answered.query as usize - 1]);
         psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-c", &settings, "-c", "\\timing", "-c", text])
             .args(peer.address())
-            // The first reader's own port.
+            // Connect directly to the first reader.
             .args(readers.map(|_| format!("-p{}", peer.port() + 3)));
         let mut rows: Vec<String> = output_of(&mut psql)?.lines().map(str::to_string).collect();
         let time_ms: Option<f64> = rows.pop().and_then(|line| line.split(' ').nth(1)?.parse().ok());
@@ -228,7 +232,7 @@ impl Passes<'_> {
             }
             rows = vec![rows.len().to_string(), peer.sql(self.suite, check)?];
         }
-        // Queries whose ORDER BY leaves ties may give them in any order.
+        // Rows that tie under ORDER BY may come in any order.
         rows.sort_unstable();
         let expected = self.answers.entry(answered.query).or_insert_with(|| rows.clone());
         if *expected == rows { Ok(()) } else { Err("another answer than the first peer's".into()) }

@@ -1,16 +1,17 @@
-//! A bound on memory that includes the kernel's cache: the bench takes the rest of the machine's.
+//! Limits the memory available to a server, including the kernel's page cache, by allocating the rest of the machine's
+//! memory.
 
 use sysinfo::System;
 
 const PIECE_BYTES: usize = 16 << 20;
 
-/// Holds memory until it is dropped.
+/// Keeps memory allocated until it is dropped.
 pub struct Balloon {
     _pieces: Vec<Vec<u8>>,
 }
 
 impl Balloon {
-    /// Leaves so much to all that starts afterwards.
+    /// Allocates all available memory except `left_bytes`, which remains for processes started afterwards.
     pub fn leaving(left_bytes: u64) -> Result<Balloon, String> {
         let mut system = System::new().map_err(|error| format!("the machine's memory: {error:?}"))?;
         system.refresh_memory();
@@ -23,7 +24,7 @@ impl Balloon {
         let surplus_bytes = available_bytes
             .checked_sub(left_bytes)
             .ok_or_else(|| format!("this scale needs {} MB of memory", left_bytes / 1_000_000))?;
-        // Zeroes would take no memory.
+        // Fill with ones, because zeroed pages would not be backed by physical memory.
         let pieces = (0..surplus_bytes as usize / PIECE_BYTES).map(|_| vec![1; PIECE_BYTES]);
         Ok(Balloon { _pieces: std::hint::black_box(pieces.collect()) })
     }

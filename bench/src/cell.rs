@@ -1,11 +1,12 @@
-//! What is run: loads, protocols and numbers of clients, and how long.
+//! The benchmark matrix. A cell is one combination of load, protocol and client count, and a plan selects the cells and
+//! their duration.
 
 use std::fmt;
 
-/// Idle sessions of the cells that have some.
+/// The number of idle sessions in the cells that have idle sessions.
 const IDLE: u32 = 2000;
 
-/// sysbench's loads, its own names for them.
+/// The names of sysbench's OLTP scripts.
 const SYSBENCH: [&str; 9] = [
     "oltp_point_select",
     "oltp_read_only",
@@ -21,7 +22,8 @@ const SYSBENCH: [&str; 9] = [
 /// The loads in `bench/loads`.
 pub const SCRIPTED: [&str; 3] = ["tpcc", "queue", "hot-row"];
 
-/// So many clients are given to Redoubt only. PostgreSQL's processes would not fit a small machine's memory.
+/// A client count that is run only on Redoubt, because that many PostgreSQL backends would not fit in a small machine's
+/// memory.
 pub const CROWD: u32 = 5000;
 
 /// The cells of `--only headline`, over which the geometric mean is taken.
@@ -36,7 +38,8 @@ pub const HEADLINE: [Cell; 8] = [
     Cell::prepared(Load::Sysbench("oltp_write_only"), 64),
 ];
 
-/// Those of `--only contended`. TPC-B with 64 clients is what the crowd is compared with.
+/// The cells of `--only contended`. TPC-B with 64 clients is the baseline for the cell with `HIGH_CLIENT_COUNT`
+/// clients.
 const CONTENDED: [Cell; 6] = [
     Cell::prepared(Load::Scripted("tpcc"), 8),
     Cell::prepared(Load::Scripted("queue"), 8),
@@ -46,23 +49,23 @@ const CONTENDED: [Cell; 6] = [
     Cell::prepared(Load::Tpcb, CROWD),
 ];
 
-/// One of pgbench's built-in loads, of sysbench's, or of ours.
+/// A workload: built into pgbench, provided by sysbench, or defined in `bench/loads`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
     /// `tpcb-like`: five statements in a transaction.
     Tpcb,
-    /// `simple-update` (`-N`): the same without the tables everybody meets at.
+    /// `simple-update` (`-N`): TPC-B without the updates of the contended teller and branch tables.
     SimpleUpdate,
     /// `select-only` (`-S`).
     Select,
     /// One of sysbench's scripts.
     Sysbench(&'static str),
-    /// One of [`SCRIPTED`].
+    /// One of [`SCRIPTED_LOADS`].
     Scripted(&'static str),
 }
 
 impl Load {
-    /// Its name in results and on the command line.
+    /// Returns the load's name in the results and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
             Load::Tpcb => "tpcb",
@@ -72,7 +75,7 @@ impl Load {
         }
     }
 
-    /// The program's own name of the script.
+    /// Returns the name by which pgbench or sysbench knows the script.
     pub fn script(self) -> &'static str {
         match self {
             Load::Tpcb => "tpcb-like",
@@ -86,16 +89,16 @@ impl Load {
 /// pgbench's `--protocol`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// One message a statement, text.
+    /// One Query message per statement.
     Simple,
     /// Parse, Bind, Execute for each statement.
     Extended,
-    /// Parsed once, then Bind, Execute.
+    /// Each statement is parsed once, then run with Bind and Execute.
     Prepared,
 }
 
 impl Protocol {
-    /// pgbench's word for it.
+    /// Returns the value for pgbench's `--protocol` option.
     pub fn as_str(self) -> &'static str {
         match self {
             Protocol::Simple => "simple",
@@ -105,16 +108,16 @@ impl Protocol {
     }
 }
 
-/// One load in one protocol with so many clients.
+/// One cell of the benchmark matrix: a load, a protocol and a number of clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cell {
-    /// What the clients do.
+    /// The load that the clients run.
     pub load: Load,
-    /// How they say it.
+    /// The query protocol that the clients use.
     pub protocol: Protocol,
-    /// How many they are.
+    /// The number of active clients.
     pub clients: u32,
-    /// Sessions that are open besides, and idle.
+    /// The number of additional idle sessions.
     pub idle: u32,
 }
 
@@ -131,24 +134,24 @@ impl fmt::Display for Cell {
     }
 }
 
-/// How much is run.
+/// The parameters of a benchmark run: duration, rounds and data size.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Seconds of a round of a cell on a peer.
+    /// The duration of one round of one cell on one peer.
     pub seconds: u32,
-    /// Rounds.
+    /// The number of rounds.
     pub rounds: u32,
-    /// pgbench's scale.
+    /// pgbench's scale factor.
     pub scale: u32,
     /// Seconds of load before each kill -9.
     pub kill_after_seconds: Vec<u32>,
-    /// Clients under which servers are killed.
+    /// The number of clients in the load that runs when a server is killed.
     pub clients_of_kill: u32,
     quick: bool,
 }
 
 impl Plan {
-    /// The full plan or the quick one, with what was said otherwise.
+    /// Returns the full or the quick plan, with overrides from the command line.
     pub fn new(
         quick: bool,
         seconds: Option<u32>,
@@ -167,8 +170,8 @@ impl Plan {
         }
     }
 
-    /// The cells to run: all of the plan, or those whose names have one of the words in them. Words that name peers
-    /// choose no cells.
+    /// Returns the cells to run: those whose names contain one of the words in `only`, or all if there are no such
+    /// words. Words that name peers are ignored.
     pub fn cells(&self, only: &[String]) -> Vec<Cell> {
         let (loads, protocols, clients): (&[Load], &[Protocol], &[u32]) = if self.quick {
             (&[Load::Tpcb, Load::Select], &[Protocol::Simple, Protocol::Prepared], &[8, 32])
@@ -196,7 +199,7 @@ impl Plan {
         }
         let scripts: &[&'static str] = if self.quick { &["oltp_read_write"] } else { &SYSBENCH };
         for script in scripts {
-            // Its driver prepares each statement once.
+            // sysbench's driver prepares each statement once.
             let load = Load::Sysbench(script);
             cells.push(Cell { load, protocol: Protocol::Prepared, clients: 8, idle: 0 });
         }
@@ -218,7 +221,7 @@ impl Plan {
         cells
     }
 
-    /// What tells this plan from others in the name of a results file.
+    /// Returns the part of a results file's name that identifies this plan.
     pub fn label(&self) -> String {
         format!("scale{}-{}s", self.scale, self.seconds)
     }

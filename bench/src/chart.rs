@@ -1,4 +1,4 @@
-//! Charts as SVG: for every cell one bar a peer, with a line from the least to the greatest round.
+//! Draws SVG bar charts. Each cell has one bar per peer, with a line from the minimum to the maximum over all rounds.
 
 use crate::figures::Spread;
 use crate::peer::PeerName;
@@ -12,10 +12,10 @@ const TOP: f64 = 86.0;
 const BAR: f64 = 13.0;
 const GAP: f64 = 14.0;
 
-/// A chart's name and what it shows.
+/// A chart's name and its SVG text.
 type Drawn = (&'static str, String);
 
-/// All charts of a run.
+/// Draws all charts of a run.
 pub fn all(results: &Results) -> Vec<Drawn> {
     let tps = |cell: &str, peer| results.ratio(cell, peer, PeerName::PgSingle, |m| m.tps);
     let cpu = |cell: &str, peer| results.spread(cell, peer, |m| m.cpu_us_per_transaction);

@@ -1,19 +1,20 @@
-//! ClickBench's table and queries, read from a checkout of it, over generated rows.
+//! The ClickBench workload, with the schema and queries read from a ClickBench checkout and with generated rows.
 //!
-//! Its licence keeps its texts out of this project. The rows are skewed as visits of web sites are, and have the values that
-//! the queries look for; they are not its data, so the times cannot be compared with the published ones.
+//! ClickBench's licence does not allow including its SQL in this project. The generated rows are skewed like web
+//! traffic and contain the values that the queries look for. They are not the official data, so the times are not
+//! comparable with published results.
 
 use crate::analytics::{Query, Workload};
 use std::io::{BufWriter, Write};
 use std::path::Path;
 
 const ROWS: u64 = 1_000_000;
-/// The table has no index, so rows are found by their place.
+/// The concurrent updates. The table has no index, so they find rows by `ctid`.
 const WRITES: &str = "\\set block random(0, 39999)
 \\set line random(1, 16)
 UPDATE hits SET JavaEnable = JavaEnable WHERE ctid = format('(%s,%s)', :block::int, :line::int)::tid;";
 
-/// From the folder `postgresql` of a checkout.
+/// Reads the workload from the `postgresql` directory of a ClickBench checkout.
 pub fn workload(checkout: &Path) -> Result<Workload, String> {
     let read = |name| {
         let path = checkout.join("postgresql").join(name);
@@ -33,7 +34,7 @@ pub fn workload(checkout: &Path) -> Result<Workload, String> {
     })
 }
 
-/// Names and types, in lower case.
+/// Returns the name and type of each column, in lower case.
 fn columns(schema: &str) -> Vec<(String, String)> {
     let column = |line: &str| {
         let mut words = line.split_whitespace().map(str::to_lowercase);
@@ -42,7 +43,8 @@ fn columns(schema: &str) -> Vec<(String, String)> {
     schema.lines().filter(|line| line.contains("NOT NULL")).filter_map(column).collect()
 }
 
-/// Most limits cut through ties, so all rows before the limit are compared, by a hash.
+/// Builds a query with its check. Most LIMIT clauses cut through tied rows, so the check compares a hash of all rows
+/// without the LIMIT.
 fn query(text: &str) -> Query {
     let check = |(whole, _)| format!("SELECT count(*), sum(hashtext(q::text)) FROM ({whole}) q");
     Query { text: text.into(), check: text.rsplit_once(" LIMIT ").map(check) }
@@ -59,7 +61,7 @@ fn generate(path: &Path, columns: &[(String, String)]) -> std::io::Result<()> {
 }
 
 fn value(name: &str, kind: &str, row: u64, random: u64) -> String {
-    // Small numbers are the frequent ones.
+    // A skewed distribution in which small numbers are the most frequent.
     let among =
         |count: u64| ((random >> 11) as f64 / (1_u64 << 53) as f64 * (count as f64).ln()).exp() as u64 - 1;
     let once_in = |count: u64| random.is_multiple_of(count);

@@ -1,4 +1,4 @@
-//! DuckDB as a yardstick for analytic queries: in memory, in a Python process.
+//! Runs the analytic queries on DuckDB as a baseline, in memory in a Python process.
 
 use crate::analytics::Workload;
 use crate::peer::output_of;
@@ -21,7 +21,7 @@ def seconds(query):
 print(json.dumps([[seconds(query) for _ in range(rounds)] for query in queries]))
 ";
 
-/// For each query, the seconds of each round. `dir` has a CSV file for each table.
+/// Returns the seconds of each round of each query. `dir` must contain a CSV file for each table.
 pub fn measure(dir: &Path, workload: &Workload, rounds: u32) -> Result<Vec<Vec<f64>>, String> {
     let Workload { schema, tables, queries, .. } = workload;
     let queries: Vec<&str> = queries.iter().map(|query| &*query.text).collect();
@@ -31,7 +31,7 @@ pub fn measure(dir: &Path, workload: &Workload, rounds: u32) -> Result<Vec<Vec<f
     serde_json::from_str(&seconds).map_err(|error| format!("DuckDB's times: {error}"))
 }
 
-/// Installs packages into a directory, and returns what a program prints there.
+/// Installs Python packages into `dir`, runs `program` there, and returns its output.
 pub fn run_python(dir: &Path, packages: &[&str], program: &str, argument: &str) -> Result<String, String> {
     output_of(
         Command::new("python3").args(["-m", "pip", "install", "--quiet", "--target"]).arg(dir).args(packages),

@@ -1,6 +1,6 @@
 //! Medians and percentiles.
 
-/// The value that `share` of 100 do not exceed (nearest rank); 0 if there are none.
+/// Returns the given percentile (0 to 100) by the nearest-rank method, or 0 if `sorted` is empty.
 pub fn percentile(sorted: &[u64], share: f64) -> u64 {
     if sorted.is_empty() {
         return 0;
@@ -9,19 +9,19 @@ pub fn percentile(sorted: &[u64], share: f64) -> u64 {
     sorted[rank.clamp(1, sorted.len()) - 1]
 }
 
-/// The least, the median and the greatest of some numbers.
+/// The minimum, median and maximum of a set of numbers.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Spread {
-    /// The least.
+    /// The minimum.
     pub least: f64,
-    /// The one in the middle, or the mean of the two there.
+    /// The middle value, or the mean of the two middle values.
     pub median: f64,
-    /// The greatest.
+    /// The maximum.
     pub greatest: f64,
 }
 
 impl Spread {
-    /// Of these numbers; `None` if there are none.
+    /// Computes the spread of the finite values in `numbers`. Returns `None` if there are none.
     pub fn of(mut numbers: Vec<f64>) -> Option<Spread> {
         numbers.retain(|number| number.is_finite());
         numbers.sort_by(f64::total_cmp);

@@ -1,4 +1,4 @@
-//! Connections that do nothing but stay.
+//! Opens idle connections to a server.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -7,11 +7,11 @@ use std::time::Duration;
 /// Protocol version 3.0.
 const PROTOCOL: i32 = 196_608;
 
-/// Opens so many sessions on a server; they end when they are dropped.
+/// Opens `count` sessions on a server. They end when the streams are dropped.
 ///
 /// # Errors
-/// The first that could not be opened, with what the server or the system said. The usual reason is the limit on open
-/// files (`ulimit -n`).
+/// Returns the server's or the operating system's error for the first session that cannot be opened. The usual cause is
+/// the limit on open files (`ulimit -n`).
 pub fn open(port: u16, count: u32) -> Result<Vec<TcpStream>, String> {
     (0..count)
         .map(|number| session(port).map_err(|error| format!("idle session {number} of {count}: {error}")))
@@ -37,7 +37,7 @@ fn session(port: u16) -> Result<TcpStream, String> {
     }
 }
 
-/// The startup message of user and database `postgres`.
+/// Returns the startup message for user `postgres` and database `postgres`.
 fn startup() -> Vec<u8> {
     let mut body = PROTOCOL.to_be_bytes().to_vec();
     body.extend_from_slice(b"user\0postgres\0database\0postgres\0\0");

@@ -1,4 +1,5 @@
-//! TPC-B on io_uring against the portable device. Both servers run and take turns, so a change of the machine's speed meets both.
+//! Compares TPC-B on io_uring and on the portable I/O method. Both servers stay up and are loaded alternately, so that
+//! a change in the machine's speed affects both.
 
 use crate::cell::{Cell, Load, Protocol};
 use crate::measurement::Measurement;
@@ -13,11 +14,11 @@ const METHODS: [&str; 2] = ["io_uring", "portable"];
 const CELL: Cell = Cell { load: Load::Tpcb, protocol: Protocol::Prepared, clients: 8, idle: 0 };
 const TURN_SECONDS: u32 = 5;
 
-/// The rates of one kind of peer.
+/// The throughput of one kind of peer under each I/O method.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct IoMethods {
     peer: String,
-    /// For each turn, in the order of `METHODS`.
+    /// Transactions per second in each round, in the order of `METHODS`.
     tps: Vec<[f64; 2]>,
 }
 
@@ -32,7 +33,7 @@ impl fmt::Display for IoMethods {
     }
 }
 
-/// Gives each of two servers below `home` so many seconds of load, after a warm-up of half as many.
+/// Starts one server per I/O method under `home` and loads each for `seconds`, after a warm-up of half that time.
 pub fn measure(
     suite: &Suite,
     name: PeerName,

@@ -1,8 +1,8 @@
-//! `make bench`: Redoubt and PostgreSQL side by side, on one machine, in one run.
+//! `make bench`: benchmarks Redoubt against PostgreSQL on one machine, in one run.
 //!
-//! Every cell (a load, a protocol, a number of clients) is run on every peer in turn, for several short rounds, and
-//! only ratios within a round are compared: the machine's mood changes between rounds, less within one. See
-//! `bench/README.md`.
+//! Every cell (a load, a protocol and a number of clients) is run on every peer (a server configuration under test) in
+//! turn, for several short rounds. Only ratios within a round are compared, because the machine's speed varies more
+//! between rounds than within one. See `bench/README.md`.
 
 mod accounting;
 mod analytics;
@@ -45,37 +45,37 @@ use std::process::ExitCode;
 use std::time::Instant;
 use sysbench::Sysbench;
 
-/// Redoubt beside PostgreSQL, in one run.
+/// Benchmarks Redoubt against PostgreSQL in one run.
 #[derive(Parser, Debug)]
 struct Arguments {
-    /// Few cells and short rounds, for a first look.
+    /// Run fewer cells in short rounds, for a quick estimate.
     #[arg(long)]
     quick: bool,
-    /// Only cells and peers with one of these words in their names, separated by commas: `tpcb/simple/8`,
-    /// `select`, `redoubt-embedded`; or the sets of cells `headline` and `contended`.
-    /// Peers that are not named take part if no peer is. The scenarios `archive`, `bulk`,
-    /// `costs`, `hnsw`, `mixed`, `postgis`, `readers`, `serverless`, `storage`, `volume` and `zones` run only if they are named here.
+    /// Run only the cells and peers whose names contain one of these comma-separated words: `tpcb/simple/8`, `select`,
+    /// `redoubt-embedded`; or the cell sets `headline` and `contended`. If no peer is named, all peers run. The
+    /// scenarios `archive`, `bulk`, `costs`, `hnsw`, `import`, `mixed`, `postgis`, `readers`, `serverless`, `storage`,
+    /// `volume` and `zones` run only if they are named here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Seconds of one round of one cell on one peer.
+    /// Duration in seconds of one round of one cell on one peer.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: Option<u32>,
-    /// Rounds.
+    /// Number of rounds.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
-    /// pgbench's scale.
+    /// pgbench's scale factor.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     scale: Option<u32>,
-    /// Begin anew, whatever an interrupted run of the same commit and settings has left.
+    /// Start over instead of resuming an interrupted run of the same commit and settings.
     #[arg(long)]
     fresh: bool,
-    /// Also kill -9 each peer after so many seconds of load, and measure how long it takes to be ready again.
+    /// Also kill -9 each peer after this many seconds of load, and measure its recovery time.
     #[arg(long, value_delimiter = ',')]
     kill_after_seconds: Vec<u32>,
     /// Scale factors at which the 22 queries of TPC-H are run.
     #[arg(long, value_delimiter = ',')]
     tpch: Vec<f64>,
-    /// The same for the 99 queries of TPC-DS.
+    /// Scale factors at which the 99 queries of TPC-DS are run.
     #[arg(long, value_delimiter = ',')]
     tpcds: Vec<f64>,
     /// A checkout of ClickBench, whose queries are run over a million generated rows.
@@ -84,16 +84,17 @@ struct Arguments {
     /// Also run the analytic queries over one, two and three readers.
     #[arg(long)]
     readers: bool,
-    /// Also run each server alone: TPC-B for so many seconds after a warm-up, kill -9, reads with a tenth cached.
+    /// Also run each server alone: TPC-B for this many seconds after a warm-up, kill -9, then reads with a tenth of the
+    /// data cached.
     #[arg(long, value_name = "SECONDS")]
     sustained: Option<u32>,
-    /// Also run TPC-B for so many seconds each on io_uring and on the portable device, in turns.
+    /// Also run TPC-B for this many seconds each on io_uring and on the portable I/O method, alternating between them.
     #[arg(long, value_name = "SECONDS")]
     io_methods: Option<u32>,
     /// Also time the repair of a lost segment of this size under load.
     #[arg(long, value_name = "MIB")]
     repair: Option<u32>,
-    /// Where results go.
+    /// Directory for the results.
     #[arg(long, default_value = "bench/results")]
     results: PathBuf,
 }
@@ -112,7 +113,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs what was asked for; says how many transactions and queries failed.
+/// Runs the requested benchmarks. Returns the number of failed transactions and queries.
 fn run(arguments: &Arguments) -> Result<u64, String> {
     let plan = Plan::new(
         arguments.quick,
@@ -189,7 +190,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     Ok(results.failed())
 }
 
-/// The scenarios that `--only` names, each with its size.
+/// Returns the scenarios that `--only` names, each with its size.
 fn scenarios(arguments: &Arguments) -> impl Iterator<Item = (Scenario, Size)> {
     let named =
         SCENARIOS.into_iter().filter(|scenario| arguments.only.iter().any(|word| word == scenario.name));
@@ -211,7 +212,7 @@ fn measure_recoveries(
     results: &mut Results,
 ) -> Result<(), String> {
     for seconds in &plan.kill_after_seconds {
-        // What a primary does after a crash does not depend on its standbys.
+        // A primary's crash recovery does not depend on its standbys, so the quorum peer is skipped.
         for peer in peers.iter_mut().filter(|peer| peer.name != PeerName::PgQuorum) {
             if results
                 .recoveries()
@@ -250,7 +251,7 @@ fn measure_repair(suite: &Suite, home: &Path, mib: u32, results: &mut Results) -
     std::fs::remove_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))
 }
 
-/// sysbench, if a cell is its own. Where it cannot be had those cells are skipped, and the results say so.
+/// Fetches sysbench if any cell needs it. If it is unavailable, removes those cells and records them as skipped.
 fn fetch_sysbench(
     suite: &Suite,
     cells: &mut Vec<Cell>,
@@ -283,7 +284,8 @@ fn measure_cells(
     let (mut done, mut measured_now, started) = (0, 0, Instant::now());
     for round in 0..plan.rounds {
         for cell in cells {
-            // Each round begins with another peer, so that none always runs beside what the same other has left to do.
+            // Each round starts with a different peer, so that no peer always competes with the leftover background
+            // work of the same other peer.
             for peer in peers.iter().cycle().skip(round as usize).take(peers.len()) {
                 let takes_part = cell.clients < CROWD || peer.name.is_redoubt();
                 if takes_part && !results.has(cell, round, peer.name) {
@@ -304,7 +306,7 @@ fn measure_cells(
     Ok(())
 }
 
-/// Where the peers' data is; removed at the end.
+/// The temporary directory for the peers' data. It is removed on drop.
 struct Home(PathBuf);
 
 impl Home {
@@ -324,8 +326,8 @@ impl Drop for Home {
     }
 }
 
-/// Removes what benches have left that were killed: directories beside `own`, called the same but for the process id,
-/// which is nobody's now.
+/// Removes the directories left by benchmark runs that were killed. These are siblings of `own` whose names contain the
+/// ID of a process that no longer exists.
 fn remove_orphans(own: &Path) -> Result<(), String> {
     let explain = |error: std::io::Error| format!("{}: {error}", own.display());
     let Some(parent) = own.parent() else { return Ok(()) };
@@ -342,7 +344,7 @@ fn remove_orphans(own: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// PostgreSQL may run as another user than the bench.
+/// Makes a directory readable by all users, because PostgreSQL may run as a different user than the benchmark.
 fn open_to_all(path: &Path) -> Result<(), String> {
     use std::os::unix::fs::PermissionsExt;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755))

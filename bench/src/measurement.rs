@@ -1,4 +1,4 @@
-//! One round of one cell on one peer.
+//! Measures one round of one cell on one peer.
 
 use crate::accounting::{Used, loopback_bytes, memory_kb, used};
 use crate::cell::{Cell, Load};
@@ -12,54 +12,54 @@ use serde::{Deserialize, Serialize};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
-/// How often memory is looked at during a round.
+/// How often memory usage is sampled during a round.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// What the program that makes the load says of a run.
+/// The results that the load generator (pgbench or sysbench) reports for a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Run {
-    /// Transactions that were carried out.
+    /// The number of completed transactions.
     pub transactions: u64,
-    /// Transactions that failed.
+    /// The number of failed transactions.
     pub failed: u64,
-    /// Transactions in a second, connecting not counted.
+    /// Transactions per second, excluding connection time.
     pub tps: f64,
-    /// Latencies: the median, and those that 95 and 99 of 100 transactions do not exceed, in milliseconds.
+    /// The median, 95th and 99th percentile of latency, in milliseconds.
     pub latency_ms: [f64; 3],
 }
 
-/// What one round was.
+/// The measured results of one round.
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq)]
 pub struct Measurement {
-    /// Transactions that were carried out.
+    /// The number of completed transactions.
     pub transactions: u64,
-    /// Transactions that failed.
+    /// The number of failed transactions.
     pub failed: u64,
-    /// Transactions in a second.
+    /// Transactions per second.
     pub tps: f64,
     /// Median, 95th and 99th percentile of latency, in milliseconds.
     pub latency_ms: [f64; 3],
-    /// Processor time of all server processes for one transaction, in microseconds.
+    /// CPU time of all server processes per transaction, in microseconds.
     pub cpu_us_per_transaction: f64,
-    /// Log made for one transaction, in bytes, counted once and not once a copy.
+    /// Bytes of log generated per transaction, not multiplied by the number of copies.
     pub log_bytes_per_transaction: f64,
-    /// Bytes that all server processes sent to storage for one transaction.
+    /// Bytes that all server processes wrote to the storage device, per transaction.
     pub written_bytes_per_transaction: f64,
-    /// Bytes over the loopback device for one transaction: clients' and copies' traffic together.
+    /// Bytes sent over the loopback device per transaction, including both client and replication traffic.
     #[serde(default)]
     pub wire_bytes_per_transaction: f64,
-    /// Flushes of the disk's cache for one transaction, all copies' together; none if the kernel does not count them.
+    /// Disk cache flushes per transaction, summed over all copies. `None` if the kernel does not count them.
     #[serde(default)]
     pub flushes_per_transaction: Option<f64>,
-    /// The most memory that was seen, in KiB.
+    /// The highest sampled memory usage, in KiB.
     pub peak_memory_kb: u64,
-    /// Why the run came to no end, if it did not.
+    /// The error, if the run did not complete successfully.
     #[serde(default)]
     pub trouble: Option<String>,
 }
 
 impl Measurement {
-    /// Runs a cell of pgbench for a second at least. A transaction that fails is an error.
+    /// Runs a pgbench cell for at least one second. Returns an error if any transaction fails.
     pub fn without_failures(
         suite: &Suite,
         peer: &Peer,
@@ -77,7 +77,8 @@ impl Measurement {
         }
     }
 
-    /// Runs the cell and takes the figures. A load that the peer does not carry out is a failure that is noted.
+    /// Runs the cell and collects the measurements. If the load fails, the failure is recorded in the measurement
+    /// rather than returned as an error.
     pub fn take(
         suite: &Suite,
         sysbench: Option<&Sysbench>,
@@ -141,7 +142,7 @@ impl Measurement {
     }
 }
 
-/// What the kernel has counted at one moment.
+/// A snapshot of the kernel's resource counters.
 struct State {
     used: Used,
     wire_bytes: u64,

@@ -1,5 +1,5 @@
-//! Who takes part: PostgreSQL alone, PostgreSQL with as many synchronous copies as we have, and Redoubt in one process
-//! and in many.
+//! The peers, which are the server configurations under test: a single PostgreSQL, PostgreSQL with as many synchronous
+//! copies as Redoubt keeps, and Redoubt in one process or in several.
 
 use crate::postgres::Postgres;
 use crate::redoubt::Redoubt;
@@ -8,12 +8,13 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A peer's name.
+/// Identifies one of the server configurations under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerName {
     /// One PostgreSQL server.
     PgSingle,
-    /// A primary that waits for any three of five streaming standbys: six copies, four of them written.
+    /// A PostgreSQL primary that waits for any three of five streaming standbys, so that a commit is on four of six
+    /// copies.
     PgQuorum,
     /// `redoubt start`.
     Embedded,
@@ -22,11 +23,11 @@ pub enum PeerName {
 }
 
 impl PeerName {
-    /// All of them, in the order in which rounds go.
+    /// All peers, in the order in which a round runs them.
     pub const ALL: [PeerName; 4] =
         [PeerName::PgSingle, PeerName::PgQuorum, PeerName::Embedded, PeerName::Processes];
 
-    /// Its name in results and on the command line.
+    /// Returns the peer's name in the results and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
             PeerName::PgSingle => "pg-single",
@@ -36,17 +37,17 @@ impl PeerName {
         }
     }
 
-    /// Whether it is one of ours.
+    /// Whether the peer is a Redoubt configuration.
     pub fn is_redoubt(self) -> bool {
         matches!(self, PeerName::Embedded | PeerName::Processes)
     }
 
-    /// The peer of that name.
+    /// Returns the peer with the given name.
     pub fn by_name(name: &str) -> Option<PeerName> {
         PeerName::ALL.into_iter().find(|peer| peer.as_str() == name)
     }
 
-    /// Those that are named among the words, or all.
+    /// Returns the peers named in `words`, or all peers if none is named.
     pub fn chosen(words: &[String]) -> Vec<PeerName> {
         let named: Vec<PeerName> =
             PeerName::ALL.into_iter().filter(|peer| words.iter().any(|word| word == peer.as_str())).collect();
@@ -65,17 +66,17 @@ enum Server {
     Redoubt(Redoubt),
 }
 
-/// A peer that runs.
+/// A running server under test.
 pub struct Peer {
-    /// Who it is.
+    /// The server's configuration.
     pub name: PeerName,
-    /// Where its data is.
+    /// The directory that contains the server's data.
     pub home: PathBuf,
     server: Server,
 }
 
 impl Peer {
-    /// Makes its data below `home` and starts it, with `more` settings that overrule the usual ones.
+    /// Initialises a server under `home` and starts it. `extra_settings` override the benchmark's default settings.
     pub fn start(name: PeerName, suite: &Suite, home: &Path, more: &[String]) -> Result<Peer, String> {
         let server = match name {
             PeerName::PgSingle => Server::Postgres(Postgres::start(suite, home, &[], more)?),
@@ -90,7 +91,7 @@ impl Peer {
         Ok(peer)
     }
 
-    /// Where it listens.
+    /// Returns the port that the server listens on.
     pub fn port(&self) -> u16 {
         match &self.server {
             Server::Postgres(server) => server.port(),
@@ -98,7 +99,7 @@ impl Peer {
         }
     }
 
-    /// The processes whose descendants do its work.
+    /// Returns the IDs of the server's top-level processes. All its other processes descend from them.
     pub fn roots(&self) -> Vec<u32> {
         match &self.server {
             Server::Postgres(server) => server.roots(),
@@ -106,7 +107,7 @@ impl Peer {
         }
     }
 
-    /// Settings it was started with, as they go into the results.
+    /// Returns the server's startup settings, as they are recorded in the results.
     pub fn settings(&self) -> Vec<String> {
         match &self.server {
             Server::Postgres(server) => server.settings(),
@@ -114,7 +115,7 @@ impl Peer {
         }
     }
 
-    /// Adds a setting for its next starts.
+    /// Adds a setting that takes effect at the next start.
     pub fn set(&mut self, setting: String) {
         match &mut self.server {
             Server::Postgres(server) => server.set(setting),
@@ -122,7 +123,8 @@ impl Peer {
         }
     }
 
-    /// Bytes of log made so far: PostgreSQL's WAL, our redo, each counted once and not once a copy.
+    /// Returns the bytes of log generated so far (WAL for PostgreSQL, redo for Redoubt), not multiplied by the number
+    /// of copies.
     pub fn log_bytes(&self, suite: &Suite) -> Result<u64, String> {
         match &self.server {
             Server::Postgres(_) => {
@@ -133,8 +135,7 @@ impl Peer {
         }
     }
 
-    /// Ends all its processes as a power failure does, and starts the one that clients talk to again. The
-    /// standbys of a quorum go on.
+    /// Kills the server's processes without a clean shutdown and restarts it. PostgreSQL standbys keep running.
     pub fn kill_and_start(&mut self) -> Result<(), String> {
         match &mut self.server {
             Server::Postgres(server) => server.kill_and_start(),
@@ -142,7 +143,7 @@ impl Peer {
         }
     }
 
-    /// Waits until it answers a query.
+    /// Waits until the server responds to a query.
     pub fn wait_until_ready(&self, suite: &Suite) -> Result<(), String> {
         let started = std::time::Instant::now();
         loop {
@@ -157,14 +158,14 @@ impl Peer {
         }
     }
 
-    /// One statement through psql.
+    /// Runs one statement through psql and returns its output.
     pub fn sql(&self, suite: &Suite, sql: &str) -> Result<String, String> {
         let mut psql = suite.program("psql");
         psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql]).args(self.address());
         output_of(&mut psql)
     }
 
-    /// The arguments by which PostgreSQL's programs find it.
+    /// Returns the psql arguments for connecting to the server.
     pub fn address(&self) -> Vec<String> {
         ["-h", "127.0.0.1", "-p", &self.port().to_string(), "-U", "postgres", "-d", "postgres"]
             .map(str::to_string)
@@ -172,7 +173,7 @@ impl Peer {
     }
 }
 
-/// What a program that must succeed prints.
+/// Runs a command and returns its standard output, or an error if the command fails.
 pub fn output_of(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_string();

@@ -1,4 +1,4 @@
-//! Running pgbench, and reading what it says.
+//! Runs pgbench and parses its output.
 
 use crate::cell::{CROWD, Cell, Load};
 use crate::figures::percentile;
@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Instant;
 
-/// Fills the tables (`pgbench -i`); says how many seconds that took.
+/// Fills the tables with `pgbench -i`. Returns the elapsed seconds.
 pub fn load(suite: &Suite, peer: &Peer, scale: u32) -> Result<f64, String> {
     let started = Instant::now();
     let mut command = suite.program("pgbench");
@@ -19,7 +19,8 @@ pub fn load(suite: &Suite, peer: &Peer, scale: u32) -> Result<f64, String> {
     Ok(started.elapsed().as_secs_f64())
 }
 
-/// The same with random hexadecimal digits for a filler. These rows compress to about half, and pgbench's own to a tenth.
+/// Like `load`, but puts random hexadecimal digits in the filler column. These rows compress to about half their size,
+/// whereas pgbench's own compress to a tenth.
 pub fn load_real_rows(suite: &Suite, port: u16, scale: u32) -> Result<f64, String> {
     let client = |program: &str, arguments: &[&str]| {
         let mut command = suite.program(program);
@@ -58,15 +59,15 @@ fn write_accounts(mut out: impl Write, scale: u32) -> io::Result<()> {
     out.flush()
 }
 
-/// Runs a cell for at least `seconds`. Latencies are taken from pgbench's own log of every transaction.
+/// Runs a cell for at least `seconds`. Latencies are taken from pgbench's per-transaction log.
 pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Run, String> {
     let script = match cell.load {
         Load::Scripted(load) => crate::scripted::pgbench_arguments(suite, peer, load)?,
         load => ["-b".into(), load.script().into()],
     };
-    // Connecting is part of pgbench's time, and takes PostgreSQL seconds with hundreds of clients.
+    // pgbench's duration includes connecting, which takes PostgreSQL several seconds with hundreds of clients.
     let seconds = seconds.max((cell.clients / 20).min(60));
-    // A thread of pgbench polls all its sockets for each answer.
+    // A pgbench thread polls all its sockets for each response, so many clients need more threads.
     let threads = if cell.clients < CROWD { 2 } else { cell.clients / 20 };
     let directory = redoubt_conformance::scratch_dir("pgbench");
     let prefix = directory.join("log");
@@ -84,15 +85,15 @@ pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Run,
     Ok(run)
 }
 
-/// The arguments by which pgbench finds a peer.
+/// Returns the pgbench arguments for connecting to a peer.
 pub fn connection(peer: &Peer) -> Vec<String> {
     ["-h", "127.0.0.1", "-p", &peer.port().to_string(), "-U", "postgres", "postgres"]
         .map(str::to_string)
         .to_vec()
 }
 
-/// The latencies in a directory's logs, in microseconds: the third field of every line. Transactions that failed have
-/// a word there.
+/// Returns the latencies from the pgbench logs in a directory, in microseconds. The latency is the third field of each
+/// line. Failed transactions have a word there and are skipped.
 pub fn read_logs(directory: &Path) -> Result<Vec<u64>, String> {
     let mut latencies = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(|error| error.to_string())? {
@@ -105,7 +106,7 @@ pub fn read_logs(directory: &Path) -> Result<Vec<u64>, String> {
     Ok(latencies)
 }
 
-/// Reads pgbench's report.
+/// Parses pgbench's report.
 pub fn parse(text: &str) -> Result<Run, String> {
     let number = |name: &str| -> Option<f64> {
         let rest = text.lines().find_map(|line| line.strip_prefix(name))?;

@@ -1,4 +1,4 @@
-//! PostgreSQL as a peer: alone, or with streaming standbys of which a quorum is waited for.
+//! Runs PostgreSQL as a peer, either alone or with streaming standbys and quorum commit.
 
 use crate::peer::output_of;
 use crate::processes::{Owned, ending_with_us};
@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Nobody: the user that PostgreSQL, which refuses root, runs as when we are root.
+/// The ID of the user `nobody`. PostgreSQL refuses to run as root, so it runs as this user when the benchmark is root.
 const UNPRIVILEGED: &str = "65534";
 
 /// A primary and its standbys.
@@ -21,8 +21,8 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Initialises and starts a cluster below `home`, with a standby for each address by which one reaches the primary. A
-    /// commit waits for a majority of all copies: four of six, or two of three.
+    /// Initialises and starts a cluster under `home`. Each address in `standbys` adds a standby that connects to the
+    /// primary at that address. A commit waits for a majority of all copies: four of six, or two of three.
     pub fn start(
         suite: &Suite,
         home: &Path,
@@ -67,27 +67,27 @@ impl Postgres {
         Ok(server)
     }
 
-    /// Where the primary listens.
+    /// Returns the port that the primary listens on.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The postmasters.
+    /// Returns the process IDs of the postmasters.
     pub fn roots(&self) -> Vec<u32> {
         self.primary.iter().chain(&self.standbys).map(Owned::pid).collect()
     }
 
-    /// Settings that are not the defaults.
+    /// Returns the non-default settings.
     pub fn settings(&self) -> Vec<String> {
         self.settings.clone()
     }
 
-    /// Adds a setting for its next starts.
+    /// Adds a setting that takes effect at the next start.
     pub fn set(&mut self, setting: String) {
         self.settings.push(setting);
     }
 
-    /// `kill -9` of the primary, and its start.
+    /// Kills the primary with `kill -9` and restarts it.
     pub fn kill_and_start(&mut self) -> Result<(), String> {
         self.primary.take();
         self.start_primary()
@@ -125,7 +125,7 @@ impl Postgres {
         command
     }
 
-    /// Waits until a postmaster takes connections.
+    /// Waits until the server on `port` accepts connections.
     fn wait(&self, port: u16) -> Result<(), String> {
         let started = std::time::Instant::now();
         loop {
@@ -139,7 +139,7 @@ impl Postgres {
         }
     }
 
-    /// A program of the server's, run by nobody if we are root.
+    /// Returns a command for a PostgreSQL server program. It runs as the user `nobody` if the benchmark is root.
     fn program(&self, name: &str) -> Command {
         let mut command = ending_with_us();
         if is_root() {
@@ -152,8 +152,8 @@ impl Postgres {
     }
 }
 
-/// The programs where those who run them can reach them: root's home, where they may have been unpacked, is closed to
-/// the user that the server runs as, so that it gets a copy.
+/// Makes the PostgreSQL programs accessible to the server's user. If the benchmark is root, they may be in root's home
+/// directory, which that user cannot read, so they are copied into `home`.
 pub fn reachable(suite: Suite, home: &Path) -> Result<Suite, String> {
     if !is_root() {
         return Ok(suite);

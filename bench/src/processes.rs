@@ -1,23 +1,23 @@
-//! Server processes that are the bench's own, and end with it.
+//! Server processes that the benchmark starts and that are killed when it exits.
 
 use redoubt_conformance::members::is_running;
 use std::fs::OpenOptions;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// The beginning of a command whose process the kernel kills when the bench ends, however it does (setpriv(1), which is in
-/// util-linux).
+/// Returns a command prefix that makes the kernel kill the process when the benchmark exits for any reason. It uses
+/// setpriv(1) from util-linux.
 pub fn ending_with_us() -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL"]);
     command
 }
 
-/// A process that is killed when it is dropped.
+/// A child process that is killed on drop.
 pub struct Owned(Child);
 
 impl Owned {
-    /// Starts it; what it says goes to the end of `log`.
+    /// Starts the process and appends its output to `log`.
     pub fn start(mut command: Command, log: &Path) -> Result<Owned, String> {
         let file = OpenOptions::new().create(true).append(true).open(log);
         let file = file.map_err(|error| format!("{}: {error}", log.display()))?;
@@ -26,18 +26,20 @@ impl Owned {
         command.spawn().map(Owned).map_err(|error| format!("{command:?}: {error}"))
     }
 
-    /// Its process id.
+    /// Returns the process ID.
     pub fn pid(&self) -> u32 {
         self.0.id()
     }
 
-    /// `kill -9`, and its descendants with it. All are gone when it returns, and their locks and ports with them.
+    /// Kills the process and its descendants with `kill -9`. Returns once all have exited and released their locks and
+    /// ports.
     pub fn kill(&mut self) {
         let mut all = crate::accounting::tree(self.pid());
-        // Parents first: one that starts its children again must not outlive them.
+        // Kill parents first, so that a supervisor cannot restart its children.
         all.retain(|pid| *pid != self.pid());
         if !all.is_empty() {
-            // By one command, or the children would have time to begin an orderly stop. One that has ended is as good.
+            // Use one command, so that the children have no time to begin a clean shutdown. A process that has already
+            // exited is not an error.
             let pids = std::iter::once(self.pid()).chain(all.iter().copied()).map(|pid| pid.to_string());
             let _gone = Command::new("kill").arg("-9").args(pids).stderr(Stdio::null()).status();
         }

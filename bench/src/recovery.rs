@@ -1,4 +1,4 @@
-//! How long a server takes from its start after kill -9 to its first answer.
+//! Measures the time from a server's restart after kill -9 to its first query result.
 
 use crate::cell::{Cell, Load, Protocol};
 use crate::peer::Peer;
@@ -6,15 +6,15 @@ use redoubt_conformance::Suite;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-/// How often it is looked whether the load still runs.
+/// How often to check that the load is still running.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Kills the peer under full load after some seconds of it; says how many seconds it then takes to be ready.
+/// Kills the peer after `seconds` of full load. Returns the seconds until it is ready again.
 pub fn measure(suite: &Suite, peer: &mut Peer, seconds: u32, clients: u32) -> Result<f64, String> {
     let cell = Cell { load: Load::Tpcb, protocol: Protocol::Prepared, clients, idle: 0 };
     let mut load = suite.program("pgbench");
     load.args(["-n", "-b", cell.load.script(), "-M", cell.protocol.as_str(), "-c", &clients.to_string()]);
-    // Longer than it can last: its end is the server's.
+    // The duration is longer than needed, because the load ends when the server is killed.
     load.args(["-j", "2", "-T", &(seconds * 10 + 60).to_string(), "-h", "127.0.0.1"]);
     load.args(["-p", &peer.port().to_string(), "-U", "postgres", "postgres"]);
     load.stdout(Stdio::null()).stderr(Stdio::null());

@@ -1,4 +1,4 @@
-//! Redoubt as a peer: in one process, or in seven.
+//! Runs Redoubt as a peer, either in one process or in seven.
 
 use crate::peer::output_of;
 use crate::processes::{Owned, ending_with_us};
@@ -6,10 +6,10 @@ use redoubt_conformance::{metrics, redoubt_binary, unused_port, unused_ports};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The cluster address, the reader address and one port for each instance.
+/// The number of ports reserved for a cluster: the cluster address, the reader address and one for each instance.
 const CLUSTER_PORTS: u16 = 18;
 
-/// What Redoubt takes for `shared_buffers` on this machine, in pages of 8 KiB.
+/// Returns Redoubt's default `shared_buffers` on this machine, in pages of 8 KiB.
 pub fn shared_buffers(home: &Path) -> Result<String, String> {
     let mut redoubt = Command::new(redoubt_binary());
     output_of(redoubt.arg("start").arg("-D").arg(home.join("none")).args(["-C", "shared_buffers"]))
@@ -26,7 +26,8 @@ pub struct Redoubt {
 }
 
 impl Redoubt {
-    /// Initialises and starts a cluster below `home`. `more` has settings, `--flags` and `REDOUBT_*` variables of the environment.
+    /// Initialises and starts a cluster under `home`. `extra_settings` may contain settings, `--flags` and `REDOUBT_*`
+    /// environment variables.
     pub fn start(home: &Path, processes: bool, more: &[String]) -> Result<Redoubt, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
         let (port, metrics_port) = (unused_ports(if processes { CLUSTER_PORTS } else { 1 }), unused_port());
@@ -42,17 +43,17 @@ impl Redoubt {
         Ok(server)
     }
 
-    /// Where it listens.
+    /// Returns the port that the cluster listens on.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The process that was started.
+    /// Returns the ID of the top-level process.
     pub fn root(&self) -> u32 {
         self.server.as_ref().map_or(0, Owned::pid)
     }
 
-    /// Settings that are not the defaults.
+    /// Returns the non-default settings.
     pub fn settings(&self) -> Vec<String> {
         let mut settings = vec![
             "max_connections=5200".to_string(),
@@ -66,12 +67,12 @@ impl Redoubt {
         settings
     }
 
-    /// Adds a setting for its next starts.
+    /// Adds a setting that takes effect at the next start.
     pub fn set(&mut self, setting: String) {
         self.more.push(setting);
     }
 
-    /// `kill -9` of everything, and its start.
+    /// Kills all processes with `kill -9` and restarts the cluster.
     pub fn kill_and_start(&mut self) -> Result<(), String> {
         self.server.take();
         self.start_again()
@@ -96,7 +97,7 @@ impl Redoubt {
         Ok(())
     }
 
-    /// Bytes of redo made so far, counted once and not once a copy.
+    /// Returns the bytes of redo generated so far, not multiplied by the number of copies.
     pub fn redo_bytes(&self) -> Result<u64, String> {
         metrics(self.metrics_port, ["redoubt_redo_bytes_total"]).map(|[bytes]| bytes as u64)
     }

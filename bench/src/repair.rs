@@ -1,4 +1,4 @@
-//! How fast a lost segment is made anew under load, beside a copy of its file under the same load.
+//! Measures how fast a lost segment is rebuilt under load, compared with copying its file under the same load.
 
 use crate::peer::{Peer, PeerName, output_of};
 use crate::pgbench;
@@ -12,28 +12,28 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// What one unit of pgbench's scale takes.
+/// The data size per unit of pgbench's scale factor.
 const SCALE_MIB: u32 = 15;
-/// The load: TPC-B at a rate that leaves room on two cores.
+/// The TPC-B rate, chosen to leave spare CPU capacity on two cores.
 const TRANSACTIONS_PER_SECOND: u32 = 500;
-/// The node that loses its directory. Its segments are full ones.
+/// The node whose directory is deleted. It stores full segments.
 const NODE: u64 = 1;
-/// The chunks of 16 MiB that a node keeps under the lazy size below, and two.
+/// The number of 16 MiB log chunks that a node retains under the `redoubt.log_lazy_size` set in `measure`, plus two.
 const LITTLE_CHUNKS: u64 = 6;
-/// Asking more often would take the repair's processor.
+/// How often to poll the cluster status. More frequent polling would take CPU time from the repair.
 const LOOK: Duration = Duration::from_millis(300);
 const PATIENCE: Duration = Duration::from_secs(900);
 
-/// One repair.
+/// The measurements of one repair.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Repair {
     /// The size of the lost file of page images.
     mib: f64,
-    /// A copy of that file past the kernel's cache, with its flush.
+    /// The time to copy that file with direct I/O and flush it.
     copy_seconds: f64,
-    /// From the start of the empty node until its new segments count in quorums.
+    /// The time from the start of the empty node until its new segments count in quorums.
     repair_seconds: f64,
-    /// Commits a second meanwhile.
+    /// Commits per second during the repair.
     tps: f64,
 }
 
@@ -47,9 +47,9 @@ impl fmt::Display for Repair {
     }
 }
 
-/// Fills a cluster of processes below `home` with so many MiB, and has one node lose them.
+/// Loads `mib` MiB into a multi-process cluster under `home`, deletes one node's data, and measures the repair.
 pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
-    // With little log kept, nearly everything is in page images, as in a segment that has grown over time.
+    // With little log retained, nearly all data is in page images, as in a segment that has grown over time.
     let lazy = "redoubt.log_lazy_size=64MB";
     let peer =
         Peer::start(PeerName::Processes, suite, home, &[lazy.into(), "restart_after_crash=off".into()])?;
@@ -59,7 +59,7 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
     let mut load = ending_with_us();
     suite.clean_environment(load.arg(suite.program("pgbench").get_program()));
     load.args(["-n", "-M", "prepared", "-c", "8", "-T", "86400", "-R", &TRANSACTIONS_PER_SECOND.to_string()]);
-    // What the copy has held up is not made up for during the repair.
+    // The latency limit keeps pgbench from catching up, during the repair, on transactions that the copy delayed.
     load.arg("--latency-limit=1000").args(pgbench::connection(&peer));
     let _load = Owned::start(load, &home.join("load.log"))?;
 
@@ -77,7 +77,7 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
     Ok(Repair { mib: bytes as f64 / f64::from(1 << 20), copy_seconds, repair_seconds, tps })
 }
 
-/// Kills node 1 and deletes its directory. Returns the numbers of its segments.
+/// Kills node 1 and deletes its directory. Returns the IDs of its segments.
 pub fn empty_node(dir: &Path) -> Result<Vec<u64>, String> {
     let (name, lost) = (format!("node-{NODE}"), segment_numbers(&status(dir), NODE));
     kill_9(dir, &name);
@@ -85,7 +85,7 @@ pub fn empty_node(dir: &Path) -> Result<Vec<u64>, String> {
     output_of(&mut Command::new("sync")).map(|_| lost)
 }
 
-/// Starts that node, and waits until its new segments count in quorums.
+/// Starts the wiped node and waits until its new segments count in quorums.
 pub fn refill_node(dir: &Path, lost: &[u64], arguments: &[&str]) -> Result<Member, String> {
     let node = Member::start(dir, &[&["--node", &NODE.to_string()], arguments].concat());
     wait_for(dir, |status| {
@@ -108,7 +108,8 @@ fn wait_for(dir: &Path, is_so: impl Fn(&Value) -> bool) -> Result<(), String> {
     }
 }
 
-/// Until then the nodes' work on what was loaded would slow down copy and repair alike.
+/// Whether the nodes have coalesced most of the loaded log. Until they have, that work would slow down both the copy
+/// and the repair.
 fn has_little_log(status: &Value) -> bool {
     let mut nodes = status["nodes"].as_array().into_iter().flatten();
     nodes.all(|node| node["chunks_in_use"].as_u64().is_some_and(|chunks| chunks <= LITTLE_CHUNKS))

@@ -1,4 +1,4 @@
-//! The table at the end, and the line that shows how far a run is.
+//! Formats the final result tables and the progress line.
 
 use crate::analytics::{Answered, NO_WORKERS};
 use crate::cell::HEADLINE;
@@ -9,11 +9,11 @@ use crate::results::Results;
 use std::fmt::Write;
 use std::time::Duration;
 
-/// Characters of the progress bar.
+/// The width of the progress bar in characters.
 const BAR: usize = 30;
 
-/// `[#####.....] 12 of 32, 3 min left`: of what is done, `measured_now` has taken the time, and the rest is an
-/// interrupted run's.
+/// Formats a progress line such as `[#####.....] 12 of 32, 3 min left`. Of the `done` measurements, `measured_now` took
+/// the `elapsed` time. The rest come from an earlier, interrupted run.
 pub fn progress(done: usize, total: usize, measured_now: usize, elapsed: Duration) -> String {
     let filled = (BAR * done).checked_div(total).unwrap_or(BAR);
     let bar = format!("[{}{}]", "#".repeat(filled), ".".repeat(BAR - filled));
@@ -25,7 +25,7 @@ pub fn progress(done: usize, total: usize, measured_now: usize, elapsed: Duratio
     }
 }
 
-/// All cells: ratios of throughput, and what a transaction costs each peer.
+/// Formats the table of all cells, with throughput ratios and each peer's costs per transaction.
 pub fn table(results: &Results) -> String {
     let (commit, version) = results.versions();
     let mut out = format!("commit {commit}, PostgreSQL {version}; medians over rounds, (least-greatest)\n\n");
@@ -66,7 +66,7 @@ pub fn table(results: &Results) -> String {
                 shown(figure(|m| m.cpu_us_per_transaction), 0),
                 shown(figure(|m| m.log_bytes_per_transaction), 0),
                 shown(figure(|m| m.wire_bytes_per_transaction), 0),
-                // Not a number where it is not counted: no spread.
+                // NaN stands for flushes that were not counted, which the spread ignores.
                 shown(figure(|m| m.flushes_per_transaction.unwrap_or(f64::NAN)), 3),
                 shown(figure(|m| m.peak_memory_kb as f64 / 1024.0), 0),
             );
@@ -92,7 +92,8 @@ pub fn table(results: &Results) -> String {
     out
 }
 
-/// A Markdown table of one process of ours beside one PostgreSQL, with the geometric mean if all headline cells have run.
+/// Formats a Markdown table that compares embedded Redoubt with a single PostgreSQL. It includes the geometric mean if
+/// all headline cells have run.
 pub fn summary(results: &Results) -> String {
     let peers = [PeerName::PgSingle, PeerName::Embedded];
     let against = |cell: &str| results.ratio(cell, peers[1], peers[0], |m| m.tps);
@@ -118,9 +119,10 @@ pub fn summary(results: &Results) -> String {
     )
 }
 
-/// A Markdown table with a column for each pass: the median seconds of each query. Then what was wrong or refused.
+/// Formats a Markdown table of each query's median seconds, with a column per pass, followed by the failed and
+/// unsupported queries.
 pub fn query_table(workload: &str, all: &[Answered]) -> String {
-    // Passes that took turns have their queries mixed.
+    // The outcomes of interleaved passes are mixed, so group them by pass.
     let mut passes: Vec<Vec<Answered>> = Vec::new();
     for one in all {
         match passes.iter_mut().find(|pass| (&pass[0].peer, &pass[0].executor) == (&one.peer, &one.executor))

@@ -1,4 +1,4 @@
-//! The results of a run: kept in a file after every measurement, so that an interrupted run goes on.
+//! The results of a run. They are saved after every measurement, so that an interrupted run can resume.
 
 use crate::analytics::Answered;
 use crate::cell::{Cell, Plan};
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What the file holds.
+/// The contents of the results file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Content {
     commit: String,
@@ -22,17 +22,17 @@ struct Content {
     scale: u32,
     seconds: u32,
     cores: usize,
-    /// By peer: settings that are not its defaults.
+    /// Each peer's non-default settings.
     settings: Vec<(String, Vec<String>)>,
-    /// By peer: seconds of each `pgbench -i`.
+    /// The peer and the duration in seconds of each `pgbench -i`.
     loads: Vec<(String, f64)>,
     rounds: Vec<Round>,
-    /// By peer: after so many seconds of load, seconds until it was ready again.
+    /// For each crash test: the peer, the seconds of load before the kill, and the seconds until it was ready again.
     recoveries: Vec<(String, u32, f64)>,
-    /// By workload: its queries.
+    /// The query outcomes of each analytic workload.
     #[serde(default)]
     analytics: Vec<(String, Vec<Answered>)>,
-    /// By seconds of a cell: what each server did alone.
+    /// The results of the sustained benchmark for each server, with the duration of its cells in seconds.
     #[serde(default)]
     sustained: Vec<(u32, Sustained)>,
     #[serde(default)]
@@ -41,7 +41,7 @@ struct Content {
     io_methods: Vec<IoMethods>,
     #[serde(default)]
     scenarios: Vec<Figures>,
-    /// What could not be run here, and why.
+    /// The benchmarks that could not be run on this machine, each with the reason.
     #[serde(default)]
     skipped: Vec<String>,
 }
@@ -55,14 +55,14 @@ struct Round {
     measured: Measurement,
 }
 
-/// The results, and where they are kept.
+/// The results of a run and the file that they are saved in.
 pub struct Results {
     path: PathBuf,
     content: Content,
 }
 
 impl Results {
-    /// Those that a run of this commit and plan has left, or none.
+    /// Loads the results of an earlier run of this commit and plan. Starts empty if there are none or `fresh` is set.
     pub fn open(directory: &Path, plan: &Plan, postgresql: &str, fresh: bool) -> Result<Results, String> {
         std::fs::create_dir_all(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
         let commit = commit();
@@ -82,12 +82,12 @@ impl Results {
         Ok(Results { path, content })
     }
 
-    /// The file.
+    /// Returns the path of the results file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The commit that was measured, and PostgreSQL's version.
+    /// Returns the commit that was measured and PostgreSQL's version.
     pub fn versions(&self) -> (&str, &str) {
         (&self.content.commit, &self.content.postgresql)
     }
@@ -98,7 +98,7 @@ impl Results {
         self.content.rounds.iter().any(|r| r.cell == cell && r.round == round && r.peer == peer.as_str())
     }
 
-    /// Keeps a round.
+    /// Records the measurement of one round.
     pub fn note(
         &mut self,
         cell: &Cell,
@@ -111,7 +111,7 @@ impl Results {
         self.save()
     }
 
-    /// Keeps how long the tables took to fill, and the peer's settings.
+    /// Records the time taken to fill the tables, and the peer's settings.
     pub fn note_load(&mut self, peer: &Peer, seconds: f64) -> Result<(), String> {
         let name = peer.name.as_str().to_string();
         self.content.settings.retain(|(known, _)| *known != name);
@@ -120,53 +120,54 @@ impl Results {
         self.save()
     }
 
-    /// The median of the seconds that `pgbench -i` took.
+    /// Returns the minimum, median and maximum duration of `pgbench -i` on a peer, in seconds.
     pub fn load_time(&self, peer: PeerName) -> Option<Spread> {
         let of_peer = self.content.loads.iter().filter(|(name, _)| name == peer.as_str());
         Spread::of(of_peer.map(|(_, seconds)| *seconds).collect())
     }
 
-    /// Keeps how long a peer took to be ready after kill -9.
+    /// Records how long a peer took to be ready after kill -9.
     pub fn note_recovery(&mut self, peer: PeerName, after_seconds: u32, ready: f64) -> Result<(), String> {
         self.content.recoveries.push((peer.as_str().to_string(), after_seconds, ready));
         self.save()
     }
 
-    /// Seconds of load before kill -9, and how long it took to be ready then.
+    /// Returns, for each crash test, the peer, the seconds of load before kill -9, and the seconds until it was ready
+    /// again.
     pub fn recoveries(&self) -> &[(String, u32, f64)] {
         &self.content.recoveries
     }
 
-    /// Keeps what a server did alone.
+    /// Records a server's results in the sustained benchmark.
     pub fn note_sustained(&mut self, seconds: u32, sustained: Sustained) -> Result<(), String> {
         self.content.sustained.push((seconds, sustained));
         self.save()
     }
 
-    /// What servers did alone in cells of so many seconds.
+    /// Returns the results of the sustained benchmark whose cells ran for `seconds`.
     pub fn sustained(&self, seconds: u32) -> Vec<Sustained> {
         self.content.sustained.iter().filter(|(of, _)| *of == seconds).map(|(_, one)| one.clone()).collect()
     }
 
-    /// Keeps a comparison of the devices.
+    /// Records a comparison of the I/O methods.
     pub fn note_io_methods(&mut self, methods: IoMethods) -> Result<(), String> {
         self.content.io_methods.push(methods);
         self.save()
     }
 
-    /// Keeps a scenario's figures.
+    /// Records a scenario's results.
     pub fn note_scenario(&mut self, figures: Figures) -> Result<(), String> {
         self.content.scenarios.push(figures);
         self.save()
     }
 
-    /// Keeps how long a repair took.
+    /// Records how long a repair took.
     pub fn note_repair(&mut self, repair: Repair) -> Result<(), String> {
         self.content.repairs.push(repair);
         self.save()
     }
 
-    /// Keeps that something could not be run, and why.
+    /// Records that a benchmark was skipped, and why.
     pub fn note_skipped(&mut self, what: &str) -> Result<(), String> {
         if !self.content.skipped.iter().any(|known| known == what) {
             self.content.skipped.push(what.to_string());
@@ -174,12 +175,12 @@ impl Results {
         self.save()
     }
 
-    /// What could not be run, and why.
+    /// Returns the skipped benchmarks, each with the reason.
     pub fn skipped(&self) -> &[String] {
         &self.content.skipped
     }
 
-    /// Runs that came to no end: cell, peer and why.
+    /// Returns the cell, the peer and the error of each round that failed.
     pub fn troubles(&self) -> impl Iterator<Item = (&str, &str, &str)> {
         let of = |round: &'_ Round| round.measured.trouble.is_some();
         self.content
@@ -189,7 +190,7 @@ impl Results {
             .map(|round| (&*round.cell, &*round.peer, round.measured.trouble.as_deref().unwrap_or_default()))
     }
 
-    /// The cells there are measurements of, in the order in which they were first run.
+    /// Returns the names of the measured cells, in the order in which they were first run.
     pub fn cells(&self) -> Vec<String> {
         let mut cells: Vec<String> = Vec::new();
         for round in &self.content.rounds {
@@ -200,13 +201,13 @@ impl Results {
         cells
     }
 
-    /// A figure of a cell on a peer over all rounds.
+    /// Returns the spread of one metric over all rounds of a cell on a peer.
     pub fn spread(&self, cell: &str, peer: PeerName, figure: impl Fn(&Measurement) -> f64) -> Option<Spread> {
         let of_cell = self.content.rounds.iter().filter(|r| r.cell == cell && r.peer == peer.as_str());
         Spread::of(of_cell.map(|round| figure(&round.measured)).collect())
     }
 
-    /// A figure of a peer against another's in the same round, over all rounds that both have run.
+    /// Returns the spread of the per-round ratio of one metric between two peers, over all rounds that both have run.
     pub fn ratio(
         &self,
         cell: &str,
@@ -226,14 +227,14 @@ impl Results {
         Spread::of(ratios.collect())
     }
 
-    /// Keeps how a workload's queries went, in place of what was known of them.
+    /// Records a workload's query outcomes, replacing any earlier ones.
     pub fn note_answers(&mut self, workload: &str, answered: Vec<Answered>) -> Result<(), String> {
         self.content.analytics.retain(|(name, _)| name != workload);
         self.content.analytics.push((workload.into(), answered));
         self.save()
     }
 
-    /// Whether it is known how a workload went on all of these peers.
+    /// Whether a workload's outcomes are already recorded for all of these peers.
     pub fn has_answers(&self, workload: &str, peers: &[&Peer]) -> bool {
         let known = self.content.analytics.iter().find(|(name, _)| name == workload);
         peers
@@ -241,19 +242,19 @@ impl Results {
             .all(|peer| known.is_some_and(|(_, all)| all.iter().any(|a| a.peer == peer.name.as_str())))
     }
 
-    /// Queries by workload.
+    /// Returns the query outcomes of each analytic workload.
     pub fn analytics(&self) -> &[(String, Vec<Answered>)] {
         &self.content.analytics
     }
 
-    /// Transactions that failed, and queries that failed or were answered wrongly, all in all.
+    /// Returns the total number of failed transactions and of queries that failed or returned a wrong result.
     pub fn failed(&self) -> u64 {
         let transactions: u64 = self.content.rounds.iter().map(|round| round.measured.failed).sum();
         let queries = self.content.analytics.iter().flat_map(|(_, all)| all).filter(|a| a.trouble.is_some());
         transactions + queries.count() as u64
     }
 
-    /// Draws the charts beside the file.
+    /// Writes the charts next to the results file.
     pub fn write_charts(&self) -> Result<(), String> {
         for (name, svg) in chart::all(self) {
             let path = self.path.with_extension(format!("{name}.svg"));
@@ -262,7 +263,7 @@ impl Results {
         Ok(())
     }
 
-    /// Written beside and moved, so that an interruption leaves one state or the other.
+    /// Writes a temporary file and renames it, so that an interruption leaves either the old or the new results.
     fn save(&self) -> Result<(), String> {
         let text = serde_json::to_string_pretty(&self.content).map_err(|error| error.to_string())?;
         let beside = self.path.with_extension("new");
@@ -272,7 +273,7 @@ impl Results {
     }
 }
 
-/// The commit of the checkout, marked if it has changes.
+/// Returns the checkout's commit hash, with the suffix `-changed` if there are uncommitted changes.
 fn commit() -> String {
     let git = |arguments: &[&str]| {
         let output = Command::new("git").args(arguments).output().ok()?;

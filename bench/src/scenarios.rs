@@ -1,4 +1,4 @@
-//! Measurements that are not cells, mostly of Redoubt's own features. Each runs when `--only` names it.
+//! Benchmarks outside the cell matrix, mostly of Redoubt's own features. A scenario runs only when `--only` names it.
 
 mod archive;
 mod bulk;
@@ -25,7 +25,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// All of them.
+/// All scenarios.
 pub const SCENARIOS: [Scenario; 12] = [
     archive::SCENARIO,
     bulk::SCENARIO,
@@ -48,35 +48,36 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A series of measurements.
 pub struct Scenario {
-    /// Its name on the command line and in the results.
+    /// The scenario's name on the command line and in the results.
     pub name: &'static str,
-    /// How much it runs unless the command line says otherwise.
+    /// The default size, which the command line can override.
     pub size: Size,
     measure: fn(&mut Run<'_>) -> Result<(), String>,
 }
 
-/// How much is run.
+/// The duration, number of rounds and data size of a scenario.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Size {
-    /// The length of one load.
+    /// The duration of one load run.
     pub seconds: u32,
-    /// How often the main measurement is repeated.
+    /// How many times the main measurement is repeated.
     pub rounds: u32,
-    /// pgbench's scale.
+    /// pgbench's scale factor.
     pub scale: u32,
 }
 
-/// What a scenario has measured.
+/// The results of one scenario.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Figures {
     scenario: String,
     size: Size,
-    /// Each name ends with its unit. A figure that was taken several times has all its values.
+    /// The values of each metric, whose name ends with its unit. A metric that was measured several times has several
+    /// values.
     figures: Vec<(String, Vec<f64>)>,
 }
 
 impl Scenario {
-    /// Runs it with its servers below `home`, and prints each figure as it comes.
+    /// Runs the scenario with its servers under `home`, and prints each metric as it is measured.
     pub fn run(&self, suite: &Suite, home: &Path, size: Size, peers: &[PeerName]) -> Result<Figures, String> {
         println!("{}: scale {}, {} rounds, loads of {} s", self.name, size.scale, size.rounds, size.seconds);
         let mut run = Run { suite, home: &home.join(self.name), size, peers, figures: Vec::new() };
@@ -90,7 +91,7 @@ impl Scenario {
 struct Run<'a> {
     suite: &'a Suite,
     home: &'a Path,
-    /// Those that the command line has chosen, for a scenario that compares them.
+    /// The peers selected on the command line, for scenarios that compare peers.
     peers: &'a [PeerName],
     size: Size,
     figures: Vec<(String, Vec<f64>)>,
@@ -125,13 +126,13 @@ impl Run<'_> {
         Peer::start(kind, self.suite, &self.home.join(name), &settings.collect::<Vec<_>>())
     }
 
-    /// The same, with pgbench's tables filled.
+    /// Like `start`, but also fills pgbench's tables.
     fn start_loaded(&self, kind: PeerName, name: &str, settings: &[&str]) -> Result<Peer, String> {
         let peer = self.start(kind, name, settings)?;
         pgbench::load(self.suite, &peer, self.size.scale).map(|_| peer)
     }
 
-    /// Runs the binary with arguments that are separated by blanks. Paths count from `home`.
+    /// Runs the `redoubt` binary with space-separated arguments. Paths are relative to `home`.
     fn redoubt(&self, arguments: &str) -> Result<String, String> {
         let binary = std::path::absolute(redoubt_binary()).map_err(|error| error.to_string())?;
         output_of(Command::new(binary).current_dir(self.home).args(arguments.split(' ')))
@@ -148,7 +149,8 @@ impl Run<'_> {
         output_of(self.client("psql", port).args(["-XAtqc", sql]))
     }
 
-    /// Eight clients with prepared statements. A `-T` among the options overrules the run's seconds.
+    /// Returns a pgbench command with eight clients and prepared statements. A `-T` in `options` overrides the
+    /// scenario's duration.
     fn pgbench(&self, port: u16, options: &[&str]) -> Command {
         let mut command = self.client("pgbench", port);
         command.args(["-n", "-Mprepared", "-c8", "-j2", &format!("-T{}", self.size.seconds)]).args(options);
@@ -164,7 +166,7 @@ impl Run<'_> {
         if run.failed == 0 { Ok(run) } else { Err(format!("{} transactions failed", run.failed)) }
     }
 
-    /// The same, with its latencies.
+    /// Like `run_load`, but also measures latencies.
     fn logged_load(&self, port: u16, options: &[&str]) -> Result<crate::measurement::Run, String> {
         let logs = self.home.join("latencies");
         create(&logs)?;
@@ -176,15 +178,15 @@ impl Run<'_> {
         remove(&logs).map(|()| run)
     }
 
-    /// TPC-B until the result is dropped.
+    /// Runs TPC-B in the background until the returned process is dropped.
     fn background_load(&self, port: u16) -> Result<Owned, String> {
         Owned::start(self.pgbench(port, &[TPCB, "-T86400"]), &self.home.join("load.log"))
     }
 
-    /// Loads the writer, and meanwhile samples the age of the newest commit that the replica shows.
+    /// Runs a load on the writer while sampling the age of the newest commit that is visible on the replica.
     fn note_lag(&mut self, name: &str, writer: u16, replica: u16, load: &[&str]) -> Result<(), String> {
         let mut session = OpenSession::start(&Server::in_this_process(self.home, replica));
-        // The samples leave out the load's first two seconds and its last one.
+        // Sampling skips the first two seconds and the last second of the load.
         let longer = format!("-T{}", self.size.seconds + 3);
         let (tps, ages_us) = std::thread::scope(|scope| {
             let load = scope.spawn(|| self.tps(writer, &[load, &[&longer]].concat()));
@@ -197,8 +199,8 @@ impl Run<'_> {
     }
 }
 
-/// The pauses are the client's, because a standby replays only between transactions. They vary, so that the samples do
-/// not keep step with the batches of the log.
+/// Samples the age of the newest replayed commit. The pauses between samples are on the client side, because a standby
+/// replays only between transactions. Their length varies, so that the samples do not synchronise with the log batches.
 fn sample_ages_us(session: &mut OpenSession, seconds: u32) -> Result<Vec<u64>, String> {
     const AGE: &str =
         "SELECT (1e6 * extract(epoch FROM clock_timestamp() - pg_last_xact_replay_timestamp()))::int8;";
@@ -216,7 +218,7 @@ fn mean(values: &[f64]) -> f64 {
     values.iter().sum::<f64>() / values.len() as f64
 }
 
-/// By how many percent the rates `with` a feature are lower.
+/// Returns the percentage by which the mean rate `with` a feature is lower than `without` it.
 fn cost_percent(with: &[f64], without: &[f64]) -> f64 {
     100.0 - 100.0 * mean(with) / mean(without)
 }
@@ -225,7 +227,7 @@ fn signal(peer: &Peer, signal: &str) -> Result<(), String> {
     output_of(Command::new("kill").arg(signal).args(peer.roots().iter().map(u32::to_string))).map(drop)
 }
 
-/// A clean stop. Dropping a peer kills it.
+/// Stops a peer cleanly. Merely dropping a peer kills it.
 fn stop(peer: Peer) -> Result<(), String> {
     signal(&peer, "-TERM")?;
     wait_until("the server has stopped", 10, || !peer.roots().into_iter().any(is_running))

@@ -1,20 +1,20 @@
-//! The loads in `bench/loads`. Each has `setup.sql` for psql, `transaction.sql` for pgbench, and `check.sql`, whose rows
-//! name what is inconsistent.
+//! The loads in `bench/loads`. Each has `setup.sql` for psql, `transaction.sql` for pgbench, and `check.sql`, which
+//! returns a row for each inconsistency.
 
 use crate::peer::{Peer, output_of};
 use redoubt_conformance::{Suite, project_path, shown};
 
-/// Makes the tables of a load. pgbench's own are there already.
+/// Creates the tables of a load. pgbench's own tables must already exist.
 pub fn set_up(suite: &Suite, peer: &Peer, load: &str) -> Result<(), String> {
     psql(suite, peer, load, "setup").map(drop)
 }
 
-/// What makes pgbench run it.
+/// Returns the pgbench arguments that run a load.
 pub fn pgbench_arguments(suite: &Suite, peer: &Peer, load: &str) -> Result<[String; 2], String> {
     Ok([format!("--file={}", file(load, "transaction")), format!("--scale={}", scale(suite, peer)?)])
 }
 
-/// Fails if its tables are inconsistent.
+/// Returns an error if the load's tables are inconsistent.
 pub fn check(suite: &Suite, peer: &Peer, load: &str) -> Result<(), String> {
     let broken = psql(suite, peer, load, "check")?;
     if broken.is_empty() { Ok(()) } else { Err(broken) }

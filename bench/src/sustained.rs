@@ -1,4 +1,5 @@
-//! Long runs, each server alone: writes until the log goes round, kill -9, then reads with a tenth of the data cached.
+//! The sustained benchmark, which runs each server alone: writes until the log wraps around, kill -9, then reads with a
+//! tenth of the data cached.
 
 use crate::cell::{Cell, Load, Protocol};
 use crate::measurement::Measurement;
@@ -12,31 +13,32 @@ use std::process::Command;
 use std::time::Instant;
 
 const CLIENTS: u32 = 8;
-/// `shared_buffers` for each unit of pgbench's scale: for all of the data, and for a tenth of it.
+/// `shared_buffers` per unit of pgbench's scale factor: enough for all the data, and enough for a tenth of it.
 const AMPLE_KB: u32 = 512 * 1024 / 20;
 pub const SCARCE_KB: u32 = 32 * 1024 / 20;
 const SCANS: usize = 5;
 const SCAN: &str = "SELECT sum(abalance) FROM pgbench_accounts";
-/// The scan is to read pages.
+/// Disables the column cache, so that the scan has to read pages.
 const NO_COLUMN_CACHE: &str = "redoubt.column_cache=0";
 
-/// What one server did.
+/// One server's results in the sustained benchmark.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Sustained {
-    /// The peer.
+    /// The peer's name.
     pub server: String,
     figures: Vec<(String, f64)>,
 }
 
-/// How long, over how much, and where.
+/// The parameters of the sustained benchmark.
 pub struct Course<'a> {
     /// PostgreSQL's programs.
     pub suite: &'a Suite,
-    /// A directory that does not exist, before and after each server.
+    /// The directory for each server's data. It must not exist, and is removed after each server.
     pub home: &'a Path,
-    /// pgbench's scale.
+    /// pgbench's scale factor.
     pub scale: u32,
-    /// Of each TPC-B cell with eight clients. The warm-up takes half of it, every other cell a sixth.
+    /// The duration of each TPC-B cell with eight clients. The warm-up takes half as long, and every other cell a
+    /// sixth.
     pub seconds: u32,
 }
 
@@ -62,7 +64,7 @@ impl Course<'_> {
         self.go_on(&mut peer, &mut sustained)?;
         drop(peer);
         std::fs::remove_dir_all(self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
-        // The next server does not pay for this one's writes.
+        // Flush now, so that this server's writes do not slow down the next one.
         output_of(&mut Command::new("sync"))?;
         Ok(sustained)
     }
@@ -99,7 +101,7 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// `-S` after a warm-up twice as long, and the median time of a scan, whose answer is checked.
+    /// Measures `-S` after a warm-up twice as long, and the median time of a table scan, whose result is checked.
     fn read(&self, peer: &Peer) -> Result<(Measurement, f64), String> {
         self.take(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 3)?;
         let select = self.take(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 6)?;
@@ -140,7 +142,8 @@ impl Sustained {
         self.figures.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
     }
 
-    /// Whom a server is compared with: PostgreSQL with as many processes that flush.
+    /// Returns the peer that this server is compared with: PostgreSQL with the same number of copies that flush
+    /// separately.
     fn rival(&self) -> Option<&str> {
         match PeerName::by_name(&self.server) {
             Some(PeerName::Embedded) => Some(PeerName::PgSingle.as_str()),
@@ -154,7 +157,7 @@ fn shown(value: f64) -> String {
     if value >= 100.0 { format!("{value:.0}") } else { format!("{value:.2}") }
 }
 
-/// A Markdown table with a column for each server; in parentheses the ratio to its rival.
+/// Formats a Markdown table with a column per server, and the ratio to its baseline in parentheses.
 pub fn table(all: &[Sustained]) -> String {
     let Some(first) = all.first() else { return String::new() };
     let row = |head: &str, cell: &dyn Fn(&Sustained) -> String| {

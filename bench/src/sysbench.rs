@@ -1,4 +1,4 @@
-//! Running sysbench's OLTP loads over its pgsql driver, and reading what it says.
+//! Runs sysbench's OLTP loads with its pgsql driver and parses its output.
 
 use crate::figures::percentile;
 use crate::measurement::Run;
@@ -7,21 +7,22 @@ use redoubt_conformance::Suite;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Tables, and rows of each. They are made anew before every round, since some loads leave them larger or empty.
+/// The number of tables, and the rows in each. The tables are recreated before every round, because some loads grow or
+/// empty them.
 const TABLES: u32 = 4;
 const ROWS: u32 = 100_000;
 
-/// Debian's sysbench, unpacked.
+/// An unpacked copy of Debian's sysbench package.
 pub struct Sysbench {
     root: PathBuf,
     libraries: std::ffi::OsString,
 }
 
 impl Sysbench {
-    /// Fetches it unless it is there.
+    /// Downloads sysbench unless it is already present.
     ///
     /// # Errors
-    /// What is missing, such as a network.
+    /// Returns the reason why it cannot be downloaded or run, such as a missing network.
     pub fn fetch(suite: &Suite) -> Result<Sysbench, String> {
         let tool = redoubt_conformance::project_path("tools/fetch-postgresql");
         let root = PathBuf::from(output_of(Command::new(tool).arg("sysbench"))?);
@@ -36,13 +37,13 @@ impl Sysbench {
         Ok(sysbench)
     }
 
-    /// Makes the tables of a script anew.
+    /// Recreates the tables of a script.
     pub fn prepare(&self, peer: &Peer, script: &str, clients: u32) -> Result<(), String> {
         self.script(peer, script, clients, &["cleanup"])?;
         self.script(peer, script, clients, &["prepare"]).map(drop)
     }
 
-    /// Runs a script for some seconds.
+    /// Runs a script for `seconds`.
     pub fn run(&self, peer: &Peer, script: &str, clients: u32, seconds: u32) -> Result<Run, String> {
         let time = format!("--time={seconds}");
         parse(&self.script(peer, script, clients, &["--histogram=on", &time, "run"])?)
@@ -59,7 +60,7 @@ impl Sysbench {
             "--rand-type=uniform".into(),
         ]);
         command.args([format!("--table-size={ROWS}")]).args(arguments);
-        // What is wrong it says on standard output.
+        // sysbench prints its errors on standard output.
         let output = command.output().map_err(|error| format!("sysbench: {error}"))?;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         if output.status.success() {
@@ -79,8 +80,8 @@ impl Sysbench {
     }
 }
 
-/// Reads sysbench's report. Transactions that met a deadlock or a duplicate key it has tried again: they are no
-/// failures, of PostgreSQL neither.
+/// Parses sysbench's report. sysbench retries transactions that hit a deadlock or a duplicate key, so these do not
+/// count as failures on any peer.
 fn parse(text: &str) -> Result<Run, String> {
     let words = |name: &str| -> Option<Vec<f64>> {
         let rest = text.lines().find_map(|line| line.trim_start().strip_prefix(name))?;
@@ -99,8 +100,7 @@ fn parse(text: &str) -> Result<Run, String> {
     })
 }
 
-/// The latencies of all transactions, in microseconds and in order, as the histogram's lines `value |*** count` have
-/// them.
+/// Returns the sorted latencies of all transactions in microseconds, read from the histogram lines `value |*** count`.
 fn histogram(text: &str) -> Vec<u64> {
     let mut latencies = Vec::new();
     for line in text.lines() {

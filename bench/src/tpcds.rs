@@ -1,4 +1,5 @@
-//! The 99 queries of TPC-DS. Tables, rows and texts come at run time from DuckDB's extension, whose signature DuckDB checks.
+//! The 99 queries of TPC-DS. The schema, data and query texts come at run time from DuckDB's extension, whose signature
+//! DuckDB checks.
 
 use crate::analytics::{Query, Workload};
 use crate::duckdb::run_python;
@@ -17,7 +18,7 @@ for table in tables:
     db.execute(f\"COPY {table} TO '../{table}.csv' (HEADER false)\")
 print(json.dumps([tables, column('SELECT sql FROM duckdb_tables()'), column('SELECT query FROM tpcds_queries() ORDER BY query_nr')]))
 ";
-/// The primary keys of the fact tables. That of any other is its first column.
+/// The primary keys of the fact tables. Every other table's primary key is its first column.
 const FACT_KEYS: [(&str, &str); 7] = [
     ("catalog_returns", "cr_item_sk, cr_order_number"),
     ("catalog_sales", "cs_item_sk, cs_order_number"),
@@ -30,7 +31,7 @@ const FACT_KEYS: [(&str, &str); 7] = [
 const WRITES: &str = "\\set key random(1, 1000)
 UPDATE customer SET c_birth_day = c_birth_day WHERE c_customer_sk = :key;";
 
-/// At a scale factor.
+/// Returns the TPC-DS workload at the given scale factor.
 pub fn workload(scale_factor: f64) -> Result<Workload, String> {
     let dir = redoubt_conformance::scratch_dir("tpcds");
     let texts = generate(&dir, 0.0);

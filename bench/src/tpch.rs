@@ -1,6 +1,6 @@
 //! The 22 queries of TPC-H and their data.
 //!
-//! Data and query texts are those of the crate `tpchgen`; the queries' parameters are the specification's validation
+//! The data and query texts come from the crate `tpchgen`. The query parameters are the specification's validation
 //! values (TPC-H 3.0.1, clause 2.4).
 
 use crate::analytics::{Query, Workload};
@@ -14,11 +14,11 @@ use tpchgen::generators as tables;
 const QUERIES: u32 = 22;
 const TABLES: [&str; 8] =
     ["region", "nation", "part", "supplier", "partsupp", "customer", "orders", "lineitem"];
-/// A quarter of the keys exist.
+/// The concurrent updates. Order keys are sparse: only a quarter of the possible values exist.
 const WRITES: &str = "\\set key 32 * random(0, :orders / 8 - 1) + random(1, 7)
 UPDATE orders SET o_clerk = 'another' WHERE o_orderkey = :key;";
 
-/// The tables, by the specification's clause 1.4, with the keys that it allows.
+/// The tables as defined in clause 1.4 of the specification, with the keys that it allows.
 const SCHEMA: &str = "
 CREATE TABLE region (r_regionkey int4 PRIMARY KEY, r_name char(25) NOT NULL, r_comment varchar(152));
 CREATE TABLE nation (n_nationkey int4 PRIMARY KEY, n_name char(25) NOT NULL, n_regionkey int4 NOT NULL,
@@ -44,13 +44,13 @@ CREATE TABLE lineitem (l_orderkey int8 NOT NULL, l_partkey int4 NOT NULL, l_supp
     l_shipinstruct char(25) NOT NULL, l_shipmode char(10) NOT NULL, l_comment varchar(44) NOT NULL,
     PRIMARY KEY (l_orderkey, l_linenumber));";
 
-/// Indexes on foreign keys, which clause 1.5.4 allows. Without the first one PostgreSQL's plans of queries 17 and 20 read
-/// the largest table once for each of thousands of rows.
+/// Indexes on foreign keys, which clause 1.5.4 allows. Without the first one, PostgreSQL's plans for queries 17 and 20
+/// scan the largest table thousands of times.
 const INDEXES: &str = "
 CREATE INDEX ON lineitem (l_partkey, l_suppkey);
 CREATE INDEX ON orders (o_custkey);";
 
-/// At a scale factor.
+/// Returns the TPC-H workload at the given scale factor.
 pub fn workload(scale_factor: f64) -> Result<Workload, String> {
     let query = |number| query(number, scale_factor).map(|text| Query { text, check: None });
     Ok(Workload {

@@ -2,7 +2,7 @@
 
 use tpchgen::q_and_a::queries;
 
-/// The validation values of each query's parameters, in the order of their numbers (clause 2.4).
+/// The validation values of each query's parameters, ordered by parameter number (clause 2.4).
 const PARAMETERS: [&[&str]; 22] = [
     &["90"],
     &["15", "BRASS", "EUROPE"],
@@ -14,7 +14,7 @@ const PARAMETERS: [&[&str]; 22] = [
     &["BRAZIL", "AMERICA", "ECONOMY ANODIZED STEEL"],
     &["green"],
     &["1993-10-01"],
-    // The second is 0.0001 divided by the scale factor.
+    // The second parameter is 0.0001 divided by the scale factor, and is filled in later.
     &["GERMANY", ""],
     &["MAIL", "SHIP", "1994-01-01"],
     &["special", "requests"],
@@ -29,21 +29,21 @@ const PARAMETERS: [&[&str]; 22] = [
     &["13", "31", "23", "29", "30", "18", "17"],
 ];
 
-/// The text of a query, 1 to 22, for data of a scale factor.
+/// Returns the text of query `number` (1 to 22) for the given scale factor.
 pub fn query(number: u32, scale_factor: f64) -> Result<String, String> {
     let unknown = || format!("TPC-H has no query {number}");
     let text = i32::try_from(number).ok().and_then(queries::query).ok_or_else(unknown)?;
     let parameters = PARAMETERS.get(number as usize - 1).ok_or_else(unknown)?;
     let fraction = format!("{:.10}", 0.0001 / scale_factor);
-    // A precision of days, and a stream's number in the name of a view, are not PostgreSQL's syntax.
+    // Remove syntax that PostgreSQL does not accept: an interval's day precision and the stream number in a view name.
     let mut filled = text.replace(" day (3)", " day").replace("revenue:s", "revenue_0");
-    // Q15's variant with a common table expression, which a reader can run too.
+    // Use the variant of Q15 with a common table expression, which a read-only instance can run too.
     if let Some((view, query)) =
         filled.strip_suffix("drop view revenue_0;").and_then(|two| two.split_once(';'))
     {
         filled = format!("{}){query}", view.replacen("create view", "with", 1).replacen(") as", ") as (", 1));
     }
-    // The highest first: `:1` is the beginning of `:10`.
+    // Replace the highest number first, because `:1` is a prefix of `:10`.
     for (index, value) in parameters.iter().enumerate().rev() {
         let value = if value.is_empty() { &fraction } else { *value };
         filled = filled.replace(&format!(":{}", index + 1), value);

@@ -1,6 +1,6 @@
-//! The custom resources. Their comments are what `kubectl explain` prints.
+//! The custom resources. Their doc comments are what `kubectl explain` prints.
 //!
-//! The schema bounds every number: one object that cannot be decoded would stop the watch of all.
+//! The schema bounds every number, because a single object that cannot be decoded would stop the watch on all objects.
 
 #![expect(
     clippy::duplicated_attributes,
@@ -346,9 +346,9 @@ pub struct SnapshotStatus {
     pub location: Option<String>,
 }
 
-/// The CustomResourceDefinitions, as the chart has them.
+/// Returns the CustomResourceDefinitions as YAML, exactly as they appear in the Helm chart.
 pub fn definitions() -> String {
-    // Names of Services and pods are made from a cluster's.
+    // Cluster names are restricted because the names of Services and pods are derived from them.
     let names = [
         (
             Cluster::crd(),
@@ -369,7 +369,7 @@ pub fn definitions() -> String {
 }
 
 impl ClusterSpec {
-    /// The source of a restore or a clone.
+    /// Returns the source of a restore or a clone.
     pub fn origin(&self) -> Option<&Origin> {
         match &self.source {
             Some(Source::Restore(origin) | Source::Clone(origin)) => Some(origin),
@@ -392,12 +392,12 @@ impl ClusterSpec {
         matches!(&self.source, Some(Source::Clone(origin)) if origin.on_demand)
     }
 
-    /// Redoubt's own names of the zones that hold copies.
+    /// Returns Redoubt's internal names for the zones that contain copies.
     pub fn zone_letters(&self) -> &'static [char] {
         if self.copies == 1 { &['a'] } else { &['a', 'b', 'c'] }
     }
 
-    /// The listed roles, the superuser and the databases' owners.
+    /// Returns the listed roles, plus the superuser and the owners of the databases.
     pub fn all_roles(&self) -> Vec<Role> {
         let mut roles = self.roles.clone();
         for name in self.databases.iter().map(|database| database.owner.as_str()).chain([SUPERUSER]) {
@@ -414,19 +414,19 @@ impl Role {
         self.login != Some(false)
     }
 
-    /// What follows the cluster's name in that of its Secret.
+    /// Returns the suffix that follows the cluster's name in the name of this role's Secret.
     pub fn secret_suffix(&self) -> String {
         if self.name == SUPERUSER { "superuser".into() } else { self.name.replace('_', "-") }
     }
 }
 
 impl Archive {
-    /// Where pods have the claim.
+    /// Returns the path at which pods mount the archive's PersistentVolumeClaim, if it has one.
     pub fn mount_path(&self) -> Option<String> {
         self.claim.as_ref().map(|claim| format!("/archives/{claim}"))
     }
 
-    /// A folder of it, as the server is told.
+    /// Returns the location of a folder in this archive, in the form that the server expects.
     pub fn location(&self, folder: &str) -> String {
         let root = self.mount_path().or(self.url.clone()).unwrap_or_default();
         let (path, options) = root.split_at(root.find('?').unwrap_or(root.len()));
@@ -468,7 +468,7 @@ fn app_database() -> Vec<Database> {
     vec![Database { name: "app".into(), owner: "app".into(), extensions: Vec::new() }]
 }
 
-/// A spec with these fields, and defaults for the rest.
+/// Returns a spec with the given YAML fields and defaults for the rest.
 #[cfg(test)]
 pub fn spec_with(fields: &str) -> ClusterSpec {
     let mut spec: Value = serde_saphyr::from_str(&format!("{{{fields}}}")).unwrap();

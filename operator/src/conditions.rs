@@ -1,4 +1,4 @@
-//! The conditions of an object's status. Each change of a condition's reason is an event too.
+//! Maintains the conditions in an object's status. Each change of a condition's reason also emits a Kubernetes event.
 
 use crate::error::Result;
 use crate::kubernetes::{Namespace, Object};
@@ -6,7 +6,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::runtime::events::EventType;
 
-/// Each outcome is named by its condition, which is true if it is `Ok`.
+/// Builds the new conditions from `outcomes`. Each outcome is paired with the name of its condition, which is true if
+/// the outcome is `Ok`.
 pub async fn update(
     namespace: &Namespace,
     object: &impl Object,

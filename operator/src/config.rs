@@ -1,10 +1,10 @@
-//! The server's configuration files, made from a spec.
+//! Generates the server's configuration files from a spec.
 
 use crate::record::Record;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The user's settings and those of the archive, by their names in lower case.
+/// Returns the user's settings and the archive settings, keyed by lower-case name.
 pub fn settings(record: &Record) -> BTreeMap<String, String> {
     let given = record.spec.settings.iter().map(|(name, value)| (name.to_lowercase(), value.text()));
     let (mut settings, location) = (BTreeMap::from_iter(given), record.archive_location());
@@ -13,7 +13,8 @@ pub fn settings(record: &Record) -> BTreeMap<String, String> {
     settings
 }
 
-/// Each file's name with its text. The first access rule admits the operator, which runs psql in the writer's pod.
+/// Returns the contents of each configuration file by name. The first `pg_hba.conf` rule admits the operator, which
+/// runs psql in the writer's pod.
 pub fn files(record: &Record) -> Value {
     let line = |(name, value): (String, String)| {
         format!("{name} = '{}'\n", value.replace('\\', "\\\\").replace('\'', "''"))

@@ -1,4 +1,5 @@
-//! What to do next with a cluster's members: a pure function of what is observed. The rules are numbered in the README.
+//! Decides the next action on a cluster's members, as a pure function of the observed state. The rule numbers refer to
+//! the README.
 
 #[cfg(test)]
 mod simulation;
@@ -11,20 +12,21 @@ use serde::Deserialize;
 pub struct Wanted {
     pub copies: usize,
     pub readers: usize,
-    /// The first instance has to fill the volume from an archive. A second would make an empty one.
+    /// Whether the first instance has yet to fill the volume from an archive. A second instance would create an empty
+    /// volume.
     pub is_restoring: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
-    /// What the instances' StatefulSet asks for now.
+    /// The current replica count of the instances' StatefulSet.
     pub instance_replicas: usize,
     pub seats: Vec<Seat>,
-    /// The cluster's own list of its members, unless no pod has answered.
+    /// The member list that the cluster itself reports, or `None` if no pod has responded.
     pub members: Option<Vec<Member>>,
 }
 
-/// A name in a StatefulSet, with the pod and the claim that it has now.
+/// One ordinal of a StatefulSet, with its current pod and PersistentVolumeClaim.
 #[derive(Clone, Debug)]
 pub struct Seat {
     pub name: String,
@@ -51,11 +53,11 @@ pub struct Pod {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Health {
     Terminating,
-    /// Its server does not run.
+    /// The pod's server is not running.
     Down,
-    /// It runs, and nothing more is known.
+    /// The server is running, but its state is unknown.
     Unknown,
-    /// It runs, and is known not to serve yet.
+    /// The server is running, but is known not to be serving yet.
     Behind,
     /// A node that has caught up, or an instance that is ready in its role.
     Serving,
@@ -65,7 +67,7 @@ pub enum Health {
 pub enum Revision {
     Current,
     Outdated,
-    /// It cannot run beside current pods.
+    /// The pod uses different data formats, so it cannot run together with up-to-date pods.
     OtherFormats,
 }
 
@@ -73,9 +75,9 @@ pub enum Revision {
 pub enum Claim {
     Absent,
     Present,
-    /// Its volume no longer exists.
+    /// The claim's volume no longer exists.
     Lost,
-    /// It goes, with its data, as soon as its pod does.
+    /// The claim has been deleted, and will disappear with its data as soon as its pod does.
     Terminating,
 }
 
@@ -84,7 +86,7 @@ pub enum Claim {
 pub struct Member {
     pub kind: Kind,
     pub id: u16,
-    /// The pod that it joined in.
+    /// The name of the pod from which the member joined.
     pub name: Option<String>,
     pub state: Option<NodeState>,
 }
@@ -107,11 +109,11 @@ pub struct Decision {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     Settled,
-    /// For what.
+    /// Do nothing for now. The text says what the operator is waiting for.
     Wait(String),
-    /// A pod, within its disruption budget.
+    /// Evict the named pod, subject to its disruption budget.
     Evict(String),
-    /// A pod whose server does not run.
+    /// Delete the named pod, whose server is not running.
     DeletePod(String),
     DeleteClaim(String),
     SwitchOver(u16),
@@ -134,7 +136,7 @@ pub fn decide(wanted: Wanted, observed: &Observed) -> Decision {
     Decision { runs_nodes: true, instance_replicas, step }
 }
 
-/// The member that a pod is now: the last to have joined under its name.
+/// Returns the pod's current member, which is the last one that joined under the pod's name.
 pub fn member_in<'a>(members: &'a [Member], pod: &str) -> Option<&'a Member> {
     members.iter().filter(|member| member.name.as_deref() == Some(pod)).max_by_key(|member| member.id)
 }
@@ -167,7 +169,8 @@ impl Seat {
     }
 }
 
-/// Rule 7, within rule 5: a deleted claim goes as soon as its pod stops.
+/// Stops all members (rule 7) unless that would break rule 5, given that a deleted claim disappears as soon as its pod
+/// stops.
 fn stop_all(wanted: Wanted, observed: &Observed) -> Decision {
     let kept = observed.of(Kind::Node).filter(|seat| seat.claim == Claim::Present).count();
     let doomed = observed.of(Kind::Node).find(|seat| seat.claim == Claim::Terminating && seat.pod.is_some());
@@ -179,7 +182,8 @@ fn stop_all(wanted: Wanted, observed: &Observed) -> Decision {
     Decision { runs_nodes, instance_replicas: 0, step: Step::Wait("all members to stop".into()) }
 }
 
-/// Rule 4.
+/// Returns the replica count for the instances' StatefulSet. It decreases only if the writer is known to remain (rule
+/// 4).
 fn instance_replicas(wanted: Wanted, observed: &Observed) -> usize {
     let count = wanted.readers + 1;
     match observed.writer() {
@@ -189,7 +193,8 @@ fn instance_replicas(wanted: Wanted, observed: &Observed) -> usize {
     }
 }
 
-/// Rules 2 and 5: pods that do not serve need not wait for their turn, and a new template may be what they lack.
+/// Replaces an outdated pod that is not serving, or a lost claim (rules 2 and 5). Such pods need not wait for the
+/// rolling update, and the new template may be what fixes them.
 fn replace_idle(wanted: Wanted, observed: &Observed) -> Option<Step> {
     observed.seats.iter().find_map(|seat| {
         let others = observed.serving(Kind::Node).filter(|other| other.name != seat.name).count();
@@ -205,7 +210,7 @@ fn replace_idle(wanted: Wanted, observed: &Observed) -> Option<Step> {
     })
 }
 
-/// Rule 6.
+/// Replaces a member once a newer member has joined under its pod's name (rule 6).
 fn mend_membership(observed: &Observed) -> Option<Step> {
     let members = observed.members.as_deref()?;
     let has_volume = members.iter().any(|member| member.state == Some(NodeState::Active));
@@ -222,7 +227,8 @@ fn mend_membership(observed: &Observed) -> Option<Step> {
     })
 }
 
-/// The claim goes before the member, because the directory of a removed member could never start again.
+/// Removes instances that were scaled down. The claim is deleted before the member is removed, because a removed
+/// member's directory could never start again.
 fn retire_instances(observed: &Observed, replicas: usize) -> Option<Step> {
     observed.writer()?;
     let mut empty = observed.of(Kind::Instance).filter(|seat| seat.ordinal >= replicas && seat.pod.is_none());
@@ -233,7 +239,7 @@ fn retire_instances(observed: &Observed, replicas: usize) -> Option<Step> {
     })
 }
 
-/// Away from a seat that is to go.
+/// Switches the writer over if its ordinal is about to be scaled down.
 fn move_writer(wanted: Wanted, observed: &Observed) -> Option<Step> {
     observed.writer().filter(|writer| writer.ordinal > wanted.readers && writer.is(Health::Serving))?;
     switch_over(observed, wanted.readers + 1)
@@ -245,7 +251,7 @@ fn switch_over(observed: &Observed, below: usize) -> Option<Step> {
     Some(Step::SwitchOver(member_in(observed.members.as_deref()?, &next.name)?.id))
 }
 
-/// Rules 1 and 3.
+/// Returns the next step of a rolling update: nodes first, then readers, then the writer (rules 1 and 3).
 fn roll(wanted: Wanted, observed: &Observed, replicas: usize) -> Step {
     let Some(writer) = observed.writer() else { return Step::Wait("a writer".into()) };
     if observed.serving(Kind::Node).count() < wanted.copies {
@@ -258,7 +264,7 @@ fn roll(wanted: Wanted, observed: &Observed, replicas: usize) -> Step {
         }
         return Step::Evict(node.name.clone());
     }
-    // A writer that is not ready may be cured by the change, so it holds nothing up.
+    // A writer that is not ready does not block the update, because the update may be what fixes it.
     if let Some(late) = observed
         .of(Kind::Instance)
         .find(|seat| !seat.is_writer() && (seat.ordinal >= replicas || !seat.is(Health::Serving)))

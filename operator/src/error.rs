@@ -1,4 +1,4 @@
-//! Why a step was not done.
+//! The errors that keep a reconcile step from completing.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ pub type Result<T = ()> = std::result::Result<T, Error>;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// It cannot work until the user changes something.
+    /// The step cannot succeed until the user changes something.
     #[error("{0}")]
     Refused(String),
-    /// It is under way, or something that it needs is not there yet.
+    /// The step is in progress, or something that it needs does not exist yet.
     #[error("{0}")]
     Waiting(String),
     #[error("Kubernetes: {0}")]
@@ -24,7 +24,7 @@ impl From<kube::Error> for Error {
             kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => {
                 Self::Refused(status.message)
             }
-            // A disruption budget answers so.
+            // Status 429 means that a disruption budget blocks an eviction.
             kube::Error::Api(status) if status.code == 429 => Self::Waiting(status.message),
             other => Self::Kubernetes(Arc::new(other)),
         }
@@ -38,7 +38,7 @@ impl From<serde_json::Error> for Error {
 }
 
 impl Error {
-    /// The reason of a condition.
+    /// Returns the value for the `reason` field of a status condition.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Refused(_) => "Refused",

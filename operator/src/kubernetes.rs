@@ -1,4 +1,4 @@
-//! Requests to Kubernetes within one namespace, commands in members' pods among them.
+//! Requests to the Kubernetes API within one namespace, including commands executed in members' pods.
 
 use crate::api::{Cluster, ClusterSpec};
 use crate::error::{Error, Result, refuse_if};
@@ -23,10 +23,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 const FINALIZER: &str = "redoubt.dev/data";
 pub const COMMAND_LIMIT: Duration = Duration::from_secs(45);
 pub const LONG_COMMAND_LIMIT: Duration = Duration::from_secs(3600);
-/// The status of a volume with 13,000 protection groups is well within this.
+/// The limit on a command's output. The status of a volume with 13,000 protection groups is well below it.
 const MAX_OUTPUT_BYTES: u64 = 64 << 20;
 
-/// A kind of object that lives in a namespace.
+/// A namespaced Kubernetes resource type.
 pub trait Object:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned
 {
@@ -51,12 +51,13 @@ impl Namespace {
         Ok(self.api().get_opt(name).await?)
     }
 
-    /// From the API server, never from a cache: a decision must see the effect of the one before.
+    /// Lists objects from the API server and never from a cache, because each decision must see the effect of the
+    /// previous one.
     pub async fn list<K: Object>(&self, selector: &str) -> Result<Vec<K>> {
         Ok(self.api().list(&ListParams::default().labels(selector)).await?.items)
     }
 
-    /// Creates or updates an object, unless its name is taken by one that is not this cluster's.
+    /// Creates or updates an object. Fails if an object of that name exists and does not belong to this cluster.
     pub async fn apply(&self, object: &Value, dry_run: bool) -> Result<DynamicObject> {
         let text = |path| object.pointer(path).and_then(Value::as_str).unwrap_or_default();
         let (name, kind, version) = (text("/metadata/name"), text("/kind"), text("/apiVersion"));
@@ -93,7 +94,7 @@ impl Namespace {
             .map(drop)?)
     }
 
-    /// This very object, and not a successor of the same name.
+    /// Deletes exactly this object, identified by its UID, and not a newer one with the same name.
     pub async fn delete<K: Object>(&self, object: &K) -> Result {
         match self.api::<K>().delete(&object.name_any(), &only(object)).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
@@ -111,7 +112,7 @@ impl Namespace {
         self.merge(object, json!({ "metadata": metadata }), false).await
     }
 
-    /// An entry of a Secret that a spec names.
+    /// Returns an entry of a Secret that the spec refers to. Fails if it is missing or empty.
     pub async fn secret(&self, name: &str, key: &str) -> Result<String> {
         let missing = || Error::Refused(format!("there is no Secret {name} with text in its entry {key}"));
         self.secret_if_any(name, key).await?.ok_or_else(missing)
@@ -122,14 +123,15 @@ impl Namespace {
         Ok(bytes.and_then(|bytes| String::from_utf8(bytes.0).ok()).filter(|text| !text.is_empty()))
     }
 
-    /// A cluster's record, with the version of its ConfigMap.
+    /// Reads a cluster's stored record and the resource version of its ConfigMap.
     pub async fn record(&self, cluster: &str) -> Result<Option<(Record, Option<String>)>> {
         let Some(state) = self.get::<ConfigMap>(&format!("{cluster}-state")).await? else { return Ok(None) };
         let text = state.data.as_ref().and_then(|data| data.get(RECORD_ENTRY));
         text.map(|text| Ok((serde_json::from_str(text)?, state.resource_version()))).transpose()
     }
 
-    /// The clusters of this namespace, retained ones too, that read from the folder of the cluster `source`, or are about to.
+    /// Returns the clusters in this namespace, including retained ones, that read or are about to read from the archive
+    /// folder of the cluster `source`.
     pub async fn dependents(&self, source: &str, folder: &str) -> Result<Vec<(String, ClusterSpec)>> {
         let dependent = |state: ConfigMap| {
             let record: Record = serde_json::from_str(state.data.as_ref()?.get(RECORD_ENTRY)?).ok()?;
@@ -156,7 +158,8 @@ impl Namespace {
         }
     }
 
-    /// Has a task's pod exist. Once that has succeeded, returns its termination message.
+    /// Creates a task's pod if it does not exist. Returns its termination message once it has succeeded, and an error
+    /// until then.
     pub async fn run_task(&self, task: &Value) -> Result<String> {
         let name = task["metadata"]["name"].as_str().unwrap_or_default();
         let running = || Error::Waiting(format!("waiting for the pod {name}"));
@@ -174,12 +177,12 @@ impl Namespace {
         }
     }
 
-    /// A command of `redoubt` on the directory of a member's pod.
+    /// Runs a `redoubt` command on the data directory in a member's pod.
     pub async fn redoubt(&self, pod: &str, words: &str, input: Option<&str>) -> Result<String> {
         self.exec(pod, &redoubt_command(words), input, COMMAND_LIMIT).await
     }
 
-    /// A script, as the superuser on the writer.
+    /// Runs an SQL script on the writer as the superuser.
     pub async fn psql(&self, pod: &str, script: &str) -> Result<String> {
         let options = format!("PGOPTIONS={}", sql::SESSION_OPTIONS);
         self.exec(
@@ -191,7 +194,8 @@ impl Namespace {
         .await
     }
 
-    /// Returns what the command prints. Its own verdict is `Refused`; whatever may pass by itself is `Waiting`.
+    /// Runs a command in a pod and returns its output. A failure that the command itself reports is `Refused`, and one
+    /// that may be transient is `Waiting`.
     pub async fn exec(
         &self,
         pod: &str,
@@ -221,7 +225,7 @@ impl Namespace {
             };
             match status["details"]["causes"][0]["message"].as_str() {
                 _ if status["status"] == "Success" => Ok(output),
-                // The second is psql's code for an error in its script.
+                // Exit code 3 is psql's code for an error in its script.
                 Some("1" | "3") => Err(Error::Refused(said)),
                 _ => Err(unanswered(said)),
             }
@@ -230,12 +234,13 @@ impl Namespace {
     }
 }
 
-/// No word has a space in it.
+/// Builds a `redoubt` command line from space-separated words. No argument may contain a space.
 pub fn redoubt_command(words: &str) -> Vec<&str> {
     ["redoubt", "--detailed-exit-codes"].into_iter().chain(words.split(' ')).chain(["-D", DATA]).collect()
 }
 
-/// The same for a command that may outlive the operator. While one runs, the next counts as unanswered.
+/// Like `redoubt_command`, but takes a file lock, for a command that may outlive the operator. While it runs, another
+/// attempt fails with `Waiting`.
 pub fn exclusive_command<'a>(lock_file: &'a str, words: &'a str) -> Vec<&'a str> {
     [vec!["flock", "--nonblock", "--conflict-exit-code=10", lock_file], redoubt_command(words)].concat()
 }

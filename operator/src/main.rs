@@ -1,4 +1,4 @@
-//! Redoubt's operator for Kubernetes. The README beside it says how it works.
+//! Redoubt's Kubernetes operator. See the README in this package for how it works.
 
 mod api;
 mod conditions;
@@ -36,14 +36,15 @@ const USAGE: &str = "\
 redoubt-operator run SERVER_IMAGE [NAMESPACE]   manages the Clusters of one namespace, or of all
 redoubt-operator crds                           prints the CustomResourceDefinitions
 redoubt-operator --version";
-/// A cluster without a pass for so long has been deleted, or its history is too old to go by.
+/// How long a cluster's cached state is kept without a reconcile pass. After that, either the cluster has been deleted
+/// or its history is too old to be trusted.
 const MEMORY_LIFETIME: Duration = Duration::from_secs(60);
 
-/// What all passes share.
+/// The state shared by all reconcile passes.
 struct Operator {
     client: Client,
     recorder: Recorder,
-    /// For clusters that name none.
+    /// The default image, for clusters that do not specify one.
     server_image: String,
     started: Instant,
     memories: Mutex<HashMap<String, (Memory, Instant)>>,
@@ -69,7 +70,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Until SIGTERM, which ends it at once: every step can be interrupted.
+/// Runs the controllers until SIGTERM. It then exits immediately, which is safe because every step can be interrupted.
 #[tokio::main(flavor = "current_thread")]
 async fn run(server_image: &str, namespace: Option<&str>) -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt().with_target(false).init();

@@ -1,4 +1,4 @@
-//! The Kubernetes objects of a cluster, as pure functions of its record.
+//! Builds the Kubernetes objects of a cluster, as pure functions of its stored record.
 
 mod pods;
 #[cfg(test)]
@@ -49,26 +49,27 @@ impl Kind {
 }
 
 impl Archive {
-    /// Whether access to it comes with the members' service account.
+    /// Whether the archive is accessed with the credentials of the members' service account.
     fn uses_role(&self) -> bool {
         self.url.iter().flat_map(|url| url.split(['?', '&'])).any(|option| option == "credentials=role")
     }
 }
 
 impl Cluster {
-    /// The name of one of its objects.
+    /// Returns the name of the cluster's object with the given suffix.
     pub fn child(&self, suffix: &str) -> String {
         format!("{}-{suffix}", self.name_any())
     }
 
-    /// Selects all of them.
+    /// Returns a label selector that matches all of the cluster's objects.
     pub fn selector(&self) -> String {
         format!("{CLUSTER}={}", self.name_any())
     }
 }
 
 impl Manifests<'_> {
-    /// What is there before any member is.
+    /// Returns the objects that must exist before any member: the service account with its role, the Services and the
+    /// disruption budgets.
     pub fn surroundings(&self) -> Vec<Value> {
         const RBAC: &str = "rbac.authorization.k8s.io/v1";
         let account = self.cluster.child("member");
@@ -84,7 +85,8 @@ impl Manifests<'_> {
             (self.record.spec.copies, self.record.origin.iter().map(|(archive, _)| archive));
         vec![
             self.retained("v1", "Secret", "metadata", json!({})),
-            // The final tasks need it then, and a deletion in the foreground takes what is owned first.
+            // If the archive is accessed through the service account, the cleanup tasks need it. It must then have no
+            // owner, because foreground deletion removes owned objects first.
             match self.record.spec.archive.iter().chain(origin).any(Archive::uses_role) {
                 true => self.retained("v1", "ServiceAccount", "member", json!({})),
                 false => self.owned("v1", "ServiceAccount", "member", json!({})),
@@ -93,8 +95,9 @@ impl Manifests<'_> {
             self.owned(RBAC, "RoleBinding", "member", binding),
             self.service("writer"),
             self.service("readers"),
-            // Kubernetes would subtract `maxUnavailable` from the replicas of only those zones that have a pod.
-            // A single copy has no quorum to keep, and must not make its machine impossible to drain.
+            // Use `minAvailable`, because Kubernetes would subtract `maxUnavailable` from the replicas of only those
+            // zones that have a pod. A single copy has no quorum to protect, and must not prevent its machine from
+            // being drained.
             self.budget(Kind::Node, "minAvailable", if copies == 1 { 0 } else { copies / 2 + 1 }),
             self.budget(Kind::Instance, "maxUnavailable", 1),
         ]
@@ -115,14 +118,15 @@ impl Manifests<'_> {
         nodes.chain([self.stateful_set("instance", instance_replicas, pod, &sizes.instance_size)]).collect()
     }
 
-    /// The record, and the configuration files for the task that makes the cluster.
+    /// Returns the ConfigMap that contains the cluster's record and the configuration files for the init task.
     pub fn state(&self) -> Value {
         let mut data = config::files(self.record);
         data[RECORD_ENTRY] = json!(json!(self.record).to_string());
         self.retained("v1", "ConfigMap", "state", json!({ "data": data }))
     }
 
-    /// What an application needs to connect as a role: to the first database that it owns, or else to the first.
+    /// Returns the Secret that an application needs to connect as `role`. It names the first database that the role
+    /// owns, or else the first database.
     pub fn connection(&self, role: &Role, password: &str) -> Value {
         let spec = &self.record.spec;
         let database =
@@ -152,7 +156,8 @@ impl Manifests<'_> {
         self.retained("v1", "Secret", &role.secret_suffix(), json!({ "data": data }))
     }
 
-    /// Every instance's router carries a connection to the right instance, so a failover changes no Service.
+    /// Returns the Service for the writer or the readers. It selects all instances, because each instance's router
+    /// forwards connections to the right one, so a failover changes no Service.
     fn service(&self, address: &str) -> Value {
         let ports = json!([{ "name": "postgresql", "port": 5432, "targetPort": address }]);
         self.owned(
@@ -164,7 +169,7 @@ impl Manifests<'_> {
     }
 
     fn budget(&self, kind: Kind, bound: &str, pods: i32) -> Value {
-        // A node that is not ready yet may be part of the write quorum already.
+        // A node that is not ready yet may already be part of the write quorum.
         let unhealthy = if kind == Kind::Node { "IfHealthyBudget" } else { "AlwaysAllow" };
         let spec = json!({
             "selector": { "matchLabels": self.labels(kind.label()) },
@@ -200,14 +205,14 @@ impl Manifests<'_> {
         self.cluster.namespace().unwrap_or_default()
     }
 
-    /// An object that Kubernetes deletes with the Cluster.
+    /// Returns an object that is owned by the Cluster, so that Kubernetes deletes it with the Cluster.
     fn owned(&self, api_version: &str, kind: &str, suffix: &str, fields: Value) -> Value {
         let mut object = self.retained(api_version, kind, suffix, fields);
         object["metadata"]["ownerReferences"] = json!([self.cluster.controller_owner_ref(&())]);
         object
     }
 
-    /// An object that stays for as long as the volumes do.
+    /// Returns an object without an owner, which is kept for as long as the volumes are.
     fn retained(&self, api_version: &str, kind: &str, suffix: &str, mut object: Value) -> Value {
         (object["apiVersion"], object["kind"]) = (json!(api_version), json!(kind));
         let labels = json!({ CLUSTER: self.cluster.name_any(), MANAGED_BY: MANAGER });

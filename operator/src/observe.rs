@@ -1,4 +1,4 @@
-//! From Kubernetes' objects and the cluster's report to what `decide` takes.
+//! Converts the Kubernetes objects and the cluster's status report into the input of `decide`.
 
 use crate::decide::{self, Claim, Health, Kind, Observed, Revision, Seat, member_in};
 use crate::manifests::{FORMATS, MEMBER, Manifests, ORIGIN, REVISION};
@@ -7,13 +7,14 @@ use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 use std::collections::BTreeMap;
 
-/// One look at a cluster. Pods and claims are by the pod's name.
+/// A cluster's Kubernetes objects and status report, as read in one reconcile pass. Pods and claims are keyed by pod
+/// name.
 #[derive(Default)]
 pub struct Facts {
     pub pods: BTreeMap<String, Pod>,
     pub claims: BTreeMap<String, PersistentVolumeClaim>,
     pub instance_replicas: usize,
-    /// With the pod that has given it.
+    /// The status report, with the name of the pod that returned it.
     pub report: Option<(String, Report)>,
 }
 
@@ -98,7 +99,7 @@ pub fn claim_phase(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.status.as_ref()?.phase.as_deref()
 }
 
-/// Ours, among those that a service mesh may have added.
+/// Returns the status of the `redoubt` container, ignoring any sidecars that a service mesh has added.
 pub fn container(pod: &Pod) -> Option<&ContainerStatus> {
     pod.status
         .as_ref()?
@@ -108,7 +109,7 @@ pub fn container(pod: &Pod) -> Option<&ContainerStatus> {
         .find(|status| status.name == crate::manifests::CONTAINER)
 }
 
-/// Its id, which is another after each restart.
+/// Returns the ID of the pod's container if it is running. The ID changes with each restart.
 pub fn running_container(pod: &Pod) -> Option<&str> {
     let status = container(pod).filter(|_| pod.metadata.deletion_timestamp.is_none())?;
     status.state.as_ref()?.running.as_ref().and(status.container_id.as_deref())
@@ -119,7 +120,7 @@ pub fn has_condition(pod: &Pod, name: &str) -> bool {
     conditions.any(|condition| condition.type_ == name && condition.status == "True")
 }
 
-/// Why a pod does not get going, in its own words or Kubernetes'.
+/// Returns the reason why a pod fails to start, from its termination message or from Kubernetes.
 pub fn trouble(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let of_container = |container: &ContainerStatus| {
@@ -136,7 +137,7 @@ pub fn trouble(pod: &Pod) -> Option<String> {
     Some(format!("{}: {}", pod.name_any(), last_lines(&text)))
 }
 
-/// A program's last words, short enough for an event.
+/// Returns the last lines of a program's output, shortened to fit in a Kubernetes event.
 pub fn last_lines(text: &str) -> String {
     let lines = Vec::from_iter(text.trim().lines());
     let joined = lines[lines.len().saturating_sub(3)..].join(" ");

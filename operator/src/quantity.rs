@@ -1,6 +1,6 @@
-//! Kubernetes' quantities, such as `100Gi` and `500m`, as numbers to compare.
+//! Parses Kubernetes quantities, such as `100Gi` and `500m`, into comparable numbers.
 
-/// Nothing if the text is no quantity.
+/// Parses a quantity. Returns `None` if the text is not a valid quantity.
 pub fn parse(text: &str) -> Option<f64> {
     const SUFFIXES: [(&str, &str); 6] =
         [("k", "Ki"), ("M", "Mi"), ("G", "Gi"), ("T", "Ti"), ("P", "Pi"), ("E", "Ei")];
@@ -13,7 +13,7 @@ pub fn parse(text: &str) -> Option<f64> {
     Some(value * if suffix.ends_with('i') { 1024_f64 } else { 1000_f64 }.powi(power as i32 + 1))
 }
 
-/// The first, unless the second is less.
+/// Returns the smaller of two quantities, or `first` if they are equal or either is invalid.
 pub fn least<'a>(first: &'a str, second: &'a str) -> &'a str {
     if parse(second).is_some_and(|second| Some(second) < parse(first)) { second } else { first }
 }

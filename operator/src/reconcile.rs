@@ -1,4 +1,4 @@
-//! One pass over a Cluster: look, accept its spec or not, take a step, and say where things stand.
+//! One reconcile pass over a Cluster: observe it, accept or reject its spec, take one step, and update its status.
 
 mod accept;
 mod contents;
@@ -24,10 +24,10 @@ use std::time::{Duration, Instant};
 
 const BUSY_INTERVAL: Duration = Duration::from_secs(3);
 const SETTLED_INTERVAL: Duration = Duration::from_secs(15);
-/// After so long, objects are applied again, in case somebody has changed or deleted them.
+/// How often objects are reapplied, in case they have been changed or deleted externally.
 const DRIFT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What passes over one cluster leave for each other. Losing it costs only time.
+/// State that is cached between the reconcile passes of one cluster. Losing it only costs time.
 #[derive(Default)]
 pub struct Memory {
     history: History,
@@ -35,7 +35,7 @@ pub struct Memory {
     applied: HashMap<String, (String, Instant)>,
     /// The digest of the roles, passwords and databases that were last applied.
     contents: String,
-    /// The pod that has last given a report.
+    /// The pod that returned the most recent status report.
     reporter: Option<String>,
 }
 
@@ -45,7 +45,7 @@ struct Pass<'a> {
     cluster: &'a Cluster,
     memory: &'a mut Memory,
     record: Record,
-    /// What the ConfigMap has, and its version. Nothing until a first spec is accepted.
+    /// The record as stored in the ConfigMap, with its resource version. `None` until a first spec is accepted.
     stored: Option<(Record, Option<String>)>,
     facts: Facts,
 }
@@ -74,7 +74,8 @@ pub async fn reconcile(cached: Arc<Cluster>, operator: Arc<Operator>) -> Result<
 }
 
 impl Pass<'_> {
-    /// No part waits for the success of another: a refused spec or a failing script must not hold up a repair.
+    /// Runs all steps of the pass and returns whether the cluster is settled. Each step runs even if another fails,
+    /// because a rejected spec or a failing script must not delay a repair.
     async fn run(&mut self) -> Result<bool> {
         self.namespace
             .set_finalizer(self.cluster, self.cluster.spec.deletion_policy != DeletionPolicy::Retain)
@@ -121,13 +122,13 @@ impl Pass<'_> {
         self.observed().writer().filter(|seat| seat.is(Health::Serving)).map(|seat| seat.name.clone())
     }
 
-    /// A pod in which to ask something of the cluster.
+    /// Returns a pod in which commands can be run against the cluster.
     fn any_member(&self) -> Result<String> {
         let pod = self.facts.report.as_ref().map(|(pod, _)| pod.clone());
         pod.ok_or_else(|| Error::Waiting("waiting for a member to answer".into()))
     }
 
-    /// Fails if another operator has written the record meanwhile.
+    /// Writes the record to the ConfigMap if it has changed. Fails if another operator has written it in the meantime.
     async fn save(&mut self) -> Result {
         if self.stored.as_ref().is_none_or(|(stored, _)| *stored != self.record) {
             let mut state = self.manifests().state();

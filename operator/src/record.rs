@@ -1,5 +1,5 @@
-//! What the operator has to remember of a cluster. It is in a ConfigMap that stays with the volumes, so a Cluster that is
-//! deleted and made again goes on where it was.
+//! The operator's persistent record of a cluster. It is stored in a ConfigMap that is kept with the volumes, so a
+//! Cluster that is deleted and recreated resumes where it left off.
 
 use crate::api::{Archive, Cluster, ClusterSpec, Storage};
 use kube::ResourceExt;
@@ -8,19 +8,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
-    /// The last spec that was accepted, with its image. The cluster is run by this while a newer one is refused.
+    /// The last accepted spec, with its image filled in. The cluster keeps running by this spec while a newer one is
+    /// rejected.
     pub spec: ClusterSpec,
-    /// Of the Cluster that had this spec.
+    /// The UID of the Cluster whose spec this is.
     pub cluster_uid: Option<String>,
-    /// The formats that its image writes.
+    /// The data formats that the spec's image writes.
     pub formats: String,
     pub zones: Vec<String>,
     pub archive_folder: String,
-    /// A StatefulSet's template of claims cannot change, so later sizes go to the claims themselves.
+    /// The storage spec at creation. A StatefulSet's claim template cannot change, so later sizes are applied to the
+    /// claims directly.
     pub first_storage: Storage,
-    /// The archive and folder that a restore or a clone reads, for as long as it needs them.
+    /// The archive and folder that a restore or a clone reads from, for as long as it needs them.
     pub origin: Option<(Archive, String)>,
-    /// Of the archives' keys. Instances have them in their environment, so new ones need new pods.
+    /// A digest of the archive credentials. Instances get these through their environment, so new credentials require
+    /// new pods.
     pub credentials_digest: String,
     pub progress: Progress,
 }
@@ -28,28 +31,29 @@ pub struct Record {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Progress {
-    /// The metadata have been made.
+    /// Whether the cluster's metadata has been created.
     pub is_initialized: bool,
-    /// The cluster is known to have the configuration files of the accepted spec.
+    /// Whether the cluster is known to have the configuration files of the accepted spec.
     pub is_published: bool,
-    /// As a writer has last reported it.
+    /// The PostgreSQL major version that a writer last reported.
     pub postgres_version: Option<i32>,
-    /// The passwords of the Secrets have been set at least once.
+    /// Whether the passwords from the Secrets have been set at least once.
     pub has_roles: bool,
-    /// The memberships that the operator has granted: the role, then its member.
+    /// The role memberships that the operator has granted, as (role, member).
     pub grants: BTreeSet<(String, String)>,
-    /// The owner that the spec has last named for each database. One that an import or a user has set stays until that changes.
+    /// The owner that the spec last named for each database. An owner set by an import or a user stays until the spec
+    /// names a different one.
     pub owners: BTreeMap<String, String>,
-    /// The published settings that only a start applies.
+    /// The published settings that take effect only at a restart.
     pub start_settings: Option<BTreeMap<String, String>>,
-    /// How often they have changed. It is part of the pods' revision.
+    /// How many times `start_settings` has changed. This is part of the pods' revision.
     pub restarts: u32,
-    /// Digests of the Secrets that are in use, by their purpose.
+    /// The digests of the Secrets in use, keyed by purpose.
     pub secrets: BTreeMap<String, String>,
-    /// The name of the snapshot or the hold that the server has made for a clone in its source's archive.
+    /// The name of the snapshot or hold that the server has created for a clone in its source's archive.
     pub origin_snapshot: Option<String>,
     pub import: ImportStage,
-    /// Up to when the schedule of snapshots has been followed, in seconds since 1970.
+    /// The time up to which scheduled snapshots have been handled, in seconds since the Unix epoch.
     pub scheduled_until_s: Option<i64>,
 }
 
@@ -76,19 +80,20 @@ impl Record {
         }
     }
 
-    /// For a Cluster that has none.
+    /// Returns the initial record for a Cluster that has none yet.
     pub fn first(cluster: &Cluster) -> Self {
         let folder = format!("{}{:.8}", folder_prefix(cluster), cluster.uid().unwrap_or_default());
         Self::new(cluster.spec.clone(), folder)
     }
 
-    /// Whether the data are this Cluster's to delete. Those that a namesake has left are not, until a spec is accepted for them.
-    /// Neither are those of a record that was copied from another namespace, which names the original's archive.
+    /// Whether this Cluster owns the data and may delete it. Data left by an earlier Cluster of the same name is not
+    /// owned until a spec is accepted for it. Nor is the data of a record that was copied from another namespace, which
+    /// refers to the original's archive.
     pub fn belongs_to(&self, cluster: &Cluster) -> bool {
         self.cluster_uid == cluster.uid() && self.archive_folder.starts_with(&folder_prefix(cluster))
     }
 
-    /// Whether a writer has ever been seen.
+    /// Whether the volume exists, which is known once a writer has been seen.
     pub fn has_volume(&self) -> bool {
         self.progress.postgres_version.is_some()
     }
@@ -97,7 +102,7 @@ impl Record {
         self.spec.archive.as_ref().map(|archive| archive.location(&self.archive_folder))
     }
 
-    /// Those that running instances need.
+    /// Returns the archives that running instances need access to.
     pub fn archives_in_use(&self) -> impl Iterator<Item = &Archive> {
         self.origin
             .iter()
@@ -106,7 +111,7 @@ impl Record {
             .chain(&self.spec.archive)
     }
 
-    /// The major version that the cluster is still to be upgraded to.
+    /// Returns the major version of an upgrade that is requested but not done yet.
     pub fn pending_upgrade(&self) -> Option<i32> {
         self.spec
             .postgres_version
@@ -115,7 +120,8 @@ impl Record {
 }
 
 impl Cluster {
-    /// Whether it is still to be filled from the archive of the cluster `source`. It may have no record yet.
+    /// Whether this Cluster has yet to be filled from the archive of the cluster `source`. It may not have a record
+    /// yet.
     pub fn will_read(&self, source: &str, folder: &str) -> bool {
         let is_empty = self.status.as_ref().is_none_or(|status| status.postgres_version.is_none());
         let names_it = self.spec.origin().is_some_and(|origin| {
@@ -126,7 +132,7 @@ impl Cluster {
     }
 }
 
-/// Whether a path that a user gave leads into a cluster's folder of an archive.
+/// Whether a user-supplied path points into the given cluster folder of an archive.
 pub fn is_within(path: &str, folder: &str) -> bool {
     path.split('/').any(|part| part == folder)
 }
@@ -135,7 +141,7 @@ fn folder_prefix(cluster: &Cluster) -> String {
     format!("{}.{}.", cluster.namespace().unwrap_or_default(), cluster.name_any())
 }
 
-/// SHA-256, as `sha256sum` prints it.
+/// Returns the SHA-256 hash in hexadecimal, as `sha256sum` prints it.
 pub fn digest(bytes: impl AsRef<[u8]>) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes.as_ref());
     digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()

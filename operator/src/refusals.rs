@@ -1,4 +1,4 @@
-//! Specs and changes that cannot work, as far as that is known without asking anybody.
+//! Validates specs and spec changes, as far as that is possible without querying Kubernetes or the server.
 
 use crate::api::{ClusterSpec, Origin, SUPERUSER, Source};
 use crate::error::{Result, refuse_if};
@@ -6,7 +6,8 @@ use crate::record::{ImportStage, Record};
 use crate::schedule;
 use std::collections::BTreeSet;
 
-/// Settings that other fields give, that the pods depend on, or that would read other files.
+/// Settings that a spec may not contain, because other fields determine them, the pods depend on them, or they would
+/// include other files.
 const RESERVED_SETTINGS: &str = "archive_mode redoubt.archive_location ssl ssl_cert_file ssl_key_file port listen_addresses \
     unix_socket_directories hba_file ident_file redoubt.metrics_address redoubt.console_address redoubt.max_readers \
     redoubt.writer_console_port redoubt.pause_after_s include include_dir include_if_exists";
@@ -88,7 +89,8 @@ pub fn check_change(record: &Record, new: &ClusterSpec) -> Result {
     Ok(())
 }
 
-/// Where the record was lost, only the nodes' claims tell how many copies there are.
+/// Checks `copies` against the number of existing node claims. If the record was lost, only these claims show how many
+/// copies there are.
 pub fn check_found_claims(count: usize, spec: &ClusterSpec) -> Result {
     refuse_if(
         count > spec.copies as usize,
@@ -96,7 +98,8 @@ pub fn check_found_claims(count: usize, spec: &ClusterSpec) -> Result {
     )
 }
 
-/// Returns the formats that an image writes: the first line of what `redoubt formats --all` has `printed` in it.
+/// Checks that an image's formats are compatible with the running ones, and returns them. They are the first line of
+/// `printed`, the output of `redoubt formats --all` in that image.
 pub fn accept_formats(running: &str, printed: &str, allows_downtime: bool) -> Result<String> {
     let new = printed.lines().next().unwrap_or_default();
     let directory =
@@ -113,7 +116,7 @@ pub fn accept_formats(running: &str, printed: &str, allows_downtime: bool) -> Re
     Ok(new.into())
 }
 
-/// Of an access rule, without their quotes.
+/// Splits a `pg_hba.conf` rule into its words, with quotes removed.
 fn words_of(rule: &str) -> Vec<String> {
     let mut is_quoted = false;
     let ends_word = |letter: char| {
@@ -123,7 +126,8 @@ fn words_of(rule: &str) -> Vec<String> {
     rule.split(ends_word).filter(|word| !word.is_empty()).map(|word| word.replace('"', "")).collect()
 }
 
-/// A source can be corrected until it has been read, and left out once the cluster no longer depends on it.
+/// Whether the change to the spec's source is allowed. A source can be corrected until it has been read, and removed
+/// once the cluster no longer depends on it.
 fn may_change_source(record: &Record, new: &ClusterSpec) -> bool {
     match (&record.spec.source, &new.source) {
         (Some(Source::Restore(old)), Some(Source::Restore(new)))
@@ -143,7 +147,7 @@ mod tests {
     use super::*;
     use crate::api::spec_with;
 
-    /// An empty `reason` stands for acceptance.
+    /// Asserts that `outcome` is an error that contains `reason`, or is `Ok` if `reason` is empty.
     #[track_caller]
     fn expect<T>(outcome: Result<T>, reason: &str) {
         let said = outcome.err().map(|error| error.to_string()).unwrap_or_default();

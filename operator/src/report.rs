@@ -1,11 +1,12 @@
-//! What a cluster says of itself, and which storage nodes that shows to have caught up.
+//! Parses a cluster's status report and determines from it which storage nodes have caught up.
 
 use crate::decide::{Health, Member};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The writer takes a silent node for connected for four seconds, so for that long its word may be about a former process.
+/// The minimum age of a sample before it is used. The writer considers an unresponsive node connected for four seconds,
+/// so a younger report may describe the node's previous process.
 const SAMPLE_AGE: Duration = Duration::from_secs(5);
 
 /// The parts of `redoubt ctl status --json` that the operator reads.
@@ -68,7 +69,8 @@ pub struct Segment {
     pub ready: bool,
 }
 
-/// Earlier observations. Under load no node is ever at the very end of the log, so it is compared with a recent end.
+/// Samples of earlier status reports. Under load no node is ever at the very end of the log, so a node is compared with
+/// a recent end instead.
 #[derive(Default)]
 pub struct History {
     aged: Option<Sample>,
@@ -88,7 +90,8 @@ impl Report {
 }
 
 impl History {
-    /// `containers` were seen running before `at`, and the writer was asked after it.
+    /// Records a sample if one is due. `containers` must have been seen running before `at`, and the writer's report
+    /// fetched after it.
     pub fn note(&mut self, at: Duration, containers: BTreeSet<String>, writer: &Writer) {
         if self.aging.as_ref().is_none_or(|sample| at >= sample.at + SAMPLE_AGE) {
             let tails = writer.groups.iter().map(|group| (group.pg, group.tail)).collect();
@@ -96,7 +99,8 @@ impl History {
         }
     }
 
-    /// Of the node that runs in a container. There are as many nodes as copies, so each has a segment of every group.
+    /// Returns the health of the storage node that runs in `container`. There are as many nodes as copies, so each node
+    /// must have a segment of every protection group.
     pub fn health(&self, container: &str, node: Option<u16>, writer: &Writer) -> Health {
         let Some(sample) = &self.aged else { return Health::Unknown };
         let has_caught_up = |group: &Group| {

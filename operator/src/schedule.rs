@@ -1,4 +1,4 @@
-//! When scheduled snapshots are due.
+//! Computes when scheduled snapshots are due.
 
 use crate::error::{Error, Result};
 use chrono::{DateTime, Utc};
@@ -14,7 +14,7 @@ pub fn parse(schedule: &str) -> Result<Cron> {
     Ok(cron)
 }
 
-/// The latest time of the schedule that is after `since_s` and has come. Missed ones before it are passed over.
+/// Returns the latest scheduled time after `since_s` and up to `now_s`, if any. Earlier missed times are skipped.
 pub fn due(cron: &Cron, since_s: i64, now_s: i64) -> Option<DateTime<Utc>> {
     let latest = cron.find_previous_occurrence(&DateTime::from_timestamp(now_s, 0)?, true).ok()?;
     (latest.timestamp() > since_s).then_some(latest)

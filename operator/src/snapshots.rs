@@ -1,4 +1,4 @@
-//! A Snapshot stands for the snapshot of its name in its cluster's archive.
+//! Reconciles Snapshot objects. Each represents the snapshot of the same name in its cluster's archive.
 
 use crate::api::{Cluster, Snapshot, SnapshotStatus};
 use crate::error::{Error, Result, refuse_if};
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The parts of `redoubt ctl backup list --json` that matter here.
+/// The parts of `redoubt ctl backup list --json` that the operator reads.
 #[derive(Deserialize)]
 struct Listing {
     location: String,
@@ -24,7 +24,7 @@ struct Listing {
 #[derive(Deserialize)]
 struct Listed {
     name: String,
-    /// An unfinished one has none.
+    /// The snapshot's point in time, or `None` if it is unfinished.
     at: Option<Moment>,
     bytes: i64,
 }
@@ -82,7 +82,8 @@ async fn take(namespace: &Namespace, snapshot: &Snapshot) -> Result<SnapshotStat
     archive.find().await?.ok_or_else(|| Error::Waiting("the archive does not list it yet".into()))
 }
 
-/// The archive outlives its Cluster and its namespace, so it loses nothing while those are deleted.
+/// Drops the snapshot from the archive. Does nothing if the Cluster or the namespace is being deleted, because the
+/// archive outlives both.
 async fn release(namespace: &Namespace, snapshot: &Snapshot) -> Result {
     let home = Api::<core::Namespace>::all(namespace.client.clone()).get(&namespace.name).await?;
     let is_in_use = |cluster: &Cluster| {
@@ -106,7 +107,7 @@ async fn release(namespace: &Namespace, snapshot: &Snapshot) -> Result {
     }
 }
 
-/// One snapshot of an archive, by way of the writer's pod.
+/// Runs commands on one snapshot of an archive, through the writer's pod.
 struct Access<'a> {
     namespace: &'a Namespace,
     cluster: &'a Cluster,

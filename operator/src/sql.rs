@@ -1,4 +1,4 @@
-//! Scripts for psql that bring roles and databases to what a spec says. Each can be repeated.
+//! Generates idempotent psql scripts that make the roles and databases match a spec.
 
 use crate::api::{ClusterSpec, Database, Role};
 use crate::record::{ImportStage, Progress};
@@ -8,12 +8,12 @@ use ring::{digest, hmac, pbkdf2};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
-/// Whatever the owner of a database has set for its sessions must not count for the superuser's.
+/// Session options that keep the settings made by a database's owner from affecting the superuser's sessions.
 pub const SESSION_OPTIONS: &str = "-c search_path=pg_catalog -c default_transaction_read_only=off \
     -c statement_timeout=0 -c lock_timeout=10s -c client_min_messages=error -c log_statement=none \
     -c log_min_error_statement=panic -c log_min_duration_statement=-1";
 
-/// The memberships of a spec: the role, then its member.
+/// Returns the role memberships in a spec, as (role, member).
 pub fn grants(spec: &ClusterSpec) -> BTreeSet<(String, String)> {
     spec.roles
         .iter()
@@ -21,12 +21,13 @@ pub fn grants(spec: &ClusterSpec) -> BTreeSet<(String, String)> {
         .collect()
 }
 
-/// `verifiers` are by role. `before` says what earlier scripts have done.
+/// Returns the script that applies a spec. `verifiers` is keyed by role name, and `before` records what earlier scripts
+/// have done.
 pub fn script(spec: &ClusterSpec, verifiers: &BTreeMap<String, String>, before: &Progress) -> String {
     let mut script =
         String::from_iter(spec.all_roles().iter().map(|one| role(one, verifiers.get(&one.name))));
     let wanted = grants(spec);
-    // An import makes its database itself, with the source's locale.
+    // An import creates its database itself, with the source's locale.
     let imported =
         spec.import().filter(|_| before.import == ImportStage::Copying).map(|import| &import.database);
     let databases = spec.databases.iter().filter(|database| Some(&database.name) != imported);
@@ -53,7 +54,7 @@ pub fn script(spec: &ClusterSpec, verifiers: &BTreeMap<String, String>, before: 
     script
 }
 
-/// A password as SCRAM stores it, so that no statement has the password itself.
+/// Returns the SCRAM verifier of a password, so that no statement contains the password itself.
 pub fn verifier(password: &str, salt: &[u8]) -> String {
     const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
     let (prepared, mut salted) = (stringprep::saslprep(password).unwrap_or(password.into()), [0; 32]);

@@ -1,4 +1,4 @@
-//! The chart agrees with the code. Cargo runs these in the package's directory.
+//! Tests that the Helm chart agrees with the code. Cargo runs these tests in the package's directory.
 
 use serde_json::Value;
 use std::process::Command;
@@ -33,7 +33,7 @@ fn the_manual_names_every_field_of_a_cluster() {
     }
 }
 
-/// `make test-kubernetes` also looks for them in what a running writer exports.
+/// `make test-kubernetes` also checks that a running writer exports these metrics.
 #[test]
 fn the_dashboard_shows_metrics_that_the_server_has() {
     let dashboard: Value = serde_json::from_str(&read("chart/files/dashboard.json")).unwrap();

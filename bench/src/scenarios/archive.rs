@@ -1,4 +1,5 @@
-//! What the archive costs TPC-B, and how long its uses take under that load. It is a directory beside the data.
+//! Measures the archive's overhead on TPC-B, and how long operations that use the archive take under that load. The
+//! archive is a local directory.
 
 use super::{Run, Scenario, Size, TPCB, cost_percent, create, pause, remove, stop};
 use crate::peer::{Peer, PeerName, output_of};
@@ -37,7 +38,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     standby(run, primary)
 }
 
-/// Each turn has a new server, so that none pays for an earlier load.
+/// Measures TPC-B with and without archiving. Each run uses a new server, so that none is slowed by an earlier load.
 fn throughput(run: &mut Run<'_>) -> Result<(), String> {
     let (mut off, mut on) = (Vec::new(), Vec::new());
     for _ in 0..run.size.rounds {
@@ -60,7 +61,7 @@ fn throughput(run: &mut Run<'_>) -> Result<(), String> {
 fn clone(run: &mut Run<'_>, name: &str) -> Result<(), String> {
     create(&run.home.join("clone"))?;
     run.timed(name, |run| run.redoubt("ctl clone clone/data -D primary/data"))?;
-    // What it shares with the archive has more than one link.
+    // Files that the clone shares with the archive have more than one hard link.
     let mut find = Command::new("find");
     find.arg(run.home.join("clone")).args(["-type", "f", "-links", "1", "-printf", "%k\n"]);
     let own_kb: f64 = output_of(&mut find)?.lines().filter_map(|kb| kb.parse::<f64>().ok()).sum();

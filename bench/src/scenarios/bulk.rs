@@ -1,4 +1,4 @@
-//! Statements over a whole table, index builds and PL/pgSQL loops, on PostgreSQL and Redoubt in turns.
+//! Measures whole-table statements, index builds and PL/pgSQL loops, alternating between PostgreSQL and Redoubt.
 
 use super::pair::Pair;
 use super::{Run, Scenario, Size};
@@ -11,7 +11,7 @@ const SETUP: &str = "DROP TABLE IF EXISTS items, copied;
     CREATE TABLE items (id int PRIMARY KEY, amount int, label text) WITH (autovacuum_enabled = off)";
 const CHECKSUM: &str = "SELECT count(*), sum(amount), max(label) FROM (TABLE items UNION ALL TABLE copied) t";
 
-/// In their order. `$rows` is the size of the table, and `$file` a file of the client's.
+/// The named statements, in execution order. `$rows` is the table's row count, and `$file` is a file on the client.
 const STATEMENTS: [(&str, &str); 12] = [
     (
         "INSERT SELECT",

@@ -1,6 +1,8 @@
-//! What statement statistics with the session history, encryption and a filled column cache cost short transactions.
+//! Measures the overhead that three features add to short transactions: statement statistics with session history,
+//! encryption, and a filled column cache.
 //!
-//! Four servers take turns. Three are suspended meanwhile, so that each pays for its own background work.
+//! Four servers are loaded in turn. The other three are suspended meanwhile, so that each server's background work
+//! counts only against itself.
 
 use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, cost_percent, signal};
 use crate::peer::PeerName;
@@ -36,7 +38,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
                 signal(peer, "-STOP")?;
             }
         }
-        // The first turn warms up.
+        // The first round is a warm-up.
         let rates = rates.each_ref().map(|rates| &rates[1..]);
         for ((name, _), rates) in variants.iter().zip(rates) {
             run.note(&format!("{load}, {name}, tps"), rates);

@@ -1,4 +1,5 @@
-//! HNSW beside pgvector: the build, and searches with the least `hnsw.ef_search` that gives each the same recall.
+//! Compares HNSW indexes with pgvector's: build time, and search speed at the lowest `hnsw.ef_search` with which each
+//! reaches the same recall.
 
 use super::pair::Pair;
 use super::{Run, Scenario, Size};
@@ -13,7 +14,8 @@ const VECTORS_PER_SCALE: usize = 2000;
 const QUERIES: usize = 100;
 const NEIGHBOURS: usize = 10;
 const DIMENSIONS: usize = 128;
-/// The vectors lie in a subspace of so many dimensions. Independent coordinates would make all about equally near.
+/// The dimension of the subspace that the vectors lie in. With independent coordinates, all vectors would be about
+/// equally far apart.
 const INTRINSIC_DIMENSIONS: usize = 24;
 const RECALLS_PERCENT: [f64; 2] = [95.0, 99.0];
 const MAX_EF_SEARCH: usize = 1000;
@@ -67,7 +69,8 @@ fn recall_query() -> String {
     )
 }
 
-/// Gives new sessions the least `hnsw.ef_search` that reaches the recall, to within 5 %, and returns it.
+/// Finds the lowest `hnsw.ef_search` (to within 5 %) that reaches the given recall, sets it for new sessions, and
+/// returns it.
 fn tune(run: &Run<'_>, port: u16, percent: f64) -> Result<f64, String> {
     let mut width = NEIGHBOURS;
     while width <= MAX_EF_SEARCH {
@@ -80,14 +83,15 @@ fn tune(run: &Run<'_>, port: u16, percent: f64) -> Result<f64, String> {
     Err(format!("no hnsw.ef_search reaches a recall of {percent} %"))
 }
 
-/// Runs pgvector's script by hand, so that the PostgreSQL of the tests stays without it.
+/// Runs pgvector's install script directly, so that the extension is not added to the PostgreSQL installation that the
+/// tests use.
 fn install_pgvector(run: &Run<'_>, port: u16) -> Result<(), String> {
     let root = output_of(Command::new(project_path("tools/fetch-postgresql")).arg("pgvector"))?;
     let explain = |error| format!("{root}: {error}");
-    // The server may run as a user who cannot read the cache.
+    // Copy the library, because the server's user may not be able to read the download cache.
     let library = run.home.join("vector.so");
     std::fs::copy(format!("{root}/vector.so"), &library).map_err(explain)?;
-    // Parallel workers load it by its name, before they get the session's settings.
+    // Parallel workers load the library by name before they receive the session's settings.
     run.sql(port, &format!("ALTER SYSTEM SET dynamic_library_path = '$libdir:{}'", run.home.display()))?;
     run.sql(port, "SELECT pg_reload_conf()")?;
     let script = std::fs::read_to_string(format!("{root}/vector.sql")).map_err(explain)?;
@@ -95,7 +99,7 @@ fn install_pgvector(run: &Run<'_>, port: u16) -> Result<(), String> {
     run.sql(port, &script.replace("MODULE_PATHNAME", &shown(&library))).map(drop)
 }
 
-/// Fills `items`, and `queries` with each one's true neighbours.
+/// Fills the tables `items` and `queries`, storing each query's exact nearest neighbours with it.
 fn load(run: &Run<'_>, pair: &Pair) -> Result<(), String> {
     let vectors = generate(QUERIES + run.size.scale as usize * VECTORS_PER_SCALE);
     let (queries, items) = vectors.split_at(QUERIES);
@@ -112,7 +116,7 @@ fn load(run: &Run<'_>, pair: &Pair) -> Result<(), String> {
     Ok(())
 }
 
-/// The same vectors in every run.
+/// Generates pseudo-random vectors that are the same in every run.
 fn generate(count: usize) -> Vec<Vector> {
     let mut state = 1_u64;
     let mut random = || {

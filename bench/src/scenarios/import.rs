@@ -1,4 +1,5 @@
-//! `redoubt import` beside `pgcopydb clone` into PostgreSQL, both from one PostgreSQL with pgbench's tables.
+//! Compares `redoubt import` with `pgcopydb clone` into PostgreSQL. Both copy pgbench's tables from the same PostgreSQL
+//! server.
 
 use super::pair::Pair;
 use super::{Run, Scenario, Size, remove};

@@ -1,4 +1,4 @@
-//! What TPC-B at a fixed rate feels while one large job runs beside it. Each peer runs alone.
+//! Measures the latency of TPC-B at a fixed rate while one large job runs concurrently. Each peer runs alone.
 
 use super::{Run, Scenario, Size, TPCB, create, pause, remove, wait_until};
 use crate::peer::{PeerName, output_of};
@@ -16,7 +16,7 @@ const RATE: &str = "--rate=300";
 const SETUP: &str = "DROP TABLE IF EXISTS entries, copied;
     CREATE TABLE entries (id int8, account int, note text) WITH (autovacuum_enabled = off)";
 
-/// In their order. `$rows` is the size of the table.
+/// The named jobs, in execution order. `$rows` is the table's row count.
 const JOBS: [(&str, &str); 7] = [
     ("no job", "SELECT"),
     (
@@ -38,7 +38,7 @@ const JOBS: [(&str, &str); 7] = [
 fn measure(run: &mut Run<'_>) -> Result<(), String> {
     for &name in run.peers {
         measure_peer(run, name, "", &[])?;
-        // The jobs write several times as much, so coalescing or checkpoints must keep up with them.
+        // The jobs write several times this much log, so coalescing or checkpoints must keep up with them.
         let small_log: &[&str] = match name.is_redoubt() {
             true => &["redoubt.log_size=256MB", "redoubt.log_lazy_size=64MB"],
             false => &["max_wal_size=256MB"],
@@ -64,8 +64,8 @@ fn measure_peer(run: &mut Run<'_>, name: PeerName, remark: &str, settings: &[&st
     remove(&home)
 }
 
-/// The job's time, and the latencies of the transactions that were due while it ran. A job that is shorter than the run's
-/// seconds is judged for that long.
+/// Runs a job during the load. Returns its duration and the latencies of the transactions scheduled while it ran. If
+/// the job is shorter than the scenario's duration, latencies are collected for that duration instead.
 fn beside_load(run: &Run<'_>, port: u16, sql: &str) -> Result<(Duration, Vec<u64>), String> {
     let logs = run.home.join("latencies");
     create(&logs)?;
@@ -77,7 +77,7 @@ fn beside_load(run: &Run<'_>, port: u16, sql: &str) -> Result<(Duration, Vec<u64
     run.sql(port, sql)?;
     let time = started.elapsed().map_err(|error| error.to_string())?;
     let (period, seconds) = (time.max(Duration::from_secs(run.size.seconds.into())), run.size.seconds);
-    // pgbench logs only what it has begun, so it gets time for the transactions that are overdue.
+    // pgbench logs only transactions that it has started, so give it time to run the overdue ones.
     pause(period - time + Duration::from_secs(seconds.into()));
     output_of(Command::new("kill").args(["-ALRM", &load.pid().to_string()]))?;
     wait_until("pgbench has ended", 10, || !is_running(load.pid()))?;
@@ -93,7 +93,7 @@ fn beside_load(run: &Run<'_>, port: u16, sql: &str) -> Result<(Duration, Vec<u64
     }
 }
 
-/// When each transaction was due, and its latency from then on, in microseconds.
+/// Returns each transaction's scheduled start time and its latency from that time, in microseconds.
 fn read_log(directory: &Path) -> Result<Vec<(u64, u64)>, String> {
     let mut transactions = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(|error| error.to_string())? {

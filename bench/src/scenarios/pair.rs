@@ -1,4 +1,5 @@
-//! One PostgreSQL and one embedded Redoubt that take turns. Every array of two has PostgreSQL's value first.
+//! One PostgreSQL server and one embedded Redoubt that are measured alternately. In every array of two, PostgreSQL's
+//! value comes first.
 
 use super::Run;
 use crate::figures::Spread;
@@ -12,7 +13,7 @@ impl Pair {
         Ok(Self([start(PeerName::PgSingle)?, start(PeerName::Embedded)?]))
     }
 
-    /// Measures each, given its port. The one that begins changes with the round.
+    /// Calls `measure` with each server's port. Which server goes first alternates with the round.
     pub(super) fn in_turns<T>(
         &self,
         round: u32,
@@ -28,7 +29,7 @@ impl Pair {
         self.in_turns(0, |port| run.sql(port, sql))
     }
 
-    /// psql's time for a statement that returns no rows.
+    /// Returns the time that psql reports on each server for a statement that returns no rows.
     pub(super) fn time_ms(&self, run: &Run<'_>, round: u32, sql: &str) -> Result<[f64; 2], String> {
         self.in_turns(round, |port| {
             let printed = output_of(run.client("psql", port).args(["-XAtqc", "\\timing", "-c", sql]))?;
@@ -39,7 +40,7 @@ impl Pair {
 }
 
 impl Run<'_> {
-    /// Notes both medians, and the spread of the ratios within rounds.
+    /// Records each server's median and the spread of the per-round ratios.
     pub(super) fn note_turns(&mut self, name: &str, unit: &str, rounds: &[[f64; 2]]) {
         let spread = |of: fn(&[f64; 2]) -> f64| Spread::of(rounds.iter().map(of).collect());
         let spreads =

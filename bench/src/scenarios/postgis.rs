@@ -1,5 +1,5 @@
-//! Points beside PostGIS: index builds, nearest neighbours, searches by radius, a join with polygons, vector tiles,
-//! a union and buffers.
+//! Compares Redoubt with PostGIS on point data: index builds, nearest neighbours, radius searches, a join with
+//! polygons, vector tiles, a union and buffers.
 
 use super::pair::Pair;
 use super::{Run, Scenario, Size};
@@ -12,8 +12,8 @@ pub const SCENARIO: Scenario =
 const POINTS_PER_SCALE: u32 = 10_000;
 const SETTINGS: [&str; 2] = ["maintenance_work_mem=1GB", "jit=off"];
 
-/// Both servers get the same points, in ten degrees by ten, 400 discs among them, and 4,000 smaller ones that
-/// overlap. The coast is a ragged ring of 10,000 vertices.
+/// Loads the same data into both servers: points in an area of ten by ten degrees, 400 discs among them, and 4,000
+/// smaller discs that overlap. The table `coast` has one jagged ring of 10,000 vertices.
 const LOAD: &str = "
     CREATE EXTENSION postgis;
     CREATE TABLE points AS SELECT id, ST_Transform(at, 3857) AS geom, at::geography AS geog
@@ -24,7 +24,7 @@ const LOAD: &str = "
     FROM generate_series(0, 10000) n, radians(n % 10000 * 0.036) angle,
         abs(1000 + 100 * sin(7 * angle) + 20 * sin(61 * angle) + hashint4(n % 10000) / 5e9) reach";
 
-/// `:x` and `:y` lie between 0 and 999.
+/// The named search queries. `:x` and `:y` are between 0 and 999.
 const SEARCHES: [(&str, &str); 5] = [
     ("nearest ten", "SELECT sum(id) FROM (SELECT id FROM points ORDER BY geom <-> ST_Point(600000 + 1000 * :x, 6000000 + 1000 * :y, 3857) LIMIT 10) p"),
     ("nearest ten on the globe", "SELECT sum(id) FROM (SELECT id FROM points ORDER BY geog <-> geography(ST_Point(5 + 0.01 * :x, 45 + 0.01 * :y)) LIMIT 10) p"),
@@ -36,7 +36,7 @@ const SEARCHES: [(&str, &str); 5] = [
          FROM points WHERE geom && ST_TileEnvelope(10, 530 + :x / 50, 335 + :y / 50)) p",
     ),
 ];
-/// Each gives a number, rounded to what both servers must agree on.
+/// The named jobs. Each returns one number, rounded to the precision at which both servers must agree.
 const JOBS: [(&str, &str); 3] = [
     ("points in polygons", "SELECT count(*) FROM areas a JOIN points p ON ST_Contains(a.geom, p.geom)"),
     ("union", "SELECT round(ST_Area(ST_Union(geom)) / 1e6) FROM discs"),

@@ -1,4 +1,4 @@
-//! What two readers cost the writer, how fast they answer, and how far they lag.
+//! Measures the overhead of two readers on the writer, the readers' throughput, and their replication lag.
 
 use super::{POINT_QUERY, Run, SELECT_ONLY, Scenario, Size, TPCB, cost_percent, member_pid, wait_until};
 use crate::accounting;
@@ -22,7 +22,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     let [writer, reader, other, added] = [1, 2, 3, 4].map(|instance| cluster.port() + 1 + instance);
     let warm_up = [SELECT_ONLY, &format!("-T{}", run.size.seconds.min(3))];
     run.tps(reader, &warm_up)?;
-    // Twice, because the nodes make page images of the writes above during the first.
+    // Measure twice, because during the first run the nodes are still coalescing the writes above into page images.
     for _ in 0..2 {
         let rates = [run.tps(writer, &[SELECT_ONLY])?, run.tps(reader, &[SELECT_ONLY])?];
         run.note("select-only on the writer and on a reader, tps", &rates);
@@ -52,14 +52,14 @@ fn cost_to_the_writer(run: &mut Run<'_>, cluster: &Peer) -> Result<(), String> {
         without.push(run.tps(alone.port(), &[TPCB])?);
         with.push(run.tps(cluster.port(), &[TPCB])?);
     }
-    // The first turn warms up.
+    // The first round is a warm-up.
     run.note("TPC-B without readers, tps", &without[1..]);
     run.note("TPC-B with two, tps", &with[1..]);
     run.note("cost of two readers, %", &[cost_percent(&with[1..], &without[1..])]);
     Ok(())
 }
 
-/// Queries for each second of the instances' processor time, with clients at all these ports at once.
+/// Returns the queries per second of instance CPU time, with clients on all of these ports at once.
 fn per_core(run: &Run<'_>, cluster: &Peer, ports: &[u16]) -> Result<f64, String> {
     let pids = (1..=3).map(|id| member_pid(cluster, &format!("instance-{id}")));
     let pids = pids.collect::<Result<Vec<_>, _>>()?;

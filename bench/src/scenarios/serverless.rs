@@ -1,4 +1,5 @@
-//! How fast a paused cluster answers, how throughput follows a step of load, and how much memory is given back afterwards.
+//! Measures how fast a paused cluster resumes, how throughput responds to a sudden load, and how much memory is
+//! released afterwards.
 
 use super::{POINT_QUERY, Run, SELECT_ONLY, Scenario, Size, member_pid, pause, stop, wait_until};
 use crate::accounting;
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 pub const SCENARIO: Scenario =
     Scenario { name: "serverless", size: Size { seconds: 3, rounds: 100, scale: 100 }, measure };
 
-/// The step of load and the calm after it, in units of the run's seconds.
+/// The lengths of the load period and of the idle period after it, in multiples of the scenario's duration.
 const LOAD_INTERVALS: u32 = 5;
 const CALM_INTERVALS: u32 = 20;
 

@@ -1,4 +1,4 @@
-//! More data than memory, and 256 clients. Each peer runs alone, Redoubt with its archive.
+//! Measures 256 clients on more data than fits in memory. Each peer runs alone, and Redoubt has archiving on.
 
 use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, mean, pause, remove};
 use crate::accounting::used;
@@ -16,23 +16,24 @@ use std::time::Duration;
 pub const SCENARIO: Scenario =
     Scenario { name: "storage", size: Size { seconds: 60, rounds: 10, scale: 200 }, measure };
 
-/// Ours, and the one it is compared with.
+/// Each Redoubt configuration with the PostgreSQL configuration that it is compared with.
 const PAIRS: [[PeerName; 2]; 2] =
     [[PeerName::Embedded, PeerName::PgSingle], [PeerName::Processes, PeerName::PgQuorum]];
 
 const CLIENTS: &str = "-c256";
-/// An embedded server's ceilings of reads from the device, for a transaction of TPC-B and of `-S`.
+/// The maximum device reads per transaction allowed for an embedded server, for TPC-B and for `-S`.
 const MOST_READS: [f64; 2] = [1.5, 1.2];
 
 struct Load {
     tps: f64,
-    /// From the device, for a transaction.
+    /// Device reads per transaction.
     reads: f64,
 }
 
-/// What a peer, its clients and the kernel's cache have together: for one server, two fifths of the data's size.
+/// Returns the memory available to a peer, its clients and the kernel's page cache together. For a single server, this
+/// is two fifths of the data size.
 pub(super) fn memory_bytes(name: PeerName, scale: u32) -> u64 {
-    /// PostgreSQL's sessions need most of it.
+    /// The minimum amount of memory. PostgreSQL's backends need most of it.
     const LEAST_BYTES: u64 = 1_200_000_000;
     let zones = if matches!(name, PeerName::Embedded | PeerName::PgSingle) { 1 } else { 3 };
     zones * LEAST_BYTES.max(6_000_000 * u64::from(scale))
@@ -62,7 +63,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns TPC-B in the second half of its rounds, and `-S`.
+/// Returns the results of TPC-B, over the second half of the rounds, and of `-S`.
 fn measure_peer(run: &mut Run<'_>, name: PeerName) -> Result<[Load; 2], String> {
     let Size { seconds, rounds, scale } = run.size;
     let mut settings = vec![format!("shared_buffers={}kB", SCARCE_KB * scale)];
@@ -99,7 +100,8 @@ fn measure_peer(run: &mut Run<'_>, name: PeerName) -> Result<[Load; 2], String> 
     remove(&home).map(|()| [writes, reads])
 }
 
-/// The rows that change between the two are spread evenly over the table.
+/// Measures the size of a full base backup and of an incremental one after it. The rows changed in between are spread
+/// evenly over the table.
 fn base_backups(run: &mut Run<'_>, peer: &Peer) -> Result<(), String> {
     let backup = |words: &str| run.redoubt(&format!("ctl backup {words} -D {}/data", peer.name));
     let create_mb = |is_incremental: bool| -> Result<f64, String> {
@@ -112,7 +114,8 @@ fn base_backups(run: &mut Run<'_>, peer: &Peer) -> Result<(), String> {
             .and_then(|base| base["bytes"].as_f64());
         Ok(bytes.ok_or_else(|| format!("the newest base backup is not of the kind asked for: {list}"))? / 1e6)
     };
-    // The command joins a backup that is under way, and one that began during the load lacks most pages.
+    // Let any running backup finish first. The command joins a backup in progress, and one that began during the load
+    // lacks most pages.
     backup("create")?;
     let first = create_mb(false)?;
     let rows = format!("ARRAY(SELECT {} * generate_series(1, 1000))", 100 * run.size.scale);
@@ -133,7 +136,8 @@ fn measure_load(run: &mut Run<'_>, peer: &Peer, name: &str, script: &str) -> Res
     Ok(Load { tps: load.tps, reads: each[0] })
 }
 
-/// The disk's reads, kB read and kB written, and the peer's processor time in us. What is left in the kernel's cache counts as written.
+/// Runs `work` and also returns its costs: disk reads, kB read, kB written, and the peer's CPU time in microseconds.
+/// Dirty data in the kernel's page cache is flushed, so it counts as written.
 fn with_costs<T>(peer: &Peer, work: impl FnOnce() -> Result<T, String>) -> Result<(T, [f64; 4]), String> {
     let counts = || {
         output_of(Command::new("sync").arg("-f").arg(&peer.home))?;
@@ -154,7 +158,7 @@ fn note_sizes(run: &mut Run<'_>, peer: &Peer, when: &str) {
     run.note(&format!("{}: {} {when}, MB", peer.name, parts.join("; ")), &values);
 }
 
-/// The allocated space by its use. Files may go while it counts, which `du` takes for an error.
+/// Returns the allocated disk space by category. It does not use `du`, which fails if files are deleted while it runs.
 fn sizes_mb(home: &Path) -> BTreeMap<&'static str, f64> {
     const REST: &str = "pages and the rest";
     let (mut sizes, mut folders) = (BTreeMap::new(), vec![(home.to_owned(), REST)]);

@@ -1,4 +1,5 @@
-//! A volume that grows by rounds: its memory and its start after `kill -9` at each size, then the repair of a node.
+//! Grows a volume in rounds and measures memory usage and the restart time after `kill -9` at each size. Then measures
+//! the repair of a node.
 
 use super::{Run, Scenario, Size, member_pid};
 use crate::accounting::memory_kb;
@@ -9,14 +10,14 @@ use redoubt_conformance::members::kill_9;
 pub const SCENARIO: Scenario =
     Scenario { name: "volume", size: Size { seconds: 5, rounds: 8, scale: 50 }, measure };
 
-/// The caches are full after the first round. A node that is killed stays away.
+/// Settings under which the caches are full after the first round, and a killed node is not restarted.
 const SETTINGS: [&str; 4] = [
     "shared_buffers=256MB",
     "redoubt.file_cache_size=512MB",
     "redoubt.column_cache=0",
     "restart_after_crash=off",
 ];
-/// The sample has 100 MB, which compress to about a fifth.
+/// Creates the tables. `sample` has 100 MB, which compress to about a fifth.
 const TABLES: &str =
     "CREATE TABLE sample AS SELECT n, rpad(string_agg(md5(n || '.' || part), ''), 960) AS body
     FROM generate_series(1, 100000) n, generate_series(1, 12) part GROUP BY n ORDER BY n;
@@ -42,7 +43,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     let dir = peer.home.join("data");
     let lost = repair::empty_node(&dir)?;
     let _node = run.timed("repair of node 1", |_| repair::refill_node(&dir, &lost, &[]))?;
-    // These have the only other images of its pages.
+    // These nodes have the only other images of the repaired node's pages.
     kill_9(&dir, "node-3");
     kill_9(&dir, "node-5");
     run.timed("a scan of all rows", |run| check_rows(run, &peer, rounds * scale))

@@ -1,4 +1,5 @@
-//! Three zones, and a tenth of the data in `shared_buffers`. Each peer runs alone over the same links.
+//! Measures a deployment across three zones, with a tenth of the data in `shared_buffers`. Each peer runs alone, over
+//! the same network links.
 
 use super::storage::memory_bytes;
 use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, stop, wait_until};
@@ -16,11 +17,11 @@ use std::sync::atomic::Ordering;
 pub const SCENARIO: Scenario =
     Scenario { name: "zones", size: Size { seconds: 20, rounds: 1, scale: 30 }, measure };
 
-/// Rows that compress about as an application's do.
+/// Creates a table whose rows compress about as well as a typical application's.
 const POSTS: &str = "CREATE TABLE posts AS SELECT id, md5(id::text)::uuid AS token, to_timestamp(id * 37) AS at,
     jsonb_build_object('author', id * 7919::int8 % 100000, 'title', md5('t' || id), 'score', sin(id), 'state', 'published') AS body
     FROM generate_series(1, 10000 * (SELECT count(*) FROM pgbench_branches)) id; CREATE INDEX ON posts (token)";
-/// A page of fifty of them.
+/// A pgbench script that looks up fifty posts.
 const PAGE_OF_POSTS: &str = "\\set first random(1, 10000 * :scale - 50)
     SELECT max(body ->> 'title') FROM posts
     WHERE token = ANY (ARRAY(SELECT md5((:first + n)::text)::uuid FROM generate_series(0, 49) n));";
@@ -47,7 +48,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     })
 }
 
-/// The writer's port; the writer and the nodes.
+/// Starts a cluster across the zones. Returns the writer's port and the processes of the writer and the nodes.
 fn start_redoubt(run: &Run<'_>, cache: &str) -> Result<(u16, Vec<Owned>), String> {
     stop(run.start(PeerName::Processes, "redoubt", &[])?)?;
     let (home, port) = (run.home.join("redoubt"), unused_port());
@@ -63,7 +64,7 @@ fn start_redoubt(run: &Run<'_>, cache: &str) -> Result<(u16, Vec<Owned>), String
     wait_until("the writer answers", 100, || run.sql(port, "SELECT").is_ok()).map(|()| (port, members))
 }
 
-/// The first of the processes is the writer.
+/// Measures one peer. The first of `processes` must be the writer.
 fn measure_peer(
     run: &mut Run<'_>,
     network: &Network,

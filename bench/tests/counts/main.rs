@@ -1,11 +1,10 @@
-//! What one transaction of pgbench costs the server, by counts and not by time: system calls, flushes, parsed and
-//! planned statements, allocations. None may be above what `bench/ceilings.json` has recorded, by more than the
-//! margins below.
+//! Measures the server's cost of one pgbench transaction in counts rather than time: system calls, flushes, parses,
+//! plans and allocations. No count may exceed its limit in `bench/ceilings.json` by more than the margins below.
 //!
-//! One client runs a short and a long run; what the long one costs more, divided by how many transactions it is
-//! longer, is what one costs: connecting, warming up and looking at the counters are in both.
+//! One client does a short run and a long run. The cost of one transaction is the difference between them divided by
+//! the number of extra transactions. This cancels out connecting, warming up and reading the counters.
 //!
-//! `ACCEPT=1 cargo test --release -p redoubt-bench --test counts` records what is now.
+//! `ACCEPT=1 cargo test --release -p redoubt-bench --test counts` records the current counts as the new limits.
 
 #[path = "../in_process/mod.rs"]
 mod in_process;
@@ -24,18 +23,18 @@ use tracer::{Calls, Tracer};
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Transactions of the short run and of the long one.
+/// The number of transactions in the short run and in the long run.
 const SHORT: u32 = 100;
 const LONG: u32 = 1100;
-/// How often a count that is too high is taken again: another process can only add to it (a thread that is put off
-/// its processor while it holds a lock costs others a futex), so that the least is the server's own.
+/// How many times a count that is too high is measured. Other processes can only increase a count (a thread that is
+/// preempted while it holds a lock makes other threads call futex), so the minimum is the server's true cost.
 const ATTEMPTS: usize = 3;
 
-/// A load that pgbench has not: a key from a sequence, outside of a transaction block.
+/// A custom load that is not built into pgbench: an autocommit INSERT that takes its key from a sequence.
 const INSERT: &str = "insert";
 const INSERT_SCRIPT: &str = "INSERT INTO numbered (n) VALUES (1);\n";
 
-/// Loads, pgbench's own but for one, and protocols.
+/// The load and protocol of each case. All loads but one are built into pgbench.
 const CASES: [(&str, &str); 7] = [
     (INSERT, "extended"),
     ("tpcb-like", "simple"),
@@ -46,16 +45,16 @@ const CASES: [(&str, &str); 7] = [
     ("select-only", "prepared"),
 ];
 
-/// `bench/ceilings.json`.
+/// The contents of `bench/ceilings.json`.
 #[derive(Serialize, Deserialize)]
 struct Recorded {
-    /// The ceilings of `conformance/tests/server/round_trips.rs`.
+    /// The limits used by `conformance/tests/server/round_trips.rs`.
     #[serde(flatten)]
     storage: serde_json::Map<String, serde_json::Value>,
     transactions: Vec<Cost>,
 }
 
-/// What one transaction costs.
+/// The resource counts of one transaction.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Cost {
     load: String,
@@ -69,18 +68,18 @@ struct Cost {
 }
 
 impl Cost {
-    /// By name: the count, what it may exceed its ceiling by as a share, and in absolute terms.
+    /// Returns each count's name, its value, and the relative and absolute margins by which it may exceed its limit.
     fn counts(&self) -> [(&'static str, f64, f64, f64); 6] {
-        // Of what writes, timing is a part: whether a thread still runs or already sleeps when its work comes, which
-        // costs two futexes, and whether records that no commit has followed yet are flushed with the next ones, each
-        // flush with buffers of its own. What only reads repeats to a hundredth.
+        // The counts of write loads depend on timing. A thread may already be asleep when its work arrives, which costs
+        // two futex calls. Records that precede a commit may or may not be flushed with the next ones, and each flush
+        // allocates its own buffers. Read-only loads are repeatable to within 1 %.
         let [calls, allocations, bytes] =
             if self.load == "select-only" { [0.02, 0.02, 0.02] } else { [0.25, 0.10, 0.30] };
         [
             ("syscalls", self.syscalls, calls, 0.5),
             ("flushes", self.flushes, calls, 0.02),
-            // Exact: what the cache holds is not parsed and not planned. A statement of a thousand may be when the
-            // catalogs' version has moved.
+            // These are almost exact, because a cached statement is neither parsed nor planned. About one statement in
+            // a thousand may be, when the catalog version has changed.
             ("parses", self.parses, 0.0, 0.005),
             ("plans", self.plans, 0.0, 0.005),
             ("allocations", self.allocations, allocations, 0.5),
@@ -90,7 +89,7 @@ impl Cost {
 }
 
 impl Cost {
-    /// The greater of each count.
+    /// Returns the maximum of each count.
     fn greatest(&self, other: &Cost) -> Cost {
         let round = |a: f64, b: f64| (a.max(b) * 100.0).ceil() / 100.0;
         Cost {
@@ -106,7 +105,7 @@ impl Cost {
     }
 }
 
-/// The counters of both servers at one moment.
+/// A snapshot of the counters of both servers.
 struct State {
     calls: Option<Calls>,
     log_writes: f64,
@@ -116,7 +115,8 @@ struct State {
     allocated_bytes: f64,
 }
 
-/// The real server, traced, and one in this process, whose allocations are counted.
+/// The two measured servers: a separate process whose system calls are traced, and a server in this process whose
+/// allocations are counted.
 struct Counted {
     home: PathBuf,
     real: Server,
@@ -130,7 +130,7 @@ impl Counted {
     fn start() -> Counted {
         let (home, metrics_port) = (scratch_dir("counts"), unused_port());
         let metrics = format!("redoubt.metrics_address=127.0.0.1:{metrics_port}");
-        // Work that comes by the clock is not a transaction's.
+        // Disable periodic background work, which is not part of a transaction's cost.
         let arguments = ["-c", "autovacuum=off", "-c", &metrics];
         let real = Server::start_with(&home.join("data"), unused_port(), &arguments);
         let inner = InProcess::create(&home);
@@ -177,7 +177,7 @@ impl Counted {
         }
     }
 
-    /// What so many transactions of a load cost, connecting included.
+    /// Returns the total cost of running `transactions` transactions of a load, including connecting.
     fn spent(&self, load: &str, protocol: &str, transactions: u32) -> State {
         let before = self.state();
         let (count, script) = (transactions.to_string(), self.script());
@@ -197,7 +197,7 @@ impl Counted {
         }
     }
 
-    /// What one transaction of a load costs, and its system calls by name.
+    /// Returns the cost of one transaction of a load, and a list of its system calls by name.
     fn cost(&self, load: &str, protocol: &str) -> (Cost, String) {
         let (short, long) = (self.spent(load, protocol, SHORT), self.spent(load, protocol, LONG));
         let each = |long: f64, short: f64| ((long - short) / f64::from(LONG - SHORT)).max(0.0);
@@ -207,7 +207,7 @@ impl Counted {
             load: load.into(),
             protocol: protocol.into(),
             syscalls: calls.total(),
-            // Those that go through a ring are no system calls.
+            // Flushes submitted through io_uring do not appear as system calls.
             flushes: calls.flushes().max(each(long.log_writes, short.log_writes)),
             parses: each(long.parses, short.parses),
             plans: each(long.plans, short.plans),
@@ -219,7 +219,7 @@ impl Counted {
 }
 
 impl Counted {
-    /// What is recorded: of several counts of each the greatest.
+    /// Returns the limits to record: for each count, the maximum over several attempts.
     fn ceilings(&self) -> Vec<Cost> {
         let of_case = |(load, protocol)| {
             let counts = (0..ATTEMPTS).map(|_| self.cost(load, protocol).0);
@@ -233,7 +233,7 @@ fn ceilings_path() -> PathBuf {
     redoubt_conformance::project_path("bench/ceilings.json")
 }
 
-/// What is too much of a cost.
+/// Describes the counts of `cost` that exceed their limits. The result is empty if none does.
 fn excess(cost: &Cost, ceiling: &Cost) -> String {
     let mut out = String::new();
     for ((name, count, ..), (_, most, share, absolute)) in cost.counts().into_iter().zip(ceiling.counts()) {

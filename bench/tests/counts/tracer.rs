@@ -1,5 +1,4 @@
-//! Counting the system calls of another process, whatever the machine: by ptrace(2), as strace does, of a process that
-//! is this one's child.
+//! Counts the system calls of a child process. It uses ptrace(2), as strace does, so that it works on any machine.
 
 use nix::errno::Errno;
 use nix::libc;
@@ -11,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 
-/// System calls have lower numbers than this on every architecture.
+/// An upper bound on system call numbers on every architecture.
 const NUMBERS: usize = 512;
 
-/// System calls that servers make for transactions, to be shown.
+/// The display names of the system calls that servers make for transactions.
 const NAMES: &[(libc::c_long, &str)] = &[
     #[cfg(target_arch = "x86_64")]
     (libc::SYS_epoll_wait, "epoll_wait"),
@@ -37,29 +36,29 @@ const NAMES: &[(libc::c_long, &str)] = &[
     (libc::SYS_fdatasync, "fdatasync"),
 ];
 
-/// How often each system call has been made.
+/// The count of each system call, by number.
 #[derive(Clone, Debug, Default)]
 pub struct Calls(BTreeMap<usize, f64>);
 
 impl Calls {
-    /// What has been made since an earlier state.
+    /// Returns the calls made since an earlier snapshot.
     pub fn beyond(&self, earlier: &Calls) -> Calls {
         self.each_beyond(earlier, 1)
     }
 
-    /// For each of `transactions`, what a run made more than a shorter one.
+    /// Returns the difference from a shorter run's counts, divided by `transactions`.
     pub fn each_beyond(&self, shorter: &Calls, transactions: u32) -> Calls {
         let of = |calls: &Calls, number: &usize| calls.0.get(number).copied().unwrap_or_default();
         let each = |number: &usize| (of(self, number) - of(shorter, number)) / f64::from(transactions);
         Calls(self.0.keys().map(|number| (*number, each(number))).collect())
     }
 
-    /// All of them.
+    /// Returns the total number of calls.
     pub fn total(&self) -> f64 {
         self.0.values().sum()
     }
 
-    /// Those that send a file to the device.
+    /// Returns the number of `fsync` and `fdatasync` calls.
     pub fn flushes(&self) -> f64 {
         let of = |number: libc::c_long| self.0.get(&(number as usize)).copied().unwrap_or_default();
         of(libc::SYS_fsync) + of(libc::SYS_fdatasync)
@@ -79,19 +78,19 @@ impl std::fmt::Display for Calls {
     }
 }
 
-/// Counts from its making until the process ends.
+/// Counts a process's system calls from the time it is attached until the process exits.
 pub struct Tracer(Arc<[AtomicU64]>);
 
 impl Tracer {
-    /// Begins to count the calls of a process and all its threads.
+    /// Starts counting the system calls of a process and all its threads.
     ///
     /// # Errors
-    /// When the kernel allows no tracing here.
+    /// Fails if the kernel does not allow tracing.
     pub fn attach(pid: u32) -> Result<Tracer, String> {
         let counts: Arc<[AtomicU64]> = (0..NUMBERS).map(|_| AtomicU64::new(0)).collect();
         let (tell, told) = mpsc::channel();
         let counted = counts.clone();
-        // The kernel knows a tracer by its thread: the one that attaches is the one that waits.
+        // The kernel identifies a tracer by its thread, so the thread that attaches must also be the one that waits.
         std::thread::spawn(move || {
             let attached = attach_all(pid);
             let go_on = attached.is_ok();
@@ -103,14 +102,14 @@ impl Tracer {
         Ok(Tracer(counts))
     }
 
-    /// What has been counted so far.
+    /// Returns the counts so far.
     pub fn calls(&self) -> Calls {
         let read = |(number, count): (usize, &AtomicU64)| (number, count.load(Ordering::SeqCst) as f64);
         Calls(self.0.iter().enumerate().map(read).filter(|(_, count)| *count > 0.0).collect())
     }
 }
 
-/// Attaches to every thread there is. Those that a traced one starts are traced from their beginning.
+/// Attaches to every existing thread. Threads started later by a traced thread are traced automatically.
 fn attach_all(pid: u32) -> Result<(), String> {
     let options = Options::PTRACE_O_TRACECLONE | Options::PTRACE_O_TRACESYSGOOD;
     let mut attached = Vec::new();
@@ -122,11 +121,11 @@ fn attach_all(pid: u32) -> Result<(), String> {
         }
         for thread in new {
             match ptrace::seize(thread, options) {
-                // It has ended, or was attached as the child of one that had been.
+                // The thread has exited, or is already attached because a traced thread started it.
                 Err(Errno::ESRCH) => continue,
                 Err(Errno::EPERM) if !attached.is_empty() => {}
                 Err(error) => return Err(format!("ptrace is not allowed: {error}")),
-                // From this stop on it is followed from call to call.
+                // Stop the thread, so that it can be resumed with system call tracing.
                 Ok(()) => drop(ptrace::interrupt(thread)),
             }
             attached.push(thread);
@@ -142,9 +141,9 @@ fn threads_of(pid: u32) -> std::io::Result<Vec<Pid>> {
     Ok(threads)
 }
 
-/// Follows all threads until they have ended.
+/// Counts the system calls of all traced threads until they have exited.
 fn follow(counts: &[AtomicU64]) {
-    // Only this thread's tracees: the test has other children, and others wait for them.
+    // Wait only for this thread's tracees. The test has other child processes, which other threads wait for.
     let flags = WaitPidFlag::__WALL | WaitPidFlag::__WNOTHREAD;
     loop {
         let (pid, signal) = match waitpid(None, Some(flags)) {
@@ -158,15 +157,15 @@ fn follow(counts: &[AtomicU64]) {
             Ok(WaitStatus::Stopped(pid, signal)) => (pid, Some(signal)),
             Ok(_) => continue,
             Err(Errno::EINTR) => continue,
-            // Nobody is left.
+            // No traced threads remain.
             Err(_) => return,
         };
-        // A thread that was killed in the meantime is waited for above.
+        // If the thread was killed in the meantime, the `waitpid` above reaps it.
         let _gone = ptrace::syscall(pid, signal);
     }
 }
 
-/// The number of the call that a thread stands at the entry of; nothing at its exit.
+/// Returns the system call number if the thread is stopped at system call entry, or `None` at exit.
 fn entered(pid: Pid) -> Option<usize> {
     let info = ptrace::syscall_info(pid).ok()?;
     if info.op != libc::PTRACE_SYSCALL_INFO_ENTRY {

@@ -1,4 +1,5 @@
-//! The ways in which a client learns of a commit. `#` stands for a case's number, and ` / ` separates statements.
+//! Test cases for the ways in which a client can learn of a commit. In the SQL, `#` stands for the case number, and ` /
+//! ` separates statements.
 
 use crate::peer::Protocol::{self, *};
 use redoubt_conformance::Dice;
@@ -18,23 +19,24 @@ pub const SCHEMA: &str = "
     CREATE CONSTRAINT TRIGGER insist AFTER INSERT ON vital INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION insist();
     CREATE TABLE replicated (id int PRIMARY KEY)";
 
-/// What one client does.
+/// One client's part in a test case.
 #[derive(Debug)]
 pub struct Part {
     pub protocol: Protocol,
-    /// Before flushes stop.
+    /// The statements to run before flushes are paused.
     pub setup: String,
-    /// After they have.
+    /// The statements to run while flushes are paused.
     pub request: String,
-    /// The text that tells it of the commit; none if its answer promises nothing.
+    /// The text in the response that reveals the commit to the client. `None` if the response implies nothing about
+    /// durability.
     pub sign: Option<&'static str>,
 }
 
 #[derive(Debug)]
 pub struct Case {
-    /// The one that commits, and perhaps some that build on it or look on.
+    /// The client that commits, and any clients that depend on the commit or observe it.
     pub parts: Vec<Part>,
-    /// A condition that holds for ever once somebody has been told.
+    /// An SQL condition that must stay true, even after a crash, once any client has learned of the commit.
     pub promise: &'static str,
 }
 
@@ -44,7 +46,7 @@ const OFF: &str = "SET synchronous_commit = off";
 const ANY: &[Protocol] = &[Simple, Extended, Pipeline, Direct];
 const SOCKETS: &[Protocol] = &[Simple, Extended, Pipeline];
 
-/// Protocols, setup, request and sign.
+/// A template for a `ClientScript`: the allowed protocols, the setup, the request and the commit marker.
 type Way = (&'static [Protocol], &'static str, &'static str, &'static str);
 
 const COMMITTERS: &[Way] = &[
@@ -66,7 +68,7 @@ const COMMITTERS: &[Way] = &[
     (ANY, "BEGIN / INSERT INTO t VALUES (#) / PREPARE TRANSACTION '#'", "COMMIT PREPARED '#'", "COMMIT"),
 ];
 
-/// What a procedure does after its COMMIT.
+/// The statements that a procedure runs after its COMMIT.
 const AFTER_COMMIT: &[Way] = &[
     (ANY, "", "", "DO"),
     (ANY, "", "RAISE 'told';", "told"),
@@ -76,7 +78,7 @@ const AFTER_COMMIT: &[Way] = &[
     (ANY, "", "SET synchronous_commit = off;", "DO"),
 ];
 
-/// Those that promise something else than a row.
+/// Scripts whose durable condition is something other than the existence of a row, each with its condition.
 const OTHERS: &[(Way, &str)] = &[
     ((ANY, "", "SELECT setval('s', #)", "SELECT"), "(SELECT last_value >= # FROM s)"),
     ((ANY, "SELECT setval('s', # - 1)", "SELECT nextval('s')", "SELECT"), "(SELECT last_value >= # FROM s)"),
@@ -94,7 +96,7 @@ const OTHERS: &[(Way, &str)] = &[
     ),
 ];
 
-/// The transaction that the observers learn of.
+/// The transaction whose commit the `OBSERVERS` see.
 const OBSERVED: &str = "INSERT INTO marks VALUES (#, 'old') / BEGIN / INSERT INTO t VALUES (#) / \
     UPDATE marks SET mark = 'told' WHERE id = # / SELECT pg_advisory_xact_lock(#) / NOTIFY c#, 'told'";
 
@@ -126,12 +128,14 @@ const OBSERVERS: &[Way] = &[
     (&[Replication], "", "START_REPLICATION SLOT stream LOGICAL 0/0", ":# mark[text]:'told'"),
 ];
 
-/// A transaction on a contended row. Others change that row after it, and so depend on it.
+/// A transaction that updates a contended row. Other transactions update that row afterwards, and so depend on its
+/// commit.
 const DEPENDED_ON: &str = "INSERT INTO hot VALUES (#, 0) / INSERT INTO marks VALUES (#, 'old'), (-#, 'old') / BEGIN / \
     INSERT INTO t VALUES (#) / DELETE FROM marks WHERE id = -# / UPDATE hot SET n = 1 WHERE id = #";
 pub const DEPEND: &str = "UPDATE hot SET n = n + 1 WHERE id = #";
 
-/// What a dependent transaction goes on with. Each answer would be another without the commit that it depends on.
+/// The statements that a dependent transaction continues with. Each response would be different without the commit that
+/// the transaction depends on.
 const DEPENDENTS: &[Way] = &[
     (ANY, "", "COMMIT", "COMMIT"),
     (ANY, "", "INSERT INTO history VALUES (#) / COMMIT", "COMMIT"),
@@ -154,7 +158,7 @@ const DEPENDENTS: &[Way] = &[
     (ANY, "", "SELECT 1/(id - #) FROM t WHERE id = #", "by zero"),
 ];
 
-/// The same for a transaction's first statement, whose snapshot is durable.
+/// Like `DEPENDENTS`, but for the first statement of a transaction, whose snapshot contains only durable commits.
 const FIRST_DEPENDENTS: &[Way] = &[
     (SOCKETS, "BEGIN", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
     (
@@ -165,7 +169,8 @@ const FIRST_DEPENDENTS: &[Way] = &[
     ),
 ];
 
-/// A commit, up to two that each build on the one before, and a transaction that builds on the last.
+/// Returns a case with one commit, up to two more that each depend on the previous one, and a transaction that depends
+/// on the last.
 fn dependent_case(dice: &mut Dice) -> Case {
     let mut parts = vec![pick(dice, &[(ANY, DEPENDED_ON, "COMMIT", "COMMIT")])];
     let dependent = |dice: &mut Dice, ways: &[Way]| {
@@ -179,8 +184,8 @@ fn dependent_case(dice: &mut Dice) -> Case {
     Case { parts, promise: ROW }
 }
 
-/// Observing an asynchronous commit makes all commits synchronous for a while, which would hide faults. So only a seed's
-/// late cases do that.
+/// Returns a random case. Observing an asynchronous commit makes all commits synchronous for a while, which would hide
+/// bugs, so only the late cases of a seed do that.
 pub fn random_case(dice: &mut Dice, is_late: bool) -> Case {
     match dice.roll(14) {
         10.. => dependent_case(dice),

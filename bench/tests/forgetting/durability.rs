@@ -1,8 +1,9 @@
-//! Nobody learns of a commit that is not durable.
+//! Tests that no client learns of a commit before it is durable.
 //!
-//! Each case stops the device's flushes, commits, and lets the sessions run until they have answered or wait for the
-//! quorum. No client may know of the commit then. Either the flushes go on and all must learn of it, or the machine is
-//! killed; all that was ever told must hold afterwards. `DURABILITY_SEED` chooses the cases.
+//! Each case pauses the device's flushes, commits, and lets the sessions run until they have responded or are waiting
+//! for the quorum. No client may know of the commit at that point. Then either flushing resumes and all clients must
+//! learn of the commit, or the machine is killed. Every commit that was revealed to a client must survive.
+//! `DURABILITY_SEED` selects the cases.
 
 use crate::cases::{Case, DEPEND, SCHEMA, random_case};
 use crate::in_process::InProcess;
@@ -121,7 +122,7 @@ fn a_dependent_transaction_waits_before_data_leaves_by_another_way() {
         machine.storage.hold_flushes();
         first.send(&statements(DEPEND, number));
         wait_until("it has committed", || machine.waits(first.pid));
-        // Waiting for the advisory lock shows that the data has left.
+        // If the session waits for the advisory lock, it has already exported the data.
         let block = format!("DO $$ BEGIN {DEPEND}; {way}; PERFORM pg_advisory_lock(1); END $$");
         second.send(&statements(&block, number));
         let has_left = || machine.running.host.instance.wait_event(second.pid) == Some(("Lock", "advisory"));
@@ -197,12 +198,14 @@ impl Machine {
         Peer::connect(&self.running.host, self.running.server.port, protocol, setup)
     }
 
-    /// Whether a session waits for a flush. A query could not ask that: it might have to wait itself.
+    /// Whether a session is waiting for a flush. This reads the wait event directly, because a query might have to wait
+    /// for the flush itself.
     fn waits(&self, pid: i32) -> bool {
         matches!(self.running.host.instance.wait_event(pid), Some(("IO", "QuorumCommit")))
     }
 
-    /// Returns what has been promised to a client.
+    /// Runs one case and adds any violations to `faults`. Returns the case's durable condition if a client has learned
+    /// of the commit.
     fn try_case(
         &mut self,
         case: &Case,
@@ -225,7 +228,7 @@ impl Machine {
         for (peer, part) in &mut peers {
             peer.send(&statements(&part.request, number));
             wait_until(&what, || {
-                // Behind a transaction that had to stop before its COMMIT, it waits for the row.
+                // The session may be blocked on the row lock of a transaction that is itself waiting before its COMMIT.
                 let is_blocked = matches!(self.running.host.instance.wait_event(peer.pid), Some(("Lock", _)));
                 is_blocked
                     || self.waits(peer.pid)
@@ -246,7 +249,7 @@ impl Machine {
         for (peer, part) in &mut peers {
             let Some(sign) = part.sign else { continue };
             wait_until(&what, || {
-                // A plain query has seen the state before the commit, and asks again.
+                // A plain query may have seen the state before the commit, so repeat it.
                 if peer.is_answered() && !knows(peer, sign) {
                     peer.send(&statements(&part.request, number));
                 }
@@ -256,7 +259,8 @@ impl Machine {
         Some(case.promise)
     }
 
-    /// A subscriber's feedback lets its publisher forget a change.
+    /// Checks that a subscriber confirms a change only once it is durable, because its feedback lets the publisher
+    /// discard the change.
     fn try_feedback(
         &mut self,
         publisher: &mut Machine,
@@ -285,7 +289,7 @@ impl Machine {
 }
 
 impl Drop for Machine {
-    /// The nodes could not stop otherwise, after a failed assertion.
+    /// Resumes flushing, without which the nodes could not shut down after a failed assertion.
     fn drop(&mut self) {
         self.storage.release_flushes();
     }

@@ -1,7 +1,7 @@
-//! The whole server over a device that forgets: whatever was not flushed when the machine is killed may be lost, kept or
-//! torn. `kill -9` of a process cannot show that, because the kernel keeps what was written.
+//! Tests the whole server on a simulated device that may lose, keep or tear unflushed writes when the machine is
+//! killed. `kill -9` of a process cannot test this, because the kernel keeps what was written.
 //!
-//! It is here and not among the tests that come from outside because it puts a server together itself.
+//! These tests are not with the black-box tests because they assemble a server in their own process.
 
 mod cases;
 mod durability;
@@ -18,15 +18,15 @@ use redoubt_node::ShardOptions;
 
 const CLIENTS: u64 = 6;
 const ROUNDS: u64 = 20;
-/// Acknowledged transactions of all clients together before the machine is killed: a few more each time, so that it
-/// is killed in the middle of different things.
+/// The number of transactions acknowledged to all clients together before the machine is killed. Each round adds a few,
+/// so that the kill interrupts different operations.
 const BEFORE_KILL: u64 = 60;
 
-/// Small, so that the log goes round and images are made while the clients write.
+/// Returns options with a small log, so that it wraps around and page images are written while the clients write.
 fn options() -> EmbeddedOptions {
     let shard =
         ShardOptions { log_bytes: 64 << 20, chunk_bytes: 1 << 20, lazy_chunks: 2, ..ShardOptions::default() };
-    // The test's process is not the machine that fails.
+    // A simulated failure must not terminate the test's own process.
     EmbeddedOptions { shard, on_failure: OnFailure::FailVolume, ..EmbeddedOptions::default() }
 }
 

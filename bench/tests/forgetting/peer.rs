@@ -1,4 +1,4 @@
-//! A client that can be asked, without waiting, what it has been told so far.
+//! A non-blocking test client that can be polled for the responses received so far.
 
 use redoubt_conformance::raw_client::{RawClient, message, startup};
 use redoubt_wire::{DirectSession, Host, Origin, Proof, Visitor};
@@ -15,7 +15,7 @@ pub enum Protocol {
     /// A Flush after each statement, and one Sync.
     Pipeline,
     Replication,
-    /// The sessions behind the Data API and the console.
+    /// A session without a socket, as used by the Data API and the console.
     Direct,
 }
 
@@ -23,7 +23,7 @@ pub struct Peer {
     pub pid: i32,
     link: Link,
     received: Vec<u8>,
-    /// How many ReadyForQuery will end the answer.
+    /// The number of ReadyForQuery messages that complete the response.
     expected: usize,
 }
 
@@ -60,7 +60,7 @@ impl Peer {
         Peer { pid, link, received: Vec::new(), expected: 0 }
     }
 
-    /// Sends statements at once. A second line is the data of a COPY.
+    /// Sends all statements without waiting for responses. A statement's second line, if any, is the data for a COPY.
     pub fn send(&mut self, statements: &[String]) {
         let Link::Socket(stream, protocol) = &mut self.link else {
             let Link::Idle(mut direct) = std::mem::replace(&mut self.link, Link::Ended) else { return };
@@ -96,7 +96,7 @@ impl Peer {
         stream.write_all(&messages.concat()).expect("the server reads");
     }
 
-    /// All that has arrived.
+    /// Returns everything received so far, as text.
     pub fn told(&mut self) -> String {
         self.link = match std::mem::replace(&mut self.link, Link::Ended) {
             Link::Socket(mut stream, protocol) => match stream.read_to_end(&mut self.received) {
@@ -114,7 +114,7 @@ impl Peer {
         String::from_utf8_lossy(&self.received).into_owned()
     }
 
-    /// Whether it has asked something and has the whole answer, or its session has ended.
+    /// Whether the complete response to a request has arrived, or the session has ended.
     pub fn is_answered(&mut self) -> bool {
         self.told();
         if matches!(self.link, Link::Ended) {
@@ -125,7 +125,7 @@ impl Peer {
     }
 }
 
-/// The first value that a statement returns. It must succeed.
+/// Runs a statement that must succeed, and returns its first value.
 pub fn ask(client: &mut RawClient, sql: &str) -> String {
     let answer = client.query(sql);
     assert_eq!(answer.iter().find(|message| message.kind == b'E').map(|error| error.error()), None, "{sql}");
@@ -133,7 +133,7 @@ pub fn ask(client: &mut RawClient, sql: &str) -> String {
     String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
 }
 
-/// The rows and the tag, or the error.
+/// Runs a statement in a direct session. Returns the rows and the command tag, or the error.
 fn call(direct: &mut DirectSession, sql: &str) -> Result<String, String> {
     let mut rows = String::new();
     let done = direct.exchange(|direct| {

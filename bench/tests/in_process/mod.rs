@@ -1,5 +1,5 @@
-//! A server in the test's own process: the test's allocator counts what it allocates, and the test chooses what it
-//! stores on. It is put together as `redoubt start` does it.
+//! A server that runs in the test's own process, so that the test can count its allocations and choose its storage. It
+//! is assembled in the same way as by `redoubt start`.
 
 use redoubt_access::Engine;
 use redoubt_buffer::{PageVolume, report_volume_error};
@@ -19,25 +19,25 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// A server that ends when it is dropped.
+/// An in-process server that shuts down on drop.
 pub struct InProcess {
-    /// How clients find it.
+    /// The connection details for clients.
     pub server: Server,
-    /// For sessions without a socket.
+    /// The host for opening sessions without a socket.
     pub host: Host,
     runtime: Option<Runtime>,
     _nodes: ClusterHandle,
 }
 
 impl InProcess {
-    /// Makes a cluster in a directory and serves it.
+    /// Creates a cluster in a directory and starts serving it.
     #[allow(dead_code, reason = "not every test with such a server stores in a directory")]
     pub fn create(home: &Path) -> InProcess {
         let made = EmbeddedCluster::create(&home.join("volume"), EmbeddedOptions::default());
         InProcess::serve(home, made.expect("a new volume"), true, &[])
     }
 
-    /// Serves a cluster, with sockets and logs in `home`. A new one gets its catalogs first.
+    /// Serves a cluster, with its sockets and logs in `home`. If `is_new` is set, bootstraps the catalogs first.
     pub fn serve(
         home: &Path,
         (volume, nodes): (Volume, ClusterHandle),
@@ -80,7 +80,7 @@ impl Drop for InProcess {
     }
 }
 
-/// The volume's end, as sessions' answers wait for it.
+/// Implements `Durability` with the volume's VDL, which sessions wait for before they respond.
 struct End(Volume);
 
 impl Durability for End {

@@ -1,7 +1,9 @@
-//! `decide` and `History` run a model cluster under a seed. Pods die, volumes are lost, the spec changes, reports go missing,
-//! and the operator restarts between any two of its writes. Then the faults end, and the cluster has to settle.
+//! A seeded simulation of the operator's decision logic and catch-up tracking against a model cluster. Pods die,
+//! volumes are lost, the spec changes, reports go missing, and the operator restarts between any two of its writes.
+//! Then the faults stop, and the cluster must converge.
 //!
-//! A tick is a second, and a pass is within one tick. The model has no disruption budget, so the decision alone must be safe.
+//! A tick is one second, and a reconcile pass completes within one tick. The model has no disruption budget, so the
+//! decisions must be safe on their own.
 
 use super::*;
 use crate::report::{Group, History, Segment, Writer};
@@ -10,11 +12,11 @@ use std::time::Duration;
 
 const FAULTY_TICKS: u64 = 500;
 const HEALING_TICKS: u64 = 1500;
-/// For so long the writer takes a node that has died for connected.
+/// How long the writer still considers a dead node to be connected.
 const SILENCE_TICKS: u64 = 4;
 const MAX_INSTANCES: usize = 4;
 
-/// Each misleads the operator, or changes what it has decided.
+/// An injected bug that either falsifies the operator's observations or alters its decisions.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Bug {
     RunningCountsAsCaughtUp,
@@ -38,13 +40,13 @@ enum Phase {
     Terminating,
 }
 
-/// The truth about a seat.
+/// The true state of one StatefulSet ordinal in the model.
 struct Place {
     name: String,
     kind: Kind,
     ordinal: usize,
     claim: Claim,
-    /// Whose directory its volume has.
+    /// The ID of the member whose data directory is on the volume.
     member: Option<u16>,
     phase: Phase,
     template: u32,
@@ -57,7 +59,7 @@ struct World {
     bug: Option<Bug>,
     now: u64,
     wanted: Wanted,
-    /// The spec's template, and the one that the StatefulSets have.
+    /// The pod template version in the spec, and the version that the StatefulSets currently have.
     templates: (u32, u32),
     replicas: usize,
     places: Vec<Place>,
@@ -156,7 +158,7 @@ impl World {
         }
     }
 
-    /// What Kubernetes and the server do by themselves.
+    /// Simulates one tick of what Kubernetes and the server do to a pod without the operator.
     fn advance(&mut self, index: usize) -> Verdict {
         let is_wanted = self.places[index].kind == Kind::Node || self.places[index].ordinal < self.replicas;
         if !is_wanted {
@@ -215,7 +217,8 @@ impl World {
         Ok(())
     }
 
-    /// The volume is idle, so only the connection tells a node that serves from one that does not.
+    /// Returns the writer's status report. The volume is idle, so only the connection state shows whether a node is
+    /// serving.
     fn writers_report(&self) -> Writer {
         let segment = |place: &Place| {
             let ready = place.served_at.is_some_and(|at| self.now <= at + SILENCE_TICKS);

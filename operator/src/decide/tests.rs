@@ -1,7 +1,8 @@
 use super::*;
 
-/// A sound cluster of the nodes `n0` to `n5` and some instances from `i0` on, which is the writer. Members' numbers are the
-/// ordinals. Each of the `deviations` is the beginning of seats' names and what is different about them.
+/// Builds a healthy cluster with the nodes `n0` to `n5` and `instances` instances, of which `i0` is the writer. Member
+/// IDs equal the ordinals. Each comma-separated entry of `deviations` is a prefix of pod names, followed by words that
+/// say how those pods differ.
 fn observed(instances: usize, deviations: &str) -> Observed {
     let (mut seats, mut members) = (Vec::new(), Vec::new());
     for (kind, ordinal) in (0..6).map(|n| (Kind::Node, n)).chain((0..instances).map(|n| (Kind::Instance, n)))
@@ -48,7 +49,8 @@ fn wanting(readers: usize) -> Wanted {
     Wanted { copies: 6, readers, is_restoring: false }
 }
 
-/// With two instances. Each row is the deviations, and the replicas and the step that they lead to.
+/// Checks the decisions for a cluster with two instances. Each row has the deviations, and the expected replica count
+/// and step.
 #[track_caller]
 fn check(readers: usize, rows: &[(&str, &str)]) {
     for (deviations, expected) in rows {

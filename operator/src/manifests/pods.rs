@@ -1,4 +1,4 @@
-//! The pods of members, and those of tasks, which run one command until it has succeeded.
+//! Builds the pods of members and of tasks. A task runs one command until it succeeds.
 
 use super::{
     CAUGHT_UP, CONTAINER, DATA, FORMATS, KEYS_FOLDER, Manifests, ORIGIN, REVISION, TLS_FOLDER, TOPOLOGY_ZONE,
@@ -13,23 +13,24 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-/// The image's user and group `redoubt`.
+/// The ID of the user and group `redoubt` in the image.
 const USER_ID: u32 = 999;
-/// How long the sessions of an instance's pod get to end between transactions.
+/// How many seconds the sessions of a stopping instance get to end between transactions.
 const DRAIN_S: u32 = 30;
-/// For a switchover, the drain and the stop.
+/// The termination grace period of an instance, which covers a switchover, draining the sessions and the shutdown.
 const INSTANCE_GRACE_S: u32 = DRAIN_S + 60;
-/// What a task requests, and the most that it needs unless it is an import.
+/// For each resource: the amount that a task requests, and the most that a task other than an import needs.
 const TASK_RESOURCES: [(&str, &str, &str); 2] = [("cpu", "50m", "500m"), ("memory", "128Mi", "512Mi")];
 
-/// A pod's spec with its one container.
+/// A pod spec under construction, with its single container.
 struct PodSpec {
     pod: Value,
     container: Value,
 }
 
 impl Manifests<'_> {
-    /// A pod that lacks one of these is to be replaced. The end of a restore takes one away, so it restarts nothing.
+    /// Returns the annotations of an up-to-date pod. A pod that lacks one of them is replaced. Finishing a restore only
+    /// removes an annotation, so it restarts no pods.
     pub fn annotations(&self, kind: Kind) -> BTreeMap<&'static str, String> {
         let spec = if kind == Kind::Node { self.node(0) } else { self.instance().finish() };
         let credentials = if kind == Kind::Node { "" } else { &self.record.credentials_digest };
@@ -40,7 +41,8 @@ impl Manifests<'_> {
         annotations
     }
 
-    /// Shows that the image can be pulled and run, and tells its formats. Without `--all`, a server names those of release 0.3.0.
+    /// Returns the task that verifies that the image can be pulled and run, and reports its formats. Without `--all`, a
+    /// server prints only the formats of release 0.3.0.
     pub fn image_task(&self) -> Value {
         let script = "redoubt formats --all >/dev/termination-log";
         self.task("image", self.pod(Kind::Instance, &["sh", "-c", script]))
@@ -57,7 +59,7 @@ impl Manifests<'_> {
             self.record.spec.postgres_version.filter(|_| self.record.origin.is_none()),
         );
         pod.mount("config", FOLDER, json!({ "configMap": { "name": self.cluster.child("state") } }));
-        // Corrected files make it another task, which need not wait for the back-off of the failed one.
+        // Corrected files change the digest, so the task is replaced without waiting for the failed one's back-off.
         pod.variable(
             "CONFIGURATION_DIGEST",
             json!({ "value": digest(config::files(self.record).to_string()) }),
@@ -92,7 +94,7 @@ impl Manifests<'_> {
     pub fn release_origin_task(&self) -> Option<Value> {
         let (archive, folder) = self.record.origin.as_ref()?;
         let name = self.record.progress.origin_snapshot.as_deref()?;
-        // Before release 0.6.0, `backup release` takes no name.
+        // Before release 0.6.0, `backup release` takes no name argument.
         let [command, action] =
             if self.record.spec.is_clone_on_demand() { ["backup", "release"] } else { ["snapshot", "drop"] };
         Some(self.final_task("release-origin", &[command, action, name], archive, folder))
@@ -131,10 +133,10 @@ impl Manifests<'_> {
             json!(ports.map(|(name, port)| json!({ "name": name, "containerPort": port })));
         let hand_over = ["redoubt", "ctl", "failover", "-D", DATA, "--if-writer"];
         instance.container["lifecycle"] = json!({ "preStop": { "exec": { "command": hand_over } } });
-        // Release 0.4.0 would refuse the option.
+        // This is an environment variable because release 0.4.0 would reject the command-line option.
         instance.variable("REDOUBT_DRAIN_SECONDS", json!({ "value": DRAIN_S.to_string() }));
         instance.pod["terminationGracePeriodSeconds"] = json!(INSTANCE_GRACE_S);
-        // There is no liveness probe: the router replaces an instance that hangs.
+        // There is no liveness probe, because the router replaces an instance that hangs.
         instance.container["readinessProbe"] = json!({ "httpGet": { "path": "/readyz", "port": "metrics" }, "periodSeconds": 2, "timeoutSeconds": 5 });
         if let Some(secret) = &spec.tls_secret {
             instance.mount_secret("tls", TLS_FOLDER, secret);
@@ -146,7 +148,7 @@ impl Manifests<'_> {
         instance
     }
 
-    /// What fills the volume before the first instance starts.
+    /// Returns the init container that fills the volume by a restore or a clone before the first instance starts.
     fn read_origin(&self) -> Option<PodSpec> {
         let (archive, folder) = self.record.origin.as_ref().filter(|_| !self.record.has_volume())?;
         let origin = self.record.spec.origin()?;
@@ -196,7 +198,7 @@ impl Manifests<'_> {
         member
     }
 
-    /// Gives a pod the cluster's metadata and master keys.
+    /// Gives a pod access to the cluster's metadata and master keys.
     fn admit(&self, pod: &mut PodSpec) {
         pod.pod["serviceAccountName"] = json!(self.cluster.child("member"));
         pod.pod["automountServiceAccountToken"] = json!(true);
@@ -210,7 +212,7 @@ impl Manifests<'_> {
         }
     }
 
-    /// Within the Pod Security Standard `restricted`.
+    /// Returns a base pod that complies with the Pod Security Standard `restricted`.
     fn pod(&self, like: Kind, command: &[&str]) -> PodSpec {
         let spec = &self.record.spec;
         let scheduling =
@@ -245,7 +247,8 @@ impl Manifests<'_> {
         pod
     }
 
-    /// It is placed like an instance, but must find room beside those.
+    /// Returns a task's pod. It is scheduled like an instance, but requests fewer resources so that it fits next to the
+    /// instances.
     fn task(&self, suffix: &str, mut pod: PodSpec) -> Value {
         pod.pod["restartPolicy"] = json!("OnFailure");
         pod.container["resources"] = self.task_resources(matches!(suffix, "import" | "cutover"));
@@ -255,7 +258,8 @@ impl Manifests<'_> {
         task
     }
 
-    /// A ResourceQuota refuses a pod without the limits that it counts, so a task has a limit where the instances have one.
+    /// Returns a task's resources. A ResourceQuota rejects a pod that lacks a limit that the quota counts, so a task
+    /// has a limit wherever the instances have one.
     fn task_resources(&self, is_import: bool) -> Value {
         let mut resources = json!({});
         for (name, request, enough) in TASK_RESOURCES {
@@ -274,7 +278,8 @@ impl Manifests<'_> {
         resources
     }
 
-    /// A command of `ctl` on an archive. The pod has no owner, because a deletion in the foreground would end it.
+    /// Returns a cleanup task that runs a `ctl` command on an archive. The pod has no owner, because foreground
+    /// deletion of the Cluster would otherwise terminate it.
     fn final_task(&self, suffix: &str, words: &[&str], archive: &Archive, folder: &str) -> Value {
         let mut pod = self.pod(Kind::Instance, &[&["redoubt", "ctl"], words].concat());
         pod.option("from", Some(archive.location(folder)));
@@ -298,7 +303,8 @@ impl PodSpec {
         arguments.into_iter().for_each(|argument| add(&mut self.container["command"], json!(argument)));
     }
 
-    /// The value stays text: Kubernetes would replace `$(NAME)` in it.
+    /// Adds a command-line option if there is a value. `$` is escaped, because Kubernetes would otherwise expand
+    /// `$(NAME)` in it.
     fn option(&mut self, name: &str, value: Option<impl std::fmt::Display>) {
         self.arguments(value.map(|value| format!("--{name}={value}").replace('$', "$$")).as_deref());
     }
@@ -334,7 +340,7 @@ impl PodSpec {
     }
 }
 
-/// Unless the list has it. The list need not exist yet.
+/// Appends `item` to a JSON array unless it is already there. Creates the array if necessary.
 fn add(list: &mut Value, item: Value) {
     match list.as_array_mut() {
         Some(items) if items.contains(&item) => {}

@@ -1,4 +1,5 @@
-//! A spec becomes the record's only when all of it can work. Kubernetes and the server judge the parts that are theirs.
+//! Validates a new spec, and stores it in the record only if all of it is valid. Kubernetes and the server each
+//! validate their own parts.
 
 use super::Pass;
 use crate::api::{Archive, ClusterSpec, Storage};
@@ -15,7 +16,7 @@ use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// What `redoubt ctl config replace` prints.
+/// The output of `redoubt ctl config replace`.
 #[derive(Deserialize)]
 struct Replaced {
     start_settings: BTreeSet<String>,
@@ -74,7 +75,8 @@ impl Pass<'_> {
         self.save().await
     }
 
-    /// Publishes the accepted files if a pass was interrupted while it published others, and once to learn their start settings.
+    /// Publishes the accepted configuration files again if a pass was interrupted while publishing other ones. This
+    /// also runs once initially, to learn which of the settings need a restart.
     pub(super) async fn restore_configuration(&mut self) -> Result {
         if self.record.progress.is_published || self.facts.report.is_none() {
             return Ok(());
@@ -152,7 +154,8 @@ impl Pass<'_> {
         Ok(Some((parent.spec.archive.ok_or_else(|| refused("has no archive"))?, parent.archive_folder)))
     }
 
-    /// A pod that names a missing Secret or claim would never start.
+    /// Checks that the Secrets and claims that the spec refers to exist. A pod that refers to a missing one would never
+    /// start.
     async fn check_references(&self, new: &Record) -> Result {
         let spec = &new.spec;
         let mut entries = vec![
@@ -191,7 +194,8 @@ impl Pass<'_> {
     }
 }
 
-/// A claim that somebody else has grown beyond `size` stays as it is. Kubernetes judges a spec that takes its own size back.
+/// Whether a claim's requested size must be changed to `size`. A claim that was grown beyond `size` externally is left
+/// alone. If the spec reduces its own earlier size, Kubernetes decides whether that is allowed.
 fn needs_resizing(claim: &PersistentVolumeClaim, accepted: &str, size: &str) -> bool {
     let (claim, size) = (json!(claim), quantity::parse(size));
     let [request, capacity] = ["/spec/resources/requests/storage", "/status/capacity/storage"]
@@ -209,12 +213,13 @@ mod tests {
         for (request, capacity, accepted, size, expected) in [
             ("1Gi", "1Gi", "1Gi", "1024Mi", false),
             ("1Gi", "8Gi", "1Gi", "2Gi", true),
-            // By hand, or by a resizer.
+            // Claims that were grown manually or by an automatic resizer.
             ("5Gi", "5Gi", "1Gi", "1Gi", false),
             ("5Gi", "1Gi", "1Gi", "1Gi", false),
             ("5Gi", "5Gi", "1Gi", "2Gi", false),
             ("5Gi", "5Gi", "1Gi", "10Gi", true),
-            // Kubernetes refuses the first, and may allow the second, which is then carried out.
+            // The spec reduces the size. Kubernetes rejects the first case, and may allow the second, which is then
+            // applied.
             ("5Gi", "5Gi", "5Gi", "2Gi", true),
             ("5Ti", "1Gi", "5Ti", "5Gi", true),
             ("5Ti", "1Gi", "5Gi", "5Gi", true),

@@ -1,4 +1,5 @@
-//! What is done within a cluster that runs: roles, renewed Secrets, its source, its major version, scheduled snapshots.
+//! The reconcile steps inside a running cluster: roles, renewed Secrets, the data source, major version upgrades and
+//! scheduled snapshots.
 
 use super::Pass;
 use crate::api::{Import, Role, Snapshot};
@@ -12,7 +13,7 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The label of the snapshots that a schedule has made, and will delete.
+/// The label on snapshots that the schedule has created and will eventually delete.
 const SCHEDULED: &str = "redoubt.dev/scheduled";
 
 impl Pass<'_> {
@@ -31,7 +32,7 @@ impl Pass<'_> {
         self.memory.contents.clear();
         self.record.progress.grants.extend(sql::grants(&spec));
         self.save().await?;
-        // With the same salt each time, setting the same password again changes nothing.
+        // The salt is deterministic, so that setting the same password again changes nothing.
         let salt = |role: &str| digest(format!("{} {role}", self.record.archive_folder));
         let verifiers = passwords
             .iter()
@@ -43,7 +44,7 @@ impl Pass<'_> {
         self.save().await.map(|()| self.memory.contents = contents)
     }
 
-    /// A new certificate or master key is put to use once the kubelets have brought it to all pods that need it.
+    /// Activates a new certificate or master key once the kubelets have delivered it to all pods that need it.
     pub(super) async fn renew_secrets(&mut self, writer: &str) -> Result {
         let spec = self.record.spec.clone();
         for (secret, folder, entry) in
@@ -81,7 +82,9 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// A clone of a snapshot needs no other, but on demand it has a hold. The name has to be known after the last member has gone.
+    /// Records the name of the snapshot or hold that a clone has in its source's archive, because the name is needed
+    /// after the last member is gone. A clone of an existing snapshot has neither, unless it is an on-demand clone,
+    /// which has a hold.
     pub(super) async fn note_origin_snapshot(&mut self) -> Result {
         let spec = &self.record.spec;
         let has_one = spec.is_clone()
@@ -95,7 +98,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// The copying goes on without the command, which only tells when it is done.
+    /// Detaches a clone from its source. The copying continues after the command times out, so the command only serves
+    /// to detect when it is done.
     pub(super) async fn detach(&mut self, writer: &str) -> Result {
         if self.record.origin.is_none() || !self.record.spec.origin().is_some_and(|origin| origin.detach) {
             return Ok(());
@@ -103,8 +107,8 @@ impl Pass<'_> {
         let command = [vec!["timeout", "15"], redoubt_command("ctl detach")].concat();
         match self.namespace.exec(writer, &command, None, COMMAND_LIMIT).await {
             Ok(_) => {
-                // The writer releases the hold only after the command has returned. By then its pod may have been restarted
-                // without access to the source's archive.
+                // The writer releases the hold only after the command has returned. By then its pod may have been
+                // restarted without access to the source's archive, so release it here.
                 if self.record.spec.is_clone_on_demand() {
                     self.release_origin().await?;
                 }
@@ -117,19 +121,19 @@ impl Pass<'_> {
         Err(Error::Waiting("detaching the clone".into()))
     }
 
-    /// Frees what the source's archive keeps for this clone.
+    /// Releases the snapshot or hold that this clone has in its source's archive.
     pub(super) async fn release_origin(&self) -> Result {
         let Some(task) = self.manifests().release_origin_task() else { return Ok(()) };
         match self.namespace.run_task(&task).await {
-            // The source's archive may be gone, which must not block this Cluster for ever.
+            // The source's archive may no longer exist, which must not block this Cluster forever.
             Err(Error::Refused(why)) => self.event("SnapshotLeft", &why).await,
             outcome => drop(outcome?),
         }
         Ok(())
     }
 
-    /// In the writer's pod the command checks before it stops anything. After an interruption there is no writer, until it is
-    /// run again in any instance's.
+    /// Runs a pending major version upgrade. In the writer's pod, the command runs its checks before it stops anything.
+    /// An interrupted upgrade leaves no writer until the command is run again, in any instance's pod.
     pub(super) async fn upgrade_postgres(&self) -> Result {
         let Some(version) = self.record.pending_upgrade() else { return Ok(()) };
         let (words, note) =
@@ -144,7 +148,7 @@ impl Pass<'_> {
         Err(Error::Waiting(note))
     }
 
-    /// `Ok` after the cutover.
+    /// Advances an import. Returns `Ok` only after the cutover.
     pub(super) async fn import(&mut self, import: &Import) -> Result {
         loop {
             let next = match self.record.progress.import {
@@ -156,7 +160,8 @@ impl Pass<'_> {
                 ImportStage::CutOver => return Ok(()),
             };
             self.readiness()?;
-            // Any instance leads to the writer. With the first, a switchover does not make this another task.
+            // Any instance forwards connections to the writer. Always using the first keeps the task's spec unchanged
+            // after a switchover.
             let address = self
                 .facts
                 .running(Kind::Instance)
@@ -177,7 +182,8 @@ impl Pass<'_> {
         let mut made =
             self.namespace.list::<Snapshot>(&format!("{},{SCHEDULED}", self.cluster.selector())).await?;
         made.retain(|snapshot| snapshot.metadata.deletion_timestamp.is_none());
-        // None is added or deleted while one is unfinished, so failures neither pile up nor push good ones out.
+        // No snapshot is created or deleted while one is unfinished, so that failed snapshots neither accumulate nor
+        // displace good ones.
         if !made.iter().all(Snapshot::is_taken) {
             return Ok(());
         }
@@ -201,7 +207,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// The user's, or the one that the role's Secret has, or a new one.
+    /// Returns a role's password: the one that the user supplied, or else the one in the role's Secret, or else a newly
+    /// generated one.
     async fn password(&self, role: &Role) -> Result<String> {
         if let Some(secret) = &role.password_secret {
             return self.namespace.secret(secret, "password").await;

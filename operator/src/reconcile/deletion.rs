@@ -1,4 +1,5 @@
-//! Nothing that holds data has an owner. It is deleted only here, by the policy that the Cluster has when it is deleted.
+//! Deletes a Cluster's data. Objects that contain data have no owner reference, so they are deleted only here,
+//! according to the deletion policy that the Cluster has at that time.
 
 use super::Pass;
 use crate::api::{DeletionPolicy, Snapshot};
@@ -11,7 +12,7 @@ use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams};
 
 impl Pass<'_> {
-    /// Returns whether the Cluster can go.
+    /// Runs the finalizer's cleanup. Returns whether it is complete, so that the Cluster can be deleted.
     pub(super) async fn finalize(&mut self) -> Result<bool> {
         self.list_members().await?;
         if self.cluster.spec.deletion_policy != DeletionPolicy::Retain && self.stored.is_some() {
@@ -30,7 +31,7 @@ impl Pass<'_> {
 
     async fn delete_data(&mut self) -> Result {
         if self.facts.pods.values().any(|pod| kind_of(pod).is_some()) {
-            // Nodes stop last, so that the writer can finish its archive.
+            // Nodes stop last, so that the writer can finish archiving.
             let has_instances = self.facts.pods.values().any(|pod| kind_of(pod) == Some(Kind::Instance));
             self.apply(self.manifests().stateful_sets(has_instances, 0)).await?;
             return Err(Error::Waiting("waiting for all members to stop".into()));

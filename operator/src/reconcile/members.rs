@@ -1,4 +1,4 @@
-//! Gathers the facts about the members, and carries out what is decided from them.
+//! Collects the state of a cluster's members, and executes the step that is decided from it.
 
 use super::Pass;
 use crate::decide::{Health, Kind, Observed, Step, Wanted, decide};
@@ -57,7 +57,7 @@ impl Pass<'_> {
             self.namespace.run_task(&self.manifests().init_task()).await?;
             self.record.progress.is_initialized = true;
         }
-        // Pods are made only from a record that the next pass will find.
+        // Save first, so that pods are only created from a record that the next pass will see.
         self.save().await?;
         let (spec, observed) = (&self.record.spec, self.observed());
         let is_restoring = spec.origin().is_some() && !self.record.has_volume();
@@ -86,7 +86,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// A member that sees no writer may be cut off, so the other ready instances are asked too.
+    /// Fetches the cluster's status report from a member. A member that sees no writer may be partitioned, so the other
+    /// ready instances are then tried too.
     async fn ask_for_report(&self) -> Option<(String, Report)> {
         let is_ready = |pod: &str| has_condition(&self.facts.pods[pod], "ContainersReady");
         let is_node = |pod: &str| kind_of(&self.facts.pods[pod]) == Some(Kind::Node);
@@ -109,7 +110,7 @@ impl Pass<'_> {
         found
     }
 
-    /// Nodes get their readiness gate, which the disruption budget counts, and instances the label of their role.
+    /// Sets the readiness gate on node pods, which the disruption budget counts, and the role label on instance pods.
     async fn mark_pods(&self, observed: &Observed) -> Result {
         for seat in &observed.seats {
             let is_known = !seat.is(Health::Unknown) && !seat.is(Health::Terminating);
@@ -134,7 +135,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// `Ok` only if there is nothing to do.
+    /// Executes a step. Returns `Ok` only if there was nothing to do.
     async fn take(&self, step: Step) -> Result {
         let (reason, note) = match step {
             Step::Settled => return Ok(()),

@@ -1,8 +1,8 @@
-//! The archive's ownership under one seed. Writers fail over and linger, clusters are copied while they run, and both the
-//! object store and the metadata store lose answers, hang and go back in time.
+//! Simulates archive ownership for one seed. Writers fail over while the old ones keep running, and clusters are copied
+//! while they run. Both the object store and the metadata store lose responses, hang and roll back.
 //!
-//! A *twin* is a copy with the same home, as a snapshot of a machine is. A seed has twins or an object store that goes back,
-//! not both: the store would forget the fences between them.
+//! A *twin* is a copy with the same `ClusterHome`, as a machine snapshot produces. A seed has either twins or an object
+//! store that rolls back, but not both, because the rollback would lose the fences between the twins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +19,11 @@ use crate::run::Wrong;
 
 const FAULTS_MS: u64 = 2000;
 const END_MS: u64 = 4000;
-/// What a recovery voids; more than a writer appends in a run.
+/// The number of LSNs that a recovery truncates. It is more than a writer appends in a run.
 const VOIDED_LSNS: u64 = 10_000;
 const MAX_CLUSTERS: usize = 5;
 
-/// An LSN and its content.
+/// A log record: its LSN and its content.
 type Record = (u64, u64);
 
 #[derive(Clone)]
@@ -32,16 +32,16 @@ struct Cluster {
     epoch: u64,
     log: Vec<Record>,
     next_lsn: u64,
-    /// The folder that it last owned.
+    /// The archive folder that the cluster last owned.
     folder: Option<u64>,
 }
 
-/// An object of the log. The store has it if it has its key.
+/// An archived log object. It exists in the store only if the store contains its key.
 struct Object {
     key: String,
     folder: u64,
     epoch: VolumeEpoch,
-    /// The position of its first record in the log.
+    /// The index of the object's first record in the log.
     start: usize,
     records: Vec<Record>,
     is_confirmed: bool,
@@ -73,13 +73,13 @@ enum Pending {
 struct Writer {
     cluster: usize,
     identity: ArchiveWriter,
-    /// Once it is deposed: how long the log was, and when its process ends.
+    /// Set once the writer is deposed: the log's length at that time, and the time when its process exits.
     deposed: Option<(usize, u64)>,
     core: Option<OwnershipCore>,
     pending: Option<Pending>,
     claim_revision: Option<u64>,
     record: (Option<u64>, OwnerRecord),
-    /// How many records it takes for archived, and the object with the last of them.
+    /// The number of records that the writer considers archived, and the object that contains the last of them.
     archived: (usize, Option<usize>),
 }
 
@@ -94,16 +94,17 @@ struct World {
     clusters: Vec<Cluster>,
     writers: Vec<Writer>,
     objects: Vec<Object>,
-    /// The home of each folder's first owner.
+    /// The `ClusterHome` of each folder's first owner.
     homes: BTreeMap<u64, ClusterHome>,
-    /// Folders in which a departure was ever seen.
+    /// The folders in which an owner's departure was ever recorded.
     departed: BTreeSet<u64>,
 }
 
-/// Runs a seed.
+/// Runs the archive ownership simulation for one seed.
 ///
 /// # Errors
-/// When a folder mixes histories, loses what was confirmed, or goes to a copy, or a cluster is not archived in the end.
+/// Fails if a folder mixes histories, loses confirmed objects or is taken over by a copy, or if a cluster is not fully
+/// archived in the end.
 pub fn run_archives(seed: u64, wrong: Wrong) -> Result<(), String> {
     let faults =
         |goes_back: bool| StoreFaults { rollback: 10 * u64::from(goes_back), ..StoreFaults::UNRELIABLE };
@@ -176,7 +177,7 @@ impl World {
             }
             self.clusters.push(copy);
             self.start_writer(id);
-            // A cold copy: the original starts again too, and both use the same LSNs.
+            // Simulate a cold copy: the original restarts too, and both use the same LSNs.
             if self.rng.permille(500) {
                 self.start_writer(at);
             }
@@ -188,7 +189,7 @@ impl World {
         for writer in self.writers.iter_mut().filter(|writer| writer.cluster == at) {
             writer.deposed.get_or_insert((cluster.log.len(), self.now_ms + self.rng.between(0, 300)));
         }
-        // Attempts to open the volume that failed have used epochs too.
+        // Failed attempts to open the volume also consume epochs.
         cluster.epoch += self.rng.between(1, 2);
         cluster.next_lsn += VOIDED_LSNS;
         let (token, epoch) = (self.rng.next(), VolumeEpoch::new(cluster.epoch));
@@ -334,7 +335,7 @@ impl World {
     fn listing(&mut self, id: usize, folder: u64, wants_proof: bool) -> FolderListing {
         let listed = self.list(folder, &self.writers[id].record.1);
         self.writers[id].archived = self.unbroken(&listed);
-        // The nodes may have the records no more.
+        // The nodes may no longer have the records needed for a comparison.
         let can_compare = wants_proof && self.rng.permille(500);
         let (objects, log) = (listed.iter().map(|at| &self.objects[*at]), self.log_of(id));
         let last = objects.clone().max_by_key(|object| object.upto());
@@ -361,7 +362,7 @@ impl World {
         }
     }
 
-    /// The objects that a restore would read, in the order of the log.
+    /// Returns the objects that a restore would read, in log order.
     fn list(&self, folder: u64, record: &OwnerRecord) -> Vec<usize> {
         let is_listed = |object: &Object| {
             object.folder == folder
@@ -373,7 +374,7 @@ impl World {
         listed
     }
 
-    /// How many records there are before the first hole, and the object with the last of them.
+    /// Returns the number of records before the first gap, and the object that contains the last of them.
     fn unbroken(&self, listed: &[usize]) -> (usize, Option<usize>) {
         listed.iter().fold((0, None), |(length, last), at| {
             let Object { start, records, .. } = &self.objects[*at];

@@ -1,4 +1,5 @@
-//! Asking the nodes whether they are what they say, and the end: everything heals, and must converge.
+//! Polls and probes the nodes during a run, and performs the final check that the cluster converges once all faults
+//! have stopped.
 
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{Address, AskGaps, AskStatus, Message, RequestId, SegmentId};
@@ -6,12 +7,13 @@ use redoubt_protocol::{Address, AskGaps, AskStatus, Message, RequestId, SegmentI
 use crate::party::Party;
 use crate::world::{Event, World};
 
-/// How long a healed world may take. One that is a hundred times slower gets ten times as long.
+/// How long the cluster may take to converge after the faults stop. A run that is a hundred times slower gets ten times
+/// as long.
 const PATIENCE_US: u64 = 20_000_000;
 
 impl World {
-    /// A host's clock takes a step, and its segments say how they are. Hosts' clocks run unevenly, and about twelve times as
-    /// fast as the world's, so that their timeouts pass within a run.
+    /// Advances a host's clock by one step and requests the status of its segments. Host clocks run unevenly and about
+    /// twelve times as fast as simulated time, so that their timeouts expire within a run.
     pub(crate) fn step_clock(&mut self, host: usize) {
         self.places[host].host.advance_clock();
         if self.places[host].host.is_running() && !self.places[host].is_paused {
@@ -26,13 +28,13 @@ impl World {
         self.at(delay_us, Event::Clock { host });
     }
 
-    /// A segment has said how it is.
+    /// Records a segment's status response.
     pub(crate) fn on_status(&mut self, message: &Message) {
         let Message::Status(status) = message else { return };
         self.statuses.insert(status.from.segment, *status);
     }
 
-    /// Asks a segment of every host for all that it holds, to see whether it links.
+    /// Requests all records from one segment of every host, to check that their backlinks form a valid chain.
     pub(crate) fn probe(&mut self) {
         for host in 0..self.places.len() {
             if !self.places[host].host.is_running() || self.places[host].is_paused {
@@ -43,7 +45,7 @@ impl World {
             let Some(status) = self.statuses.get(&to.segment).copied() else { continue };
             let epochs =
                 redoubt_protocol::Epochs { volume: status.volume_epoch, membership: status.membership_epoch };
-            // It is asked in its own name, so that the answer says whose it is.
+            // The request names the segment itself as its sender, so that the response identifies the segment.
             let ask = AskGaps { to, from: to.segment, epochs, scl: Lsn::ZERO, upto: Lsn::MAX };
             self.places[host].host.deliver(Party::Probe(host).origin(), Message::AskGaps(ask));
             self.run_host(host);
@@ -52,9 +54,9 @@ impl World {
         self.at(delay_us, Event::Probe);
     }
 
-    /// What a probe was answered.
+    /// Handles the response to a probe.
     pub(crate) fn on_probed(&mut self, host: usize, message: &Message) {
-        // Only a script asks in another segment's name.
+        // Only scripts send requests in another segment's name.
         if matches!(message, Message::Images(offer) if offer.from != offer.to.segment) {
             return self.send(Party::Probe(host), Party::Host(host), message.clone());
         }
@@ -63,8 +65,9 @@ impl World {
         self.truth.check_chain(fill.to, fill.epochs.volume, Lsn::ZERO, &fill.batch);
     }
 
-    /// Faults stop. A recovery must open, its writer be acknowledged, every segment hold what survived, and every
-    /// page read from every full one be right.
+    /// Stops all faults and checks convergence. A recovery must open the volume, its writer's records must be
+    /// acknowledged, every segment must have all surviving records, and every page read from every full segment must be
+    /// correct.
     pub(crate) fn heal(&mut self) {
         self.say(&"world", format_args!("heals"));
         self.is_healing = true;
@@ -74,7 +77,7 @@ impl World {
             self.places[host].slowness = 1;
             self.places[host].is_paused = false;
             self.make_space(host);
-            // Faults that were set and did not happen must not happen now.
+            // Restart the host, to clear injected faults that have not triggered yet.
             if self.places[host].host.is_up() {
                 self.kill_host(host);
             }
@@ -107,7 +110,8 @@ impl World {
         }
     }
 
-    /// Rot in a log that all nodes share leaves no segment above suspicion. Some copy must still give each page.
+    /// Checks that at least one copy still serves each page. This is for runs in which a log shared by all nodes was
+    /// corrupted, so that any segment may be damaged.
     fn read_from_any_copy(&mut self) {
         let at = self.computes.len() - 1;
         let (epoch, geometry) = (self.computes[at].epoch, self.geometry);
@@ -129,7 +133,7 @@ impl World {
         self.computes.last().is_some_and(|c| c.is_alive && c.writer.is_some())
     }
 
-    /// The last writer changes a page of every group.
+    /// Makes the last writer change one page in every protection group.
     pub(crate) fn append_last(&mut self) {
         let at = self.computes.len() - 1;
         for pg in 0..u64::from(self.shape.groups) {
@@ -141,7 +145,7 @@ impl World {
         self.pump(epoch);
     }
 
-    /// The members whose disks were never damaged.
+    /// Returns the member segments whose disks were never damaged.
     pub(crate) fn sound_members(&self) -> Vec<Address> {
         let groups = (0_u32..).map(PgId::new).zip(&self.metadata.memberships);
         let all =
@@ -158,7 +162,7 @@ impl World {
         let is_acknowledged = writer.vdl().next() >= writer.next_lsn() && writer.unacked_bytes() == 0;
         let is_at_tail = |a: &Address| self.scl_of(a.segment) == writer.pg_tail(a.pg);
         let is_whole = (0..self.places.len()).all(|host| self.is_whole(host));
-        // A membership that is named may still be on its way to segments, which refuse reads under the one before.
+        // A published membership may not have reached all segments yet, and they reject reads under the previous one.
         let is_installed = |a: &Address| {
             let named = self.metadata.memberships[a.pg.get() as usize].epoch();
             writer.epochs(*a).is_some_and(|epochs| epochs.membership == named)

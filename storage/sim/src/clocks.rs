@@ -1,5 +1,6 @@
-//! The archive's times under one seed. The wall clock jumps in both directions, while a writer runs and between two writers,
-//! and the store is away at times. The checks know the true order and the true time of everything.
+//! Simulates the archive's timestamps for one seed. The wall clock jumps in both directions, both while a writer runs
+//! and between two writers, and the object store is sometimes unavailable. The checks compare against the true order
+//! and true time of all events.
 
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{ClockWatch, Located, Stamp, elapsed_us, locate_time};
@@ -12,23 +13,23 @@ const TICK_US: i64 = 1_000_000;
 const MOST_PER_STOP_US: i64 = 100 * TICK_US;
 const START_US: i64 = 1 << 50;
 
-/// A mistake in the use of the clock, which the checks must notice.
+/// An injected bug in the use of the clock, which the checks must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockBug {
-    /// The archiver does not mark jumps.
+    /// The archiver does not record clock jumps.
     Unmarked,
-    /// A restore stops at the first commit with a later time, wherever that is.
+    /// A restore stops at the first commit with a later timestamp, wherever it is in the log.
     FirstLateCommit,
-    /// A restore takes the first of several places.
+    /// A restore to an ambiguous time uses the first of the matching positions.
     FirstCrossing,
-    /// An age is the difference of two readings.
+    /// An age is computed as the difference of two wall clock readings.
     WallAge,
 }
 
-/// The time from one look at the clock to the next, if it did not jump.
+/// An interval between two clock readings in which the clock did not jump.
 struct Tick {
     from_us: i64,
-    /// How many commits there were at its middle.
+    /// The number of commits at the middle of the interval.
     commits: usize,
 }
 
@@ -38,21 +39,22 @@ struct World {
     offset_us: i64,
     epoch: u64,
     watch: ClockWatch,
-    /// The time in each commit. Its LSN is its number, from 1.
+    /// The timestamp of each commit. A commit's LSN is its position here, counted from 1.
     commits: Vec<i64>,
     archived: Vec<Stamp>,
-    /// Every reading, with its true time.
+    /// Every clock reading, with the true time at which it was taken.
     readings: Vec<(Stamp, i64)>,
     ticks: Vec<Tick>,
-    /// The true times of starts at which the clock had jumped ahead, and of the last start or jump.
+    /// The true times of restarts at which the clock had jumped forward, and the true time of the last restart or jump.
     wrong_starts_us: Vec<i64>,
     steady_since_us: i64,
 }
 
-/// Runs a seed.
+/// Runs the clock simulation for one seed.
 ///
 /// # Errors
-/// When a restore to a time has the wrong commits or is refused without a reason, or something expires early or never.
+/// Fails if a point-in-time restore has the wrong commits or is rejected without reason, or if archived data expires
+/// early or never.
 pub fn run_clocks(seed: u64, bug: Option<ClockBug>) -> Result<(), String> {
     let (mut rng, mut world, mut away_until) = (Rng::new(seed, 0), World::default(), 0);
     world.archive(bug);
@@ -78,7 +80,7 @@ impl World {
         START_US + self.true_us + self.offset_us
     }
 
-    /// By seconds or by weeks, or back to the right time.
+    /// Makes the wall clock jump by seconds to weeks in either direction, or back to the true time.
     fn jump(&mut self, rng: &mut Rng) {
         let by_us = (TICK_US << rng.below(22)) + rng.between(1, 100_000).cast_signed();
         self.offset_us = match self.offset_us != 0 && rng.permille(600) {

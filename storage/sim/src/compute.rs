@@ -1,5 +1,5 @@
-//! A compute process: it takes an epoch, opens the volume, and writes and reads it. It does not know what the
-//! simulation knows; what it is told by segments is all it goes by.
+//! A simulated compute process, which takes a volume epoch, opens the volume, and writes and reads it. It acts only on
+//! messages from segments, and not on the simulation's global state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,24 +14,24 @@ use redoubt_protocol::{
 use crate::rng::Rng;
 use crate::truth::Truth;
 
-/// Requests of reads have this bit in their numbers; the writer's machine counts from one.
+/// This bit is set in the IDs of read requests, to separate them from the writer's request IDs, which start at one.
 const READ_REQUEST: u64 = 1 << 63;
-/// Of so many records, one discards its page.
+/// One in this many records discards its page.
 const DISCARD_ONE_IN: u64 = 7;
 
-/// A read that was asked for.
+/// A page read that has been requested but has no response yet.
 #[derive(Clone, Copy, Debug)]
 pub struct PendingRead {
     page: PageId,
     at: Lsn,
 }
 
-/// What a connection takes at once.
+/// The number of messages that a connection accepts per send window.
 const ROOM_MESSAGES: u32 = 6;
-/// After how long it takes as much again.
+/// The duration of a send window.
 const ROOM_US: u64 = 400;
 
-/// How much more a connection takes now.
+/// Limits the rate at which a connection accepts messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Room {
     since_us: u64,
@@ -39,7 +39,7 @@ pub struct Room {
 }
 
 impl Room {
-    /// Takes room for one message, if there is any.
+    /// Reserves capacity for one message. Returns whether there was any.
     pub fn take(&mut self, now_us: u64) -> bool {
         if now_us >= self.since_us + ROOM_US {
             *self = Room { since_us: now_us, taken: 0 };
@@ -49,62 +49,64 @@ impl Room {
     }
 }
 
-/// See the module.
+/// A simulated compute process that recovers the volume and then acts as its writer.
 pub struct Compute {
-    /// The volume epoch it took.
+    /// The volume epoch that the process has taken.
     pub epoch: VolumeEpoch,
-    /// Whether the process lives.
+    /// Whether the process is running.
     pub is_alive: bool,
-    /// How often it looks after what was lost.
+    /// The interval between its ticks, at which it resends lost messages.
     pub tick_us: u64,
     opening: OpeningCore,
     has_decided: bool,
-    /// Whether it sends to a leading quorum between ticks, as over a network, or always to everybody.
+    /// Whether the writer sends only to the leading quorum between ticks, as it does over a network. Otherwise it
+    /// always sends to all segments.
     pub is_paced: bool,
-    /// It has not sent since its last tick.
+    /// Whether a tick has occurred since the writer last sent.
     pub has_ticked: bool,
-    /// Its connections.
+    /// The send window of the connection to each segment.
     pub rooms: BTreeMap<Address, Room>,
-    /// Its writer, once the volume is open.
+    /// The writer state machine, once the volume is open.
     pub writer: Option<WriterCore>,
     history: Arc<History>,
     geometry: VolumeGeometry,
-    /// Pages as they are in this process's memory.
+    /// The current pages in this process's memory.
     pages: BTreeMap<PageId, Page>,
     reads: BTreeMap<RequestId, PendingRead>,
     next_read: u64,
-    /// Pages that were read and found right, with their read points.
+    /// The pages that were read and verified, with their read points.
     pub compared: BTreeSet<(PageId, Lsn)>,
-    /// Read points handed out some time ago; the floor follows them.
+    /// The recent read points that reads may still use. The read floor is the oldest of them.
     points: VecDeque<Lsn>,
-    /// Replaces and repairs segments.
+    /// The membership state machine, which replaces and repairs segments.
     pub members: MembershipCore,
-    /// When it began.
+    /// The time when the process started.
     pub started_us: u64,
-    /// The store has gone back, so that a decision means nothing until the sealing is over.
+    /// Whether the metadata store has been rolled back. A recovery decision is then not binding until sealing is
+    /// complete.
     pub may_be_misled: bool,
-    /// Whether some of its records discard their page.
+    /// Whether some of the process's records discard their page.
     pub has_discards: bool,
     next_value: u64,
 }
 
-/// What came of a message.
+/// The effect of a message on a compute process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heard {
-    /// Nothing to note.
+    /// Nothing of interest happened.
     Nothing,
-    /// VDL rose; so many mini-transactions over several groups are durable now.
+    /// The VDL advanced. The value is the number of MTRs spanning several groups that became durable.
     Advanced(u64),
     /// A newer writer exists.
     Fenced,
-    /// A page read was answered, rightly.
+    /// A page read returned the correct page.
     Compared,
-    /// A page read was refused.
+    /// A page read was rejected.
     ReadRefused(&'static str),
 }
 
 impl Compute {
-    /// A process that has taken an epoch, and begins to open the volume.
+    /// Creates a process that has taken `epoch` and starts recovering the volume.
     pub fn start(
         epoch: VolumeEpoch,
         tick_us: u64,
@@ -138,24 +140,25 @@ impl Compute {
         }
     }
 
-    /// Plants a wrong variant.
+    /// Injects a bug into the process's state machines.
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&mut self, planted: redoubt_protocol::Planted) {
         self.opening.plant(planted);
         self.members.plant(planted);
     }
 
-    /// Where the opening stands.
+    /// Returns the state of the recovery.
     pub fn opening(&self) -> &OpeningState {
         self.opening.state()
     }
 
-    /// What the opening has to send.
+    /// Returns the next message that the recovery has to send.
     pub fn poll_opening(&mut self) -> Option<(Address, Message)> {
         self.opening.poll_output()
     }
 
-    /// Looks at what the opening has come to. Returns whether the volume has just been opened.
+    /// Checks the recovery's progress and creates the writer when it completes. Returns whether the volume has just
+    /// been opened.
     pub fn look(&mut self, truth: &mut Truth, max_straggler_bytes: u64) -> bool {
         let is_binding = self.opening.is_sealed() || !self.may_be_misled;
         if let Some(decision) = self.opening.decision().filter(|_| !self.has_decided && is_binding) {
@@ -181,7 +184,7 @@ impl Compute {
         true
     }
 
-    /// Lets both machines look after what was lost.
+    /// Ticks the writer, or the recovery if the volume is not open yet, so that it resends lost messages.
     pub fn tick(&mut self) {
         self.has_ticked = true;
         match &mut self.writer {
@@ -190,7 +193,7 @@ impl Compute {
         }
     }
 
-    /// Lets the membership machine go on.
+    /// Ticks the membership state machine.
     pub fn tick_members(&mut self, now_us: u64, unreachable: Vec<NodeId>, pool: NodePool) {
         self.members.set_pool(Some(pool));
         self.members.observe((now_us - self.started_us) / 1000, unreachable.into_iter());
@@ -260,8 +263,8 @@ impl Compute {
         }
     }
 
-    /// Appends one mini-transaction that changes these pages, when there is room for it. Each page gets an item that
-    /// names the writer, the mini-transaction and the page, unless it is discarded.
+    /// Appends one MTR that changes these pages. Returns false if the writer has no capacity for it. Each page is
+    /// either discarded or gets an item that identifies the writer, the MTR and the page.
     pub fn append(&mut self, pages: &[PageId], padding: usize, truth: &mut Truth) -> bool {
         let Some(writer) = &mut self.writer else { return false };
         let mut records = Vec::new();
@@ -295,16 +298,16 @@ impl Compute {
         true
     }
 
-    /// Asks a segment for a page as of a read point that is not below the floor.
+    /// Builds a request to read a page from a segment, at a random read point not below the read floor.
     pub fn read(&mut self, to: Address, page: PageId, rng: &mut Rng) -> Option<Message> {
         let writer = self.writer.as_ref()?;
         let (vdl, floor) = (writer.vdl(), writer.read_floor());
-        // Mostly now; else a point that this writer once established.
+        // Usually read at the current VDL, and otherwise at an earlier VDL of this writer.
         let older = self.points.iter().filter(|p| **p >= floor).nth(rng.below(4)).copied();
         self.read_at(to, page, if rng.permille(700) { vdl } else { older.unwrap_or(vdl) })
     }
 
-    /// Asks a segment for a page as of a VDL of this writer.
+    /// Builds a request to read a page from a segment as of `at`, which must be a VDL of this writer.
     pub fn read_at(&mut self, to: Address, page: PageId, at: Lsn) -> Option<Message> {
         let writer = self.writer.as_ref()?;
         let (epochs, pg_tail) = (writer.epochs(to)?, writer.pg_tail(to.pg)?);
@@ -314,7 +317,8 @@ impl Compute {
         Some(Message::ReadPage(ReadPage { to, request, epochs, page, read_point: at, pg_tail }))
     }
 
-    /// Remembers the present VDL as a point that reads may still ask for, and lets the floor follow.
+    /// Adds the current VDL to the read points, retains the newest `keep` of them, and advances the read floor to the
+    /// oldest.
     pub fn move_floor(&mut self, keep: usize) {
         let Some(writer) = &mut self.writer else { return };
         if self.points.back() != Some(&writer.vdl()) {
@@ -328,25 +332,26 @@ impl Compute {
         }
     }
 
-    /// Forgets reads that are not answered any more.
+    /// Abandons all pending reads.
     pub fn forget_reads(&mut self) {
         self.reads.clear();
     }
 
-    /// Reads not answered yet.
+    /// Returns the number of reads that have no response yet.
     pub fn open_reads(&self) -> usize {
         self.reads.len()
     }
 }
 
-/// Puts an item first on a page, which is begun anew when it is full. Without one, discards the page.
+/// Inserts `text` as the first item of a page, reinitialising the page if it is full. If `text` is `None`, discards the
+/// page instead. Returns the operations.
 fn change(image: &mut Page, text: Option<&[u8]>) -> OpsBuf {
     let mut ops = OpsBuf::new();
     let mut push = |op: Op<'_>, image: &mut Page| {
         apply_op(image, &op).expect("the operation fits");
         ops.push(&op);
     };
-    // The engine does not read a free page either when it uses it again.
+    // Like the engine, do not read a free page before reusing it.
     if text.is_none() || image.is_blank() {
         push(Op::Discard, image);
     }

@@ -1,5 +1,5 @@
-//! The disk under a shard: the forgetting one, and above it the two oldest mistakes, for the tests that must notice
-//! them.
+//! The simulated disk of a shard. It wraps storage that loses unflushed writes in a crash, and can inject two classic
+//! flush bugs that the tests must detect.
 
 use std::cell::Cell;
 use std::io;
@@ -10,38 +10,38 @@ use std::task::{Context, Poll, Waker};
 use redoubt_io::forgetting::{ForgettingLog, ForgettingPages, ForgettingStorage};
 use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage, Stretch};
 
-/// A mistake in the handling of flushes.
+/// An injected bug in the handling of flushes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FlushBug {
-    /// None.
+    /// No bug.
     #[default]
     None,
-    /// Nothing is ever flushed, and everybody is told that it was.
+    /// Flushes report success but do nothing.
     NeverFlushed,
-    /// A flush that fails is taken for one that succeeded.
+    /// A failed flush is reported as successful.
     ErrorSwallowed,
 }
 
-/// How often operations really failed.
+/// Counts of the disk operations that actually failed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Failures {
-    /// Flushes.
+    /// The number of failed flushes.
     pub flushes: u64,
-    /// Writes.
+    /// The number of failed writes.
     pub writes: u64,
-    /// Reads.
+    /// The number of failed reads.
     pub reads: u64,
-    /// Growth, or new files, for which there was no space.
+    /// The number of times that a file could not be grown or created because the disk was full.
     pub full: u64,
 }
 
-/// See the module. Clones share it.
+/// A simulated disk that counts failures and can inject flush bugs. Clones share the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
     below: ForgettingStorage,
     bug: FlushBug,
     failures: Rc<Cell<Failures>>,
-    /// Page images read for peers that are catching up.
+    /// The number of page images read for peers that are catching up.
     shipped_pages: Rc<Cell<u64>>,
 }
 
@@ -53,7 +53,7 @@ pub struct SimFile<F> {
 }
 
 impl SimDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     pub fn new(bug: FlushBug) -> SimDisk {
         SimDisk {
             below: ForgettingStorage::new(),
@@ -63,12 +63,12 @@ impl SimDisk {
         }
     }
 
-    /// How often operations really failed so far.
+    /// Returns the counts of failed operations so far.
     pub fn failures(&self) -> Failures {
         self.failures.get()
     }
 
-    /// How many page images were read by way of what a disk has for peers that are catching up.
+    /// Returns the number of page images read through the disk's bulk read path for peers that are catching up.
     pub fn shipped_pages(&self) -> u64 {
         self.shipped_pages.get()
     }
@@ -78,7 +78,7 @@ impl SimDisk {
             let mut failures = self.failures.get();
             match error.kind() {
                 io::ErrorKind::StorageFull => failures.full += 1,
-                // A device that was killed fails as well: that is not what is counted here.
+                // Operations on a killed device fail too, but those failures are not counted.
                 _ if error.raw_os_error().is_some() => count(&mut failures),
                 _ => {}
             }
@@ -87,7 +87,7 @@ impl SimDisk {
         result
     }
 
-    /// Logs and page files, and the bytes that are certainly on the medium.
+    /// Returns the names and durable contents of the log and page files.
     pub fn files(&self) -> Vec<(String, Vec<u8>)> {
         let mut names = pin!(self.below.names());
         let Poll::Ready(Ok(names)) = names.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
@@ -97,7 +97,7 @@ impl SimDisk {
         names.into_iter().filter_map(durable).collect()
     }
 
-    /// The storage below.
+    /// Returns the underlying storage.
     pub fn below(&self) -> &ForgettingStorage {
         &self.below
     }

@@ -1,4 +1,5 @@
-//! The kinds of faults, which of them a seed has and how strong, and how often each really happened.
+//! The kinds of faults, the plan that selects their strengths for a seed, and the counters of how often each actually
+//! occurred.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,13 +18,13 @@ macro_rules! faults {
             /// All kinds.
             pub const ALL: &'static [Fault] = &[$(Fault::$name,)*];
 
-            /// Its name, in traces and on the command line.
+            /// Returns the fault's name in traces and on the command line.
             pub fn word(self) -> &'static str {
                 match self { $(Fault::$name => $word,)* }
             }
 
-            /// The mean interval at full strength between two of its kind, in milliseconds of virtual time; zero
-            /// for what happens to single messages.
+            /// Returns the mean interval between two faults of this kind at full strength, in milliseconds of virtual
+            /// time. It is zero for faults that affect individual messages.
             fn mean_ms(self) -> u64 {
                 match self { $(Fault::$name => $mean,)* }
             }
@@ -36,35 +37,35 @@ faults! {
     Loss "loss" mean_ms 0,
     /// A message arrives twice.
     Duplicate "duplicate" mean_ms 0,
-    /// A message takes much longer than those after it.
+    /// A message is delayed, so that later messages overtake it.
     Delay "delay" mean_ms 0,
-    /// Some parties and the others do not hear each other.
+    /// Some parties are cut off from the others in both directions.
     Partition "partition" mean_ms 150,
-    /// One party is not heard by another, which it hears.
+    /// Messages between two parties are blocked in one direction only.
     OneWay "one-way" mean_ms 60,
-    /// A host is killed; what it had not flushed is lost, kept or torn, and it starts again.
+    /// A host is killed and restarted. Its unflushed writes are lost, kept or torn.
     Kill "kill" mean_ms 80,
-    /// All hosts of a zone are killed and stay away for a while.
+    /// All hosts of a zone are killed and stay down for a while.
     ZoneLoss "zone-loss" mean_ms 400,
-    /// A host takes long for everything it flushes.
+    /// All flushes of a host are slow for a while.
     Slow "slow" mean_ms 150,
-    /// A host's process stops for a while, and goes on as if nothing had been.
+    /// A host's process is suspended for a while and then resumes.
     Pause "pause" mean_ms 150,
-    /// A flush fails, and the data are gone although everything looks clean afterwards.
+    /// A flush fails and its data is lost, although later operations succeed.
     FlushError "flush-error" mean_ms 300,
     /// A write fails.
     WriteError "write-error" mean_ms 400,
     /// A read fails.
     ReadError "read-error" mean_ms 200,
-    /// A sector that was durable holds something else.
+    /// A durable sector is silently corrupted.
     Rot "rot" mean_ms 300,
-    /// There is no space on a host's disk for a while.
+    /// A host's disk is full for a while.
     DiskFull "disk-full" mean_ms 300,
-    /// The writer is killed; another one recovers the volume.
+    /// The writer is killed, and another one recovers the volume.
     WriterKill "writer-kill" mean_ms 250,
-    /// Another writer takes over from one that lives and does not know.
+    /// Another writer takes over while the old one is still running and unaware of it.
     Takeover "takeover" mean_ms 250,
-    /// A host loses its disk, and returns with nothing.
+    /// A host loses its disk and restarts empty.
     Wipe "wipe" mean_ms 500,
 }
 
@@ -74,42 +75,43 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Which faults a seed has, and how strong: from 1 to 3.
+/// The faults that a seed enables, each with a strength from 1 to 3.
 #[derive(Clone, Debug)]
 pub struct FaultPlan {
     strength: BTreeMap<Fault, u64>,
-    /// Whether logs are small and go round. Nodes do not send pages in the place of records that they gave up yet,
-    /// so a segment that has fallen behind by more than a log cannot come back: such seeds have no faults by which
-    /// one does, and only they have disks that are full, where nodes give up what they can.
+    /// Whether the logs are small enough to wrap around. Nodes do not yet send pages in place of records that they have
+    /// recycled, so a segment that is more than one log behind cannot catch up. These seeds therefore have no faults
+    /// that cause such a lag. Only these seeds have full disks, on which nodes free whatever they can.
     pub is_tight: bool,
-    /// Whether it is one small log for the nodes of all hosts, as in the embedded cluster. Segments that share it
-    /// never fall behind by more than it holds, so their host may be killed while it goes round.
+    /// Whether all nodes share one small log, as in an embedded cluster. Segments that share a log never fall behind by
+    /// more than it contains, so their host may be killed while it wraps around.
     pub is_together: bool,
-    /// Whether what happens is told by a script: no faults by chance, a host for each node, several groups.
+    /// Whether a script drives the run. It then has no random faults, one host per node, and several groups.
     pub is_scripted: bool,
-    /// Whether nodes 3 to 5 have tail segments. Each node has a host of its own then.
+    /// Whether nodes 3 to 5 have tail segments. Each node then has its own host.
     pub has_tails: bool,
-    /// Whether there are six more hosts, which begin without segments.
+    /// Whether there are six spare hosts, which start without segments.
     pub has_spares: bool,
     /// Whether writers discard pages.
     pub has_discards: bool,
-    /// Whether most pages are seldom changed.
+    /// Whether most pages are rarely changed.
     pub has_cold_pages: bool,
-    /// Whether jobs on pages wait like flushes.
+    /// Whether background jobs on pages are delayed like flushes, as if another thread ran them.
     pub shares_work: bool,
-    /// Whether writers keep several batches under way.
+    /// Whether writers keep several batches in flight.
     pub pipelines: bool,
-    /// So many times slower are all links and disks, for the whole run. Timers keep their pace.
+    /// The factor by which all links and disks are slowed down for the whole run. Timers are not slowed.
     pub slowdown: u64,
-    /// Groups begin on the first so many nodes. Where each has a host, they are rebalanced over the others of their zones.
+    /// The number of copies. Groups start on that many of the first nodes. If each node has its own host, they are
+    /// rebalanced over the other nodes of their zones.
     pub copies: Copies,
 }
 
-/// The faults of seeds with small logs.
+/// The faults allowed in seeds with small logs.
 const IN_TIGHT_LOGS: &[Fault] =
     &[Fault::Duplicate, Fault::ReadError, Fault::DiskFull, Fault::WriterKill, Fault::Takeover];
 
-/// Those of seeds with one small log for all nodes.
+/// The faults allowed in seeds with one small log shared by all nodes.
 const IN_ONE_TIGHT_LOG: &[Fault] = &[
     Fault::Duplicate,
     Fault::Kill,
@@ -122,10 +124,11 @@ const IN_ONE_TIGHT_LOG: &[Fault] = &[
 ];
 
 impl FaultPlan {
-    /// Draws the faults of a seed; those in `without` are left out, and change nothing about the others.
+    /// Chooses the faults of a seed at random. The faults in `without` are omitted without affecting the choice of the
+    /// others.
     pub fn draw(seed: u64, without: &[Fault]) -> FaultPlan {
         let mut rng = Rng::new(seed, 1);
-        // Some seeds are calm and some are storms: with the same weights everywhere bugs hide.
+        // Vary the fault probability between seeds, because a fixed probability would hide some bugs.
         let likely = [250, 450, 650][rng.below(3)];
         let is_tight = rng.permille(250);
         let is_together = is_tight && Rng::new(seed, 10).permille(400);
@@ -157,7 +160,8 @@ impl FaultPlan {
         }
     }
 
-    /// One small log for all nodes, with rot beside the usual faults of such seeds.
+    /// Returns a plan in which all nodes share one small log, with sector corruption in addition to the usual faults of
+    /// such seeds.
     pub fn in_shared_log(seed: u64, without: &[Fault]) -> FaultPlan {
         let mut rng = Rng::new(seed, 1);
         let drawn = IN_ONE_TIGHT_LOG.iter().chain(&[Fault::Rot]).map(|fault| (*fault, rng.below(4) as u64));
@@ -165,7 +169,7 @@ impl FaultPlan {
         FaultPlan { strength, is_tight: true, is_together: true, ..Self::draw(seed, without) }
     }
 
-    /// No faults by chance. Every other seed has small logs.
+    /// Returns a plan without random faults, for a script. Half of the seeds have small logs.
     pub fn scripted(seed: u64) -> FaultPlan {
         let is_tight = Rng::new(seed, 1).permille(500);
         FaultPlan {
@@ -184,18 +188,18 @@ impl FaultPlan {
         }
     }
 
-    /// How strong a fault is; zero when the seed does not have it.
+    /// Returns the strength of a fault, or zero if the plan does not include it.
     pub fn strength(&self, fault: Fault) -> u64 {
         self.strength.get(&fault).copied().unwrap_or(0)
     }
 
-    /// The faults there are.
+    /// Returns the faults that the plan includes.
     pub fn present(&self) -> impl Iterator<Item = Fault> {
         self.strength.keys().copied()
     }
 
-    /// The mean interval between two faults of a kind, in microseconds; none for what happens to messages or is
-    /// not in the plan.
+    /// Returns the mean interval between two faults of a kind, in microseconds. `None` if the fault affects individual
+    /// messages or is not in the plan.
     pub fn mean_us(&self, fault: Fault) -> Option<u64> {
         let strength = self.strength(fault);
         (strength > 0 && fault.mean_ms() > 0).then(|| fault.mean_ms() * 3000 / strength)
@@ -212,41 +216,41 @@ impl fmt::Display for FaultPlan {
     }
 }
 
-/// How often something happened in a run, by name.
+/// Counts how often each named event occurred in a run.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
     counts: BTreeMap<&'static str, u64>,
 }
 
 impl Coverage {
-    /// It happened.
+    /// Counts one occurrence of an event.
     pub fn hit(&mut self, what: &'static str) {
         self.add(what, 1);
     }
 
-    /// It happened so many times.
+    /// Counts `count` occurrences of an event.
     pub fn add(&mut self, what: &'static str, count: u64) {
         *self.counts.entry(what).or_default() += count;
     }
 
-    /// How often it happened.
+    /// Returns how often an event occurred.
     pub fn count(&self, what: &str) -> u64 {
         self.counts.get(what).copied().unwrap_or(0)
     }
 
-    /// Adds another run's.
+    /// Adds the counts of another run.
     pub fn merge(&mut self, other: &Coverage) {
         other.counts.iter().for_each(|(what, count)| self.add(what, *count));
     }
 
-    /// All of it, by name.
+    /// Returns all events with their counts, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.counts.iter().map(|(what, count)| (*what, *count))
     }
 }
 
-/// What must have happened in a long enough range of seeds, or the range has proved nothing: every fault, and what
-/// the protocol is there for.
+/// The events that must occur in a sufficiently long range of seeds for the range to prove anything: every fault, and
+/// every situation that the protocol exists to handle.
 pub const MUST_HAPPEN: &[&str] = &[
     "message lost",
     "message duplicated",

@@ -1,7 +1,8 @@
-//! Growth, repair, surveys and openings under one seed, all by the protocol's machines. The metadata store fails and is restored
-//! from any backup at any moment. Nodes go down and lose their disks, messages are lost and late, and deposed writers run on.
+//! Simulates volume growth, repair, surveys and recovery for one seed, using the protocol's real state machines. The
+//! metadata store fails and may be restored from any backup at any time. Nodes go down and lose their disks, messages
+//! are lost or delayed, and deposed writers keep running.
 
-/// The machine, with the run's wrong variant.
+/// Returns the given state machine with the run's bug injected.
 macro_rules! planted {
     ($machine:expr, $wrong:expr) => {{
         let (machine, _wrong) = ($machine, $wrong);
@@ -36,9 +37,9 @@ use process::Process;
 use store::Value;
 
 const VOLUME: VolumeId = VolumeId::new([1; 16]);
-/// Of the six first nodes, and of the spares that half of the seeds have.
+/// The zones of the first six nodes, and of the three spares that half of the seeds have.
 const ZONES: [u8; 9] = [0, 0, 1, 1, 2, 2, 0, 0, 1];
-/// Processes are numbered above this, and nodes below.
+/// Process IDs are above this value, and node IDs are below it.
 const PROCESSES_ABOVE: u32 = 100;
 const FAULTY_TICKS: u64 = 2000;
 const SOUND_TICKS: u64 = 4000;
@@ -49,17 +50,17 @@ struct World {
     wrong: Wrong,
     is_traced: bool,
     wipes_disks: bool,
-    /// What happens at each tick before faults come by chance.
+    /// A scripted step that runs at each tick in place of random faults, until it finishes.
     prelude: Option<fn(&mut World)>,
-    /// Until then an opener is frozen, and writers hurry to grow behind its back.
+    /// Until this tick a recovering process is frozen, and writers grow the volume more often without its knowledge.
     hurries_until: u64,
-    /// Every segment that a writer has had in a membership.
+    /// Every segment that has been in a writer's membership.
     used_segments: BTreeSet<SegmentId>,
     store: SimulatedStore<(u32, GrowthStep), Value>,
     backups: Vec<StoreBackup<Value>>,
     joined: Vec<(NodeId, Zone)>,
     nodes: Vec<Node>,
-    /// Sender, receiver and message, by time of arrival.
+    /// The messages in flight, as (sender, receiver, message), keyed by arrival time.
     network: BTreeMap<u64, Vec<(u32, u32, Message)>>,
     processes: Vec<Process>,
     last_process: u32,
@@ -71,10 +72,11 @@ struct World {
     committed_at: u64,
 }
 
-/// Runs a seed. With `REDOUBT_TRACE` set it prints what happens.
+/// Runs the growth simulation for one seed. Prints a trace if `REDOUBT_TRACE` is set.
 ///
 /// # Errors
-/// When a commit or a group is lost, an epoch is used twice, a read is wrong, or the volume does not recover in the end.
+/// Fails if a commit or a group is lost, an epoch is used twice, a read is wrong, or the volume does not recover in the
+/// end.
 pub fn run_growth(seed: u64, wrong: Wrong) -> Result<(), String> {
     let mut world = World::new(seed, wrong);
     world.create_volume();
@@ -202,7 +204,7 @@ impl World {
         }
     }
 
-    /// Backups and pauses come mostly during a growth or an opening.
+    /// Injects a random fault. Backups and pauses occur mostly during a growth or a recovery.
     fn strike(&mut self) {
         let is_busy = |process: &Process| process.growth.is_some() || process.opening.is_some();
         let busy =
@@ -210,7 +212,7 @@ impl World {
         let (node, until) = (self.rng.below(self.nodes.len()), self.now + self.rng.between(1, 300));
         match (self.rng.below(1000), busy) {
             (0..4, _) => self.nodes[node].down_until = until,
-            // Others than before, as when a partition moves.
+            // Take one zone down and bring the other nodes back up, as when a partition moves.
             (4..7, _) => {
                 let (zone, spares_too) = (ZONES[node], self.rng.permille(500));
                 for (at, node) in self.nodes.iter_mut().enumerate() {
@@ -239,15 +241,16 @@ impl World {
         }
     }
 
-    /// Now and then a process stands still at a delicate step. It goes on with the store as it was at that step.
+    /// Randomly decides to freeze a process at a critical step. Returns when it resumes and the store's contents at
+    /// that step, which it continues with.
     fn perhaps_freeze(&mut self, permille: u64) -> Option<(u64, StoreBackup<Value>)> {
         let longest = if self.rng.permille(300) { 12 } else { 150 };
         (self.is_faulty() && !self.opened.is_empty() && self.prelude.is_none() && self.rng.permille(permille))
             .then(|| (self.now + self.rng.between(longest / 3, longest), self.store.backup()))
     }
 
-    /// Some seeds begin so: two spares become active while a zone is away. As soon as the volume has grown, they and another zone
-    /// are away instead, and the store forgets it all.
+    /// A scripted start for some seeds. Two spares become active while a zone is down. As soon as the volume has grown,
+    /// those spares and another zone go down instead, and the store is rolled back to before all this.
     fn hide_on_spares(&mut self) {
         let has_grown = self.grown_at > 0;
         for (at, node) in self.nodes.iter_mut().enumerate() {
@@ -264,8 +267,9 @@ impl World {
         }
     }
 
-    /// Others so: a new group is activated on node 0 alone, and a survey puts it into the store. The store forgets that, a writer
-    /// makes the group anew without node 0 and commits to it, and the store remembers.
+    /// A scripted start for some seeds. A new group is activated on node 0 only, and a survey writes it to the store.
+    /// The store is rolled back, and a writer recreates the group without node 0 and commits to it. Then the store is
+    /// restored to the state that has the abandoned group.
     fn abandon_a_group(&mut self) {
         let (pg, stage) = (PgId::new(1), self.backups.len());
         let is_active = |held: &Segment| held.core.control().history.epoch() > VolumeEpoch::ZERO;
@@ -290,7 +294,7 @@ impl World {
         }
     }
 
-    /// Up to three, as long as every group keeps a read quorum that has all its records.
+    /// Wipes up to three disks, provided that every group keeps a read quorum that has all its records.
     fn wipe_disks(&mut self) {
         let [Process { writer: Some(writer), opening: None, growth: None, .. }] = &self.processes[..] else {
             return;

@@ -1,4 +1,4 @@
-//! A host: one disk that forgets, and the storage nodes of one shard on it, the real ones.
+//! A simulated host: one disk that loses unflushed writes in a crash, and one shard of real storage nodes on it.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -20,13 +20,13 @@ use redoubt_protocol::Planted;
 use crate::disk::SimDisk;
 use crate::party::Party;
 
-/// Messages that a host's nodes have to send, in order.
+/// The messages that a host's nodes have queued for sending, in order.
 type Outbox = Rc<RefCell<Vec<(Origin, Message)>>>;
 
 type Opening = Pin<Box<dyn Future<Output = Result<Shard<SimDisk>, ShardError>>>>;
 type Running = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 
-/// Puts aside what the nodes send, and knows where the others are.
+/// An `Outbound` that queues the nodes' messages in the outbox and maps peer nodes to their hosts.
 struct IntoOutbox {
     outbox: Outbox,
     hosts: Rc<Vec<Vec<NodeId>>>,
@@ -42,12 +42,12 @@ impl Outbound for IntoOutbox {
     }
 
     fn peer(&self, node: NodeId, _: redoubt_page::PgId) -> Option<Origin> {
-        // Whether anything arrives there is the network's matter.
+        // The simulated network decides whether messages actually arrive.
         self.hosts.iter().position(|nodes| nodes.contains(&node)).map(|host| Party::Host(host).origin())
     }
 }
 
-/// Remembers that something was woken.
+/// A waker that only sets a flag.
 struct Woken(AtomicBool);
 
 impl Wake for Woken {
@@ -57,38 +57,38 @@ impl Wake for Woken {
 }
 
 enum Process {
-    /// There is none.
+    /// No process is running.
     Down,
-    /// It reads its disk.
+    /// The process is starting up and reading its disk.
     Opening(Opening),
-    /// It serves. The shard is kept for its counters.
+    /// The process is serving requests.
     Running(Running),
 }
 
-/// Why a host's process ended by itself.
+/// The reason why a host's process exited on its own.
 #[derive(Debug)]
 pub enum Ended {
-    /// The process met a failure that it must not outlive, or could not start.
+    /// The process hit a fatal error or could not start.
     Failed(ShardError),
-    /// It stopped, as nobody asked it to.
+    /// The process stopped without being asked to.
     Stopped,
 }
 
-/// See the module.
+/// A simulated host with one disk and at most one process, which runs a shard of storage nodes.
 pub struct Host {
-    /// The disk.
+    /// The storage underlying the host's disk.
     pub storage: ForgettingStorage,
     disk: Rc<SimDisk>,
     /// The nodes of the shard.
     pub nodes: Vec<NodeId>,
-    /// The nodes of every host, this one's too.
+    /// The nodes of every host, including this one.
     hosts: Rc<Vec<Vec<NodeId>>>,
     options: ShardOptions,
     process: Process,
     handle: ShardHandle,
-    /// The time since its process started, by its own clock.
+    /// The time since the process started, by the host's own clock.
     clock: Duration,
-    /// When its shard wants the next tick.
+    /// The time of the shard's next requested tick.
     tick_at: Duration,
     work: PageWork,
     outbox: Outbox,
@@ -98,7 +98,7 @@ pub struct Host {
 }
 
 impl Host {
-    /// A host with an empty disk.
+    /// Creates a host with an empty disk.
     pub fn new(disk: SimDisk, at: usize, hosts: Rc<Vec<Vec<NodeId>>>, options: ShardOptions) -> Host {
         let nodes = hosts[at].clone();
         Host {
@@ -119,33 +119,33 @@ impl Host {
         }
     }
 
-    /// How its shard works.
+    /// Returns the shard's options.
     pub fn options(&self) -> ShardOptions {
         self.options
     }
 
-    /// The disk as the simulation sees it.
+    /// Returns the host's simulated disk.
     pub fn disk(&self) -> &SimDisk {
         &self.disk
     }
 
-    /// Plants a wrong variant into every segment from the next start on.
+    /// Injects a bug into every segment, starting with the next start of the process.
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&mut self, planted: Planted) {
         self.planted = planted;
     }
 
-    /// Whether there is a process: opening or serving.
+    /// Whether the process is starting or serving.
     pub fn is_up(&self) -> bool {
         !matches!(self.process, Process::Down)
     }
 
-    /// Whether it serves.
+    /// Whether the process is serving.
     pub fn is_running(&self) -> bool {
         matches!(self.process, Process::Running(_))
     }
 
-    /// Starts a process. It makes the shard when the disk is empty, under numbers drawn by the caller.
+    /// Starts the process. If the disk is empty, it creates the shard with IDs derived from `log_id`.
     pub fn start(&mut self, log_id: u64, shares_work: bool) {
         assert!(!self.is_up(), "a host has one process");
         self.work = PageWork::for_threads(1 + usize::from(shares_work)).swap_remove(0);
@@ -157,14 +157,14 @@ impl Host {
         let outbound =
             Box::new(IntoOutbox { outbox: Rc::clone(&self.outbox), hosts: Rc::clone(&self.hosts) });
         let nodes = self.nodes.iter().zip(1..).map(|(node, n)| (*node, log_id ^ n)).collect();
-        // Nodes that share a log mostly share page stores too, two each.
+        // In most runs, nodes that share a log also share page stores, two nodes per store.
         let stores = if log_id.is_multiple_of(4) { self.nodes.len() } else { self.nodes.len().min(3) };
         let identity = ShardIdentity { log_id, chunk_bytes: options.chunk_bytes, nodes, stores };
         self.process = Process::Opening(Box::pin(async move {
             match ShardIdentity::read(&*disk).await? {
                 Some(_) => Shard::open(disk, options, handle, outbound).await,
                 None => {
-                    // An attempt that did not get as far as the identity has left files.
+                    // Remove the files of an earlier attempt that crashed before writing the shard's identity.
                     for name in disk.names().await? {
                         disk.remove(&name).await?;
                     }
@@ -174,66 +174,67 @@ impl Host {
         }));
     }
 
-    /// Ends the process at this instant; of what was not flushed, `seed` decides what is left.
+    /// Kills the process immediately. `seed` determines which unflushed writes survive.
     pub fn kill(&mut self, seed: u64) {
         self.process = Process::Down;
         self.storage.kill(seed);
         self.storage.hold_flushes();
     }
 
-    /// Hands a message to the process.
+    /// Delivers a message to the process.
     pub fn deliver(&self, from: Origin, message: Message) {
         self.handle.send(from, message);
     }
 
-    /// The nodes of every host.
+    /// Returns the nodes of every host.
     pub fn hosts(&self) -> Rc<Vec<Vec<NodeId>>> {
         Rc::clone(&self.hosts)
     }
 
-    /// The time since its process started, by its own clock.
+    /// Returns the time since the process started, by the host's own clock.
     pub fn clock(&self) -> Duration {
         self.clock
     }
 
-    /// Moves its clock on by one step. That also happens while the process is paused.
+    /// Advances the host's clock by one step. The clock also advances while the process is paused.
     pub fn advance_clock(&mut self) {
         self.clock += Duration::from_millis(CATCH_UP_TICK_MS);
     }
 
-    /// Ticks its shard if that has asked for it, as the product's clock thread does.
+    /// Ticks the shard if its next tick is due, as the real server's clock thread does.
     pub fn tick(&mut self) {
         if self.clock >= self.tick_at {
             self.tick_at = self.handle.tick(self.clock, Duration::default);
         }
     }
 
-    /// Flushes and control files that have begun and wait.
+    /// Returns the number of flushes and control file writes that have started but not completed.
     pub fn held_flushes(&self) -> usize {
         self.storage.held_flushes()
     }
 
-    /// Whether flushes or jobs on pages wait.
+    /// Whether any flushes or page jobs are pending.
     pub fn is_waiting(&self) -> bool {
         self.held_flushes() + self.work.waiting_jobs() > 0
     }
 
-    /// Finishes what waits. What the process begins afterwards waits again.
+    /// Completes all pending flushes and page jobs. Those that the process starts afterwards stay pending until the
+    /// next call.
     pub fn release_flushes(&self) {
         while self.work.run_next().is_some() {}
         self.storage.release_flushes();
         self.storage.hold_flushes();
     }
 
-    /// Chunks given back, damage found: what the nodes count.
+    /// Returns the nodes' counters, such as recycled chunks and detected damage.
     pub fn counters(&self) -> redoubt_node::Counters {
         self.handle.counters()
     }
 
-    /// Runs the process until it waits, and returns what it sent.
+    /// Runs the process until it blocks, and returns the messages that it sent.
     ///
     /// # Errors
-    /// When it ended.
+    /// The second result is an error if the process has exited.
     pub fn run(&mut self) -> (Vec<(Origin, Message)>, Result<(), Ended>) {
         let waker = Waker::from(Arc::clone(&self.woken));
         let mut context = Context::from_waker(&waker);

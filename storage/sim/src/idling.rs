@@ -1,12 +1,13 @@
-//! After healing, all groups but the first fall idle. They must learn that their records are durable although notices are lost,
-//! and then hear nothing from a writer that goes on committing.
+//! Checks idle protection groups. After the faults stop, all groups but the first become idle. They must learn that
+//! their records are durable even though position updates are lost, and must then receive nothing from a writer that
+//! keeps committing.
 
 use redoubt_page::{PageId, PgId};
 
 use crate::party::Party;
 use crate::world::World;
 
-/// Enough ticks for the read floor to reach VDL, and for the segments to confirm it.
+/// Enough time for the read floor to reach the VDL, and for the segments to confirm it.
 const SETTLE_US: u64 = 1_000_000;
 
 impl World {

@@ -1,4 +1,5 @@
-//! The volume's layout in the metadata store, and the driver of each compute process's membership machine.
+//! The volume's layout in the simulated metadata store, and the driver of each compute process's membership state
+//! machine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,25 +13,26 @@ use crate::metadata_store::{SimulatedStore, StoreAnswer, StoreFaults};
 use crate::party::Party;
 use crate::world::{World, ZONES};
 
-/// See `MembershipCore::new`.
+/// The timeout passed to `MembershipCore::new`.
 pub(crate) const PATIENCE_MS: u64 = 300;
 
-/// Who may write, and who holds what. The groups' keys are in a store that fails. The volume's record is beside it: requests
-/// for it travel and fail in the same way, but it does not go back.
+/// The simulated cluster metadata: the current writer epoch and the groups' memberships. The memberships are in a store
+/// that fails. The volume's record is kept outside that store: its requests are delayed and fail in the same way, but
+/// it is never rolled back.
 pub(crate) struct Metadata {
     pub(crate) epoch: VolumeEpoch,
     pub(crate) next_segment: u64,
     pub(crate) pool: NodePool,
     pub(crate) store: SimulatedStore<(VolumeEpoch, LayoutRequest), Arc<Membership>>,
-    /// What the store holds now.
+    /// The memberships that the store currently contains.
     pub(crate) memberships: Vec<Arc<Membership>>,
-    /// Every membership that it has ever held, and the volume epoch when it first did.
+    /// Every membership that the store has ever contained, with the volume epoch at which it first appeared.
     named: Vec<(PgId, Arc<Membership>, VolumeEpoch)>,
-    /// Where every segment of those is.
+    /// The node of every segment in those memberships.
     pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
 }
 
-/// A host's node and its zone, where each host has one.
+/// Returns a host's node and zone, in runs with one node per host.
 pub(crate) fn node_of(host: usize) -> (NodeId, Zone) {
     (NodeId::new(host as u16), Zone::new((host as u16 % ZONES) as u8))
 }
@@ -68,7 +70,8 @@ impl Metadata {
         }
     }
 
-    /// A membership is used only if the store had it before a later opener could read the group.
+    /// Asserts that a membership used by the writer of epoch `by` was in the store before any later recovery could read
+    /// the group.
     fn check_named(&self, pg: PgId, membership: &Arc<Membership>, by: VolumeEpoch) {
         let is_named = self.named.iter().any(|(of, named, at)| *of == pg && named == membership && *at <= by);
         assert!(
@@ -108,7 +111,7 @@ impl Metadata {
 }
 
 impl World {
-    /// Hands out the store's answers that are due, and takes the next requests. Does nothing twice in a millisecond.
+    /// Delivers the store's responses that are due, and submits the next requests. Runs at most once per millisecond.
     pub(crate) fn serve_store(&mut self) {
         let now_ms = self.now_us / 1000;
         if std::mem::replace(&mut self.store_served_ms, now_ms) == now_ms {
@@ -129,7 +132,7 @@ impl World {
         }
     }
 
-    /// One tick of a process's membership machine.
+    /// Ticks a process's membership state machine.
     pub(crate) fn tick_members(&mut self, at: usize) {
         let epoch = self.computes[at].epoch;
         let party = Party::Compute(epoch);
@@ -173,7 +176,7 @@ impl World {
         }
     }
 
-    /// Segments that have left may drop what they once said they hold.
+    /// Marks the segments that have left the group as retired, because they may drop records that they once reported.
     pub(crate) fn excuse_retired(&mut self, pg: PgId, membership: &Membership) {
         let earlier = self
             .metadata

@@ -1,6 +1,7 @@
-//! The election and the leases under one seed, on one machine or three. Instances and routers stand still and end, machines are
-//! cut off from each other, from nodes and from the metadata store, messages are late, and clocks differ in rate. The store
-//! loses answers, hangs and goes back in time. Of the volume, only the epochs of the first group's segments are modelled.
+//! Simulates the writer election and leases for one seed, on one machine or three. Instances and routers pause and
+//! exit. Machines are cut off from each other, from nodes and from the metadata store. Messages are delayed, and clocks
+//! run at different rates. The store loses responses, hangs and rolls back. The volume is modelled only as the epochs
+//! of the first group's segments.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,14 +21,14 @@ const LEASE_MS: u64 = 160;
 const READ_LEASE_MS: u64 = 112;
 const SEGMENTS: usize = 6;
 const WRITE_QUORUM: usize = 4;
-/// A run has four phases. First everything may fail.
+/// The end of the first of a run's four phases, in which anything may fail.
 const FAULTS_END_MS: u64 = 6000;
-/// Then nothing does. From the end of this phase on, the same writer must answer without a break:
+/// The end of the second phase, which has no faults. From then on, one writer must serve without interruption.
 const HEALED_MS: u64 = 8000;
-/// while the store fails in every way, and is then left alone,
+/// The third phase has all kinds of store faults until this time, and then none until `PARTITION_MS`.
 const STORE_FAULTS_END_MS: u64 = 9000;
 const PARTITION_MS: u64 = 10_000;
-/// and while the routers do not hear each other.
+/// The end of the fourth phase, in which the routers are cut off from each other.
 const END_MS: u64 = 11_000;
 
 #[derive(Default)]
@@ -51,21 +52,21 @@ struct Instance {
     stage: Stage,
     epoch: VolumeEpoch,
     paused_until_ms: u64,
-    /// It has failed, and is still ending its sessions.
+    /// Set if the instance has failed and is still closing its sessions: the time at which it exits.
     ends_at_ms: Option<u64>,
     renewal: Option<Renewal>,
     read_lease: ReadLease,
-    /// On their way: when each was sent, and the epoch that it reports.
+    /// The heartbeats in flight, each with its send time and the epoch that it reports.
     heartbeats: VecDeque<(u64, u64)>,
     orders: VecDeque<Order>,
-    /// On their way: the segment, when it was asked, its epoch.
+    /// The segment responses in flight, each with the segment, the time of the request and the segment's epoch.
     answers: VecDeque<(usize, u64, VolumeEpoch)>,
 }
 
 #[derive(Default)]
 struct Machine {
     election: Election,
-    /// Tells the store's answers to an earlier router from this one's.
+    /// Identifies this run of the router, so that the store's responses to an earlier run are ignored.
     run: u64,
     rate_percent: u64,
     paused_until_ms: u64,
@@ -87,7 +88,7 @@ struct World {
     last_run: u64,
     membership: Membership,
     sealed: [VolumeEpoch; SEGMENTS],
-    /// The newest epoch in which something may have been committed.
+    /// The newest epoch in which a commit may have happened.
     written: VolumeEpoch,
     leaders_by_term: BTreeMap<u64, u64>,
 }
@@ -235,7 +236,7 @@ impl World {
         (0..SEGMENTS).filter(|segment| self.now_ms >= machine.no_segment_until_ms[*segment]).collect()
     }
 
-    /// Seals the segments that it reaches, and has the volume if they are enough.
+    /// Seals the segments that the instance can reach, and starts the takeover if they are a write quorum.
     fn open(&mut self, id: usize, own_ms: u64) {
         let epoch = self.sealed.iter().max().copied().unwrap_or_default().next();
         let reached = self.reachable_segments(id);
@@ -273,7 +274,7 @@ impl World {
             );
             has_failed = epoch > instance.epoch;
             if instance.ends_at_ms.is_none() && self.rng.permille(50) {
-                // A segment that missed the opening learns of it later.
+                // A segment that missed the recovery learns the new epoch later.
                 self.sealed[segment] = self.sealed[segment].max(instance.epoch);
             }
         }
@@ -298,7 +299,7 @@ impl World {
         }
     }
 
-    /// Whether it would answer a client now, were it to wake up.
+    /// Whether the instance would respond to a client now, even if it is currently paused.
     fn answers(&self, instance: &Instance) -> bool {
         let own_ms = self.clock_ms(instance.machine);
         let runs = |since_ms: Option<u64>, lease_ms| {
@@ -330,10 +331,11 @@ impl World {
     }
 }
 
-/// Runs a seed.
+/// Runs the election and lease simulation for one seed.
 ///
 /// # Errors
-/// When an instance would answer after a newer writer has begun, no writer emerges, or a sound one is deposed.
+/// Fails if an instance would serve clients after a newer writer has started, if no writer emerges, or if a healthy
+/// writer is deposed.
 pub fn run_leases(seed: u64, wrong: Wrong) -> Result<(), String> {
     let (mut world, mut backup, mut settled) = (World::new(seed, wrong), StoreBackup::default(), None);
     let backup_ms = world.rng.between(0, FAULTS_END_MS - 1);
@@ -344,7 +346,7 @@ pub fn run_leases(seed: u64, wrong: Wrong) -> Result<(), String> {
             0..FAULTS_END_MS => world.strike(),
             FAULTS_END_MS | STORE_FAULTS_END_MS => world.store.faults = StoreFaults::default(),
             HEALED_MS => {
-                // A backup from a history that was itself rolled back may hold a term that no router remembers.
+                // A backup from a history that was itself rolled back may contain a term that no router has retained.
                 let is_one_history = world.store.rollbacks() == 0;
                 world.store.restore(if is_one_history { backup.clone() } else { StoreBackup::default() });
                 world.store.faults = StoreFaults::UNRELIABLE;

@@ -1,5 +1,6 @@
-//! The storage tier under one seed: the real nodes on disks that forget, tear and rot, writers that are killed and
-//! overtaken, a network that loses, repeats and reorders, and checkers that ask nobody. See the README.
+//! A deterministic, seeded simulation of the storage tier. It runs the real nodes on disks that lose, tear and corrupt
+//! writes, with writers that are killed and superseded, over a network that drops, duplicates and reorders messages.
+//! Independent checkers verify the invariants. See the README.
 
 mod archives;
 mod checks;

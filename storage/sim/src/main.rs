@@ -1,4 +1,4 @@
-//! Runs seeds: one with a readable trace, or many, counted.
+//! The simulator's command line. It runs one seed with a readable trace, or a range of seeds with event counts.
 
 use std::ops::Range;
 use std::process::ExitCode;
@@ -70,7 +70,7 @@ fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Opt
     wanted.map(|wanted| (wanted, options)).ok_or_else(|| "a seed is needed".to_owned())
 }
 
-/// Replays a seed, and says which faults it needs to fail.
+/// Runs one seed with a trace. If it fails, reports which faults are needed to reproduce the failure.
 fn one(seed: u64, options: &Options) -> ExitCode {
     let path = std::env::temp_dir().join(format!("redoubt-sim-{seed}.trace"));
     let trace = match Trace::tell(&path) {
@@ -100,7 +100,7 @@ fn one(seed: u64, options: &Options) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Runs a range of seeds on all processors.
+/// Runs a range of seeds on all CPUs.
 fn many(seeds: Range<u64>, options: &Options) -> ExitCode {
     let (next, started) = (AtomicU64::new(seeds.start), Instant::now());
     let total = Mutex::new((Coverage::default(), 0_u64, Vec::new()));

@@ -1,50 +1,50 @@
-//! A compare-and-set store, as etcd looks to its clients: it loses requests and answers, hangs, applies a write after its
-//! caller has given up, and can be restored from an older backup.
+//! A simulated compare-and-set store that behaves as etcd can appear to its clients. It loses requests and responses,
+//! hangs, applies writes after their callers have timed out, and can be restored from an older backup.
 
 use std::collections::BTreeMap;
 
 use crate::rng::Rng;
 
-/// A caller gives up after this long.
+/// The time after which a request times out.
 pub const STORE_TIMEOUT_MS: u64 = 50;
 const MAX_DELAY_MS: u64 = 3;
 const RNG_STREAM: u64 = 0xe7cd;
 
-/// How often each fault strikes, in a thousand requests. The default is a sound store.
+/// The probability of each store fault, per thousand requests. The default has no faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StoreFaults {
-    /// The request has no effect.
+    /// The request is lost and has no effect.
     pub lost_request: u64,
-    /// The request takes effect, and its caller times out.
+    /// The request takes effect, but the response is lost and the caller times out.
     pub lost_answer: u64,
-    /// The request takes effect after its caller has timed out, perhaps after that caller's next ones.
+    /// The request takes effect after its caller has timed out, possibly after that caller's later requests.
     pub late_request: u64,
-    /// The store serves nobody for up to ten timeouts, then applies what has queued up.
+    /// The store serves no requests for up to ten timeouts, then applies the queued ones.
     pub hang: u64,
-    /// The store goes back to an earlier state, revisions included.
+    /// The store reverts to an earlier state, including its revisions.
     pub rollback: u64,
 }
 
 impl StoreFaults {
-    /// Every fault that leaves the store linearizable.
+    /// Enables every fault under which the store remains linearizable.
     pub const UNRELIABLE: Self =
         Self { lost_request: 30, lost_answer: 50, late_request: 20, hang: 5, rollback: 0 };
 }
 
-/// The outcome of a request. Every request gets exactly one.
+/// The response to a store request. Every request gets exactly one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreAnswer<V> {
-    /// The key's revision and value, if it exists.
+    /// The result of a read: the key's revision and value, if the key exists.
     Read(Option<(u64, V)>),
-    /// The key was set, and has this revision.
+    /// The key was written and now has this revision.
     Written(u64),
     /// The key was not at the expected revision. Nothing changed.
     Conflict,
-    /// A write may have been applied, or may still be.
+    /// The request timed out. A write may have been applied, or may still be applied later.
     TimedOut,
 }
 
-/// The store's contents at one moment. The default is an empty store.
+/// A snapshot of the store's contents. The default is an empty store.
 #[derive(Clone, Debug)]
 pub struct StoreBackup<V> {
     revision: u64,
@@ -59,32 +59,33 @@ impl<V> Default for StoreBackup<V> {
 
 struct Request<V> {
     key: String,
-    /// The expected revision and the new value.
+    /// For a write, the expected revision and the new value.
     write: Option<(Option<u64>, V)>,
 }
 
 enum Event<T, V> {
-    /// With the tag only if the caller will get the answer.
+    /// Applies a request. The tag is present only if the caller will receive the response.
     Apply(Request<V>, Option<T>),
     Answer(T, StoreAnswer<V>),
 }
 
-/// The store, with values of type `V`. A caller's tag `T` comes back with the answer.
+/// A simulated compare-and-set store with values of type `V`. Each request has a tag of type `T`, which is returned
+/// with its response.
 pub struct SimulatedStore<T, V> {
-    /// May be changed at any time.
+    /// The fault probabilities, which may be changed at any time.
     pub faults: StoreFaults,
     rng: Rng,
     contents: StoreBackup<V>,
     earlier: StoreBackup<V>,
     rollbacks: u64,
     hangs_until_ms: u64,
-    /// By time, then by order of scheduling.
+    /// The scheduled events, ordered by time and then by order of scheduling.
     events: BTreeMap<(u64, u64), Event<T, V>>,
     scheduled: u64,
 }
 
 impl<T, V: Clone> SimulatedStore<T, V> {
-    /// An empty store.
+    /// Creates an empty store.
     pub fn new(seed: u64, faults: StoreFaults) -> Self {
         Self {
             faults,
@@ -103,12 +104,12 @@ impl<T, V: Clone> SimulatedStore<T, V> {
         self.submit(now_ms, tag, Request { key: key.to_owned(), write: None });
     }
 
-    /// Starts a write of a key that is expected at this revision, or to be absent.
+    /// Starts a write that succeeds only if the key is at revision `expected`, or is absent if `expected` is `None`.
     pub fn compare_and_set(&mut self, now_ms: u64, tag: T, key: &str, expected: Option<u64>, value: V) {
         self.submit(now_ms, tag, Request { key: key.to_owned(), write: Some((expected, value)) });
     }
 
-    /// Applies the requests that are due, and returns the next answer that is.
+    /// Applies the requests that are due, and returns the next response that is due.
     pub fn poll(&mut self, now_ms: u64) -> Option<(T, StoreAnswer<V>)> {
         loop {
             match self.events.first_entry().filter(|first| first.key().0 <= now_ms)?.remove() {
@@ -124,35 +125,35 @@ impl<T, V: Clone> SimulatedStore<T, V> {
         }
     }
 
-    /// A key's value right now, for checkers.
+    /// Returns a key's current value without simulating a request, for use by checkers.
     pub fn peek(&self, key: &str) -> Option<&V> {
         self.contents.values.get(key).map(|(_, value)| value)
     }
 
-    /// Sets a key at once, for setting a run up. Returns its revision.
+    /// Sets a key immediately, for setting up a run. Returns its revision.
     pub fn put(&mut self, key: &str, value: V) -> u64 {
         self.contents.revision += 1;
         self.contents.values.insert(key.to_owned(), (self.contents.revision, value));
         self.contents.revision
     }
 
-    /// Requests that are made from now on wait until then.
+    /// Delays all requests made from now on until `until_ms`.
     pub fn hang_until(&mut self, until_ms: u64) {
         self.hangs_until_ms = until_ms;
     }
 
-    /// The contents right now.
+    /// Returns a snapshot of the current contents.
     pub fn backup(&self) -> StoreBackup<V> {
         self.contents.clone()
     }
 
-    /// Goes back to a backup. The revisions after it will be given out again, for other values.
+    /// Restores a backup. Revisions after the backup will be reused for different values.
     pub fn restore(&mut self, backup: StoreBackup<V>) {
         self.contents = backup;
         self.rollbacks += 1;
     }
 
-    /// The store restarts: requests under way are not applied, and their callers get no result.
+    /// Simulates a restart of the store. Requests in flight are not applied, and their callers time out.
     pub fn drop_requests(&mut self, now_ms: u64) {
         for event in std::mem::take(&mut self.events).into_values() {
             if let Event::Apply(_, Some(tag)) | Event::Answer(tag, _) = event {
@@ -161,7 +162,7 @@ impl<T, V: Clone> SimulatedStore<T, V> {
         }
     }
 
-    /// How often the store has gone back in time.
+    /// Returns how many times the store has been rolled back.
     pub fn rollbacks(&self) -> u64 {
         self.rollbacks
     }

@@ -1,4 +1,4 @@
-//! A network that loses, repeats, delays and reorders, and parts of which do not hear others.
+//! A simulated network that drops, duplicates, delays and reorders messages, and can be partitioned.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +9,24 @@ use crate::faults::{Coverage, Fault, FaultPlan};
 use crate::party::Party;
 use crate::rng::Rng;
 
-/// What a link carries, before it is slowed down.
+/// The bandwidth of a link, before any slowdown.
 const BYTES_PER_US: u64 = 1000;
 
-/// One direction that nothing passes.
+/// A rule that blocks messages in one direction between two parties.
 #[derive(Clone, Copy, Debug)]
 pub struct Block {
-    /// Names the blocks that end together.
+    /// The ID shared by rules that are removed together.
     pub id: u64,
     from: Party,
     to: Party,
-    /// Only messages about this group, or all.
+    /// If set, only messages for this protection group are blocked.
     pg: Option<PgId>,
     is_one_way: bool,
-    /// Only what carries records or pages: a path on which long packets vanish.
+    /// Whether only messages with records or pages are blocked, as on a path that drops large packets.
     is_for_long: bool,
 }
 
-/// See the module.
+/// The simulated network, which decides whether and when each message arrives.
 pub struct Network {
     rng: Rng,
     loss_permille: u64,
@@ -34,22 +34,22 @@ pub struct Network {
     delay_permille: u64,
     latency_us: u64,
     slowdown: u64,
-    /// Until when each direction of a slow network is busy with copies.
+    /// For each direction of a slow link, the time until which it is busy with queued copies.
     busy_until_us: BTreeMap<(Party, Party), u64>,
     blocks: Vec<Block>,
     next_block: u64,
-    /// Positions without records do not arrive.
+    /// Whether to drop `Append` messages that carry only positions and no records.
     pub loses_notices: bool,
-    /// The writer's records do not reach this segment.
+    /// A segment to which the writer's records are not delivered.
     pub loses_records_to: Option<SegmentId>,
-    /// While it is there, gathers who sends anything but reads to which segment.
+    /// If set, collects the sender and the segment of every message other than page reads.
     pub addressed: Option<Vec<(Party, redoubt_protocol::Address)>>,
-    /// The newest message delivered, by direction.
+    /// The sequence number of the newest message delivered in each direction.
     delivered: BTreeMap<(Party, Party), u64>,
 }
 
 impl Network {
-    /// A network with a seed's faults.
+    /// Creates a network with the message faults of a seed's plan.
     pub fn new(seed: u64, plan: &FaultPlan) -> Network {
         let mut rng = Rng::new(seed, 2);
         let latency_us = [60, 150, 400][rng.below(3)] * plan.slowdown;
@@ -70,7 +70,8 @@ impl Network {
         }
     }
 
-    /// After how long a message arrives, and arrives again; nothing when it is lost.
+    /// Decides the fate of one message. Returns its delay, or `None` if it is lost, and the delay of its duplicate, if
+    /// any.
     pub fn send(&mut self, coverage: &mut Coverage) -> (Option<u64>, Option<u64>) {
         if self.rng.permille(self.loss_permille) {
             coverage.hit("message lost");
@@ -84,7 +85,8 @@ impl Network {
         (Some(first), again.then(|| self.latency()))
     }
 
-    /// How long a copy of records or pages takes to pass a slow link, behind those before it. A writer's batches have their own limit.
+    /// Returns how long a copy of records or pages takes to cross a slow link, including the wait behind earlier
+    /// copies. A writer's batches are exempt, because they have their own limit.
     pub fn queue_us(&mut self, from: Party, to: Party, message: &Message, now_us: u64) -> u64 {
         if self.slowdown == 1 || !is_long(message) || matches!(message, Message::Append(_)) {
             return 0;
@@ -99,7 +101,7 @@ impl Network {
         if self.rng.permille(self.delay_permille) { usual * self.rng.between(10, 400) } else { usual }
     }
 
-    /// Whether a message passes now.
+    /// Whether a message can be delivered now.
     pub fn passes(&mut self, from: Party, to: Party, message: &Message, coverage: &mut Coverage) -> bool {
         if let Some(addressed) = self.addressed.as_mut().filter(|_| !matches!(message, Message::ReadPage(_)))
         {
@@ -132,12 +134,12 @@ impl Network {
         }
     }
 
-    /// Whether nothing at all passes, so that a connection would end.
+    /// Whether all messages from `from` to `to` are blocked, so that a connection would break.
     pub fn is_cut(&self, from: Party, to: Party) -> bool {
         self.blocks.iter().any(|b| b.from == from && b.to == to && b.pg.is_none() && !b.is_for_long)
     }
 
-    /// Notes an arrival; `number` rises with the order of sending.
+    /// Records a message's arrival, to count reordering. `number` increases in the order of sending.
     pub fn arrived(&mut self, from: Party, to: Party, number: u64, coverage: &mut Coverage) {
         let newest = self.delivered.entry((from, to)).or_default();
         if number < *newest {
@@ -146,37 +148,37 @@ impl Network {
         *newest = number.max(*newest);
     }
 
-    /// A name for blocks that end together.
+    /// Returns a new ID for a set of block rules that are removed together.
     pub fn new_block(&mut self) -> u64 {
         self.next_block += 1;
         self.next_block
     }
 
-    /// Nothing passes from one to the other any more.
+    /// Blocks messages from `from` to `to`.
     pub fn block_one_way(&mut self, id: u64, from: Party, to: Party, pg: Option<PgId>) {
         self.blocks.push(Block { id, from, to, pg, is_one_way: true, is_for_long: false });
     }
 
-    /// Neither records nor pages of a group pass between the two any more; all else does.
+    /// Blocks a group's records and pages between two parties, in both directions. Other messages still pass.
     pub fn block_long(&mut self, id: u64, a: Party, b: Party, pg: PgId) {
         for (from, to) in [(a, b), (b, a)] {
             self.blocks.push(Block { id, from, to, pg: Some(pg), is_one_way: false, is_for_long: true });
         }
     }
 
-    /// Nothing passes between the two any more.
+    /// Blocks messages between two parties, in both directions.
     pub fn block(&mut self, id: u64, a: Party, b: Party, pg: Option<PgId>) {
         for (from, to) in [(a, b), (b, a)] {
             self.blocks.push(Block { id, from, to, pg, is_one_way: false, is_for_long: false });
         }
     }
 
-    /// Ends a block.
+    /// Removes the block rules with the given ID.
     pub fn unblock(&mut self, id: u64) {
         self.blocks.retain(|block| block.id != id);
     }
 
-    /// From now on everything arrives.
+    /// Removes all block rules and stops losing, duplicating and delaying messages.
     pub fn heal(&mut self) {
         self.blocks.clear();
         (self.loss_permille, self.duplicate_permille, self.delay_permille) = (0, 0, 0);

@@ -1,27 +1,27 @@
-//! Who talks to whom.
+//! The endpoints of simulated messages.
 
 use std::fmt;
 
 use redoubt_page::VolumeEpoch;
 use redoubt_protocol::Origin;
 
-/// Someone who sends and receives messages.
+/// A sender or receiver of messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Party {
     /// The nodes on a host.
     Host(usize),
-    /// A compute process, named by the epoch it took.
+    /// A compute process, identified by its volume epoch.
     Compute(VolumeEpoch),
-    /// The simulation itself, which asks a host without a network in between.
+    /// The simulation itself, when it requests status directly from a host, bypassing the network.
     Status(usize),
-    /// As that, for the checkers.
+    /// Like `Status`, but for the checkers' probes.
     Probe(usize),
 }
 
 const KIND: u64 = 1 << 40;
 
 impl Party {
-    /// The number under which nodes know this party.
+    /// Returns the `Origin` by which nodes identify this party.
     pub fn origin(self) -> Origin {
         Origin::new(match self {
             Party::Compute(epoch) => epoch.get(),
@@ -31,7 +31,7 @@ impl Party {
         })
     }
 
-    /// The party known under a number.
+    /// Returns the party that an `Origin` identifies.
     pub fn of(origin: Origin) -> Party {
         let (kind, at) = (origin.get() / KIND, origin.get() % KIND);
         match kind {

@@ -1,5 +1,5 @@
-//! Page reads from three zones, over nodes that turn slow or silent and recover. The nodes are a model: a latency with
-//! jitter, and a queue.
+//! Simulates balancing page reads over nodes in three zones that become slow or unresponsive and then recover. Each
+//! node is modelled as a queue and a latency with jitter.
 
 use std::collections::BTreeSet;
 
@@ -20,12 +20,13 @@ struct Zones {
     now_us: u64,
     requests: u64,
     busy_until_us: [u64; 3],
-    /// When each answer arrives.
+    /// The arrival time of each pending response.
     answers: BTreeSet<(u64, RequestId)>,
 }
 
 impl Zones {
-    /// Reads so many pages every 100 us on average. Returns which percentage went to each node, probes included.
+    /// Issues a read of `pages` pages every 100 us on average. Returns the percentage of reads that went to each node,
+    /// including probes.
     fn read(&mut self, trips_us: [u64; 3], pages: u64) -> [u64; 3] {
         let mut asked = [0; 3];
         for _ in 0..READS {
@@ -51,10 +52,10 @@ impl Zones {
     }
 }
 
-/// One seed.
+/// Runs the read balancing simulation for one seed.
 ///
 /// # Errors
-/// The first phase in which the first node got too large or too small a share of the reads.
+/// Describes the first phase in which the first node got too large or too small a share of the reads.
 #[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "planted only"))]
 pub fn run_read_balancing(seed: u64, wrong: Wrong) -> Result<(), String> {
     let mut zones = Zones {

@@ -1,6 +1,6 @@
-//! Readers under one seed: their machine and the writer's roster, over a model of the volume. Frames, reports and fetched
-//! pages arrive late, readers stand still, and writers end with records that are not durable. A reader that is given up
-//! may not hear of it, and a new writer may be told of any reader or not.
+//! Simulates readers for one seed: the reader state machine and the writer's roster, over a model of the volume.
+//! Frames, reports and fetched pages are delayed, readers pause, and writers exit with records that are not durable. A
+//! reader that the writer has dropped may be unaware of it, and a new writer may or may not inherit any given reader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,7 +16,7 @@ const STEPS: u64 = 3000;
 const TIMEOUT_MS: u64 = 400;
 const MAX_LAG_BYTES: u64 = 8000;
 
-/// Records and the VDL that they claim to end at.
+/// A frame of the redo stream: encoded records, and the VDL at which the frame claims that they end.
 type Frame = (Vec<u8>, Lsn);
 
 struct Reader {
@@ -26,11 +26,11 @@ struct Reader {
     frames: VecDeque<Frame>,
     reports: VecDeque<Floors>,
     paused_until_ms: u64,
-    /// Its oldest snapshot.
+    /// The LSN of the reader's oldest snapshot.
     snapshot: Lsn,
 }
 
-/// The records that were not voided.
+/// The model log, which contains the records that were not truncated.
 #[derive(Default)]
 struct Log {
     records: BTreeMap<Lsn, (RecordHeader, Vec<u8>)>,
@@ -38,7 +38,7 @@ struct Log {
     vdl: Lsn,
     read_floor: Lsn,
     barriers: BTreeSet<Lsn>,
-    /// Vacuum's records, each with the oldest snapshot that it spares.
+    /// The LSN of each vacuum record, with the oldest snapshot whose rows it preserves.
     cleanups: BTreeMap<Lsn, Lsn>,
 }
 
@@ -90,7 +90,7 @@ fn floors_at(lsn: Lsn) -> Floors {
 }
 
 impl Reader {
-    /// What a query that looks now would find.
+    /// Checks the state that a query on this reader would see at LSN `at`.
     fn check(&self, log: &Log, at: Lsn) -> Result<(), String> {
         ensure(at <= log.vdl, "a reader shows what is not durable")?;
         ensure(
@@ -107,7 +107,7 @@ impl Reader {
         )
     }
 
-    /// Returns whether the frame was accepted.
+    /// Applies a frame. Returns whether the frame was accepted.
     fn take(&mut self, (bytes, vdl): &Frame, log: &Log) -> Result<bool, String> {
         let Ok(accepted) = self.core.accept(bytes, *vdl) else { return Ok(false) };
         for mtr in accepted.mtrs() {
@@ -122,7 +122,7 @@ impl Reader {
         Ok(true)
     }
 
-    /// Takes a page one step round: absent, on its way, in memory.
+    /// Advances a page one step through the cycle of absent, being fetched, and cached.
     fn turn(&mut self, id: PageId, log: &Log) -> Result<(), String> {
         if let Some(at) = self.fetches.remove(&id) {
             let mut page = log.read(id, at)?;
@@ -144,12 +144,13 @@ struct World {
     roster: Roster,
     streamed: Lsn,
     readers: BTreeMap<u64, Reader>,
-    /// Readers that the writer does not count, and that wait for the next one.
+    /// Readers that the writer no longer tracks, and that are waiting for the next writer.
     unaware: BTreeMap<u64, Reader>,
 }
 
 impl World {
-    /// The next writer voids what is not durable, and gives the readers the rest from the nodes.
+    /// Simulates a new writer, which truncates the records that are not durable and sends the readers the rest from the
+    /// nodes.
     fn change_writer(&mut self, now_ms: u64) -> Result<(), String> {
         let log = &mut self.log;
         log.records.retain(|lsn, _| *lsn <= log.vdl);
@@ -160,7 +161,7 @@ impl World {
         self.roster.plant(self.wrong.planted);
         let is_kept = |reader: &Reader| reader.core.applied() >= log.read_floor;
         ensure(self.readers.values().all(is_kept), "the nodes have dropped a reader's next records")?;
-        // Nodes may still have the records below the floor, though they serve no page there.
+        // Nodes may still have the records below the read floor, although they serve no pages there.
         self.unaware.values_mut().for_each(|reader| reader.fetches.clear());
         let returning = std::mem::take(&mut self.unaware).into_iter();
         let may_bridge = |reader: &Reader| log.barriers.last() <= Some(&reader.core.applied());
@@ -211,7 +212,7 @@ impl World {
         match self.rng.below(200) {
             _ if now_ms < reader.paused_until_ms => {}
             0 => reader.paused_until_ms = now_ms + self.rng.between(1, 2 * TIMEOUT_MS),
-            // A writer that is mistaken: it sends what is not durable, or leaves something out.
+            // Simulate a faulty writer, which sends records that are not durable or omits records.
             1..5 if log.last() > log.vdl => {
                 let after = reader.core.applied();
                 for frame in [(log.between(after, log.last()), log.vdl), (Vec::new(), log.last())] {
@@ -234,10 +235,10 @@ impl World {
     }
 }
 
-/// Runs a seed.
+/// Runs the reader simulation for one seed.
 ///
 /// # Errors
-/// What a checker has found.
+/// Describes the first violated invariant.
 pub fn run_readers(seed: u64, wrong: Wrong) -> Result<(), String> {
     let (rng, roster) = (Rng::new(seed, 0), Roster::new(Floors::default(), TIMEOUT_MS, MAX_LAG_BYTES));
     let mut world = World {

@@ -1,19 +1,19 @@
-//! Seeded numbers. Every part of a run draws from a stream of its own, so that leaving one kind of fault out
-//! leaves the draws of the others as they were.
+//! Seeded random numbers. Each part of a run uses its own stream, so that disabling one kind of fault does not change
+//! the numbers that the others get.
 
 /// SplitMix64 (Steele and others, OOPSLA 2014).
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// The stream `stream` of a seed.
+    /// Creates the generator for the given stream of a seed.
     pub fn new(seed: u64, stream: u64) -> Rng {
         let mut rng = Rng(seed ^ stream.wrapping_mul(0xd6e8_feb8_6659_fd93));
         rng.next();
         Rng(rng.next() ^ seed.wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
 
-    /// The next number.
+    /// Returns the next random number.
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -22,29 +22,29 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// A number below `limit`, which is not zero.
+    /// Returns a random number below `limit`, which must not be zero.
     pub fn below(&mut self, limit: usize) -> usize {
         (self.next() % limit as u64) as usize
     }
 
-    /// A number from `low` up to and including `high`.
+    /// Returns a random number from `low` to `high` inclusive.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low + 1)
     }
 
-    /// True `permille` times in a thousand.
+    /// Returns true with a probability of `permille` in a thousand.
     pub fn permille(&mut self, permille: u64) -> bool {
         self.next() % 1000 < permille
     }
 
-    /// An interval with this mean, in the same unit: mostly shorter, now and then much longer.
+    /// Returns a random interval with the given mean. Most are shorter than the mean, and a few are much longer.
     pub fn interval(&mut self, mean: u64) -> u64 {
-        // Two uniform draws: no logarithm, so the same on every machine.
+        // The product of two uniform numbers needs no logarithm, so the result is the same on every machine.
         let (a, b) = (self.between(1, 2 * mean), self.between(1, 2 * mean));
         (a * b / mean.max(1)).max(1)
     }
 
-    /// One of several.
+    /// Returns a random element, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         if from.is_empty() { None } else { Some(&from[self.below(from.len())]) }
     }

@@ -1,4 +1,4 @@
-//! One seed from beginning to end, and what came of it.
+//! Runs one seed from start to finish and reports its outcome.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,60 +10,60 @@ use crate::scripts::Script;
 use crate::trace::Trace;
 use crate::world::World;
 
-/// How long faults go on.
+/// How long faults are injected.
 const FAULTS_US: u64 = 1_000_000;
 
-/// What is wrong with the machines on purpose.
+/// The bugs that are deliberately injected into a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wrong {
-    /// A wrong variant of the protocol's machines.
+    /// The bug injected into the protocol's state machines.
     #[cfg(feature = "planted-bugs")]
     pub planted: redoubt_protocol::Planted,
-    /// A mistake about flushes in every node.
+    /// The flush bug injected into every node.
     pub flush: FlushBug,
 }
 
-/// What a run is made of, besides its seed.
+/// The configuration of a run, apart from its seed.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Faults that are left out.
+    /// The faults to disable.
     pub without: Vec<Fault>,
     /// Whether writers discard pages.
     pub has_discards: bool,
-    /// Whether most pages are seldom changed, so that no later record makes up for a lost one.
+    /// Whether most pages are rarely changed, so that no later record masks a lost one.
     pub has_cold_pages: bool,
-    /// What is wrong on purpose.
+    /// The bugs to inject.
     pub wrong: Wrong,
-    /// What happens, when it is told by a script.
+    /// The script to run in place of random faults, if any.
     pub script: Option<Script>,
-    /// Whether three of the six segments are tails.
+    /// Whether three of the six segments are tail segments.
     pub has_tails: bool,
-    /// Whether all nodes share one small log, as in an embedded cluster, and its disk also rots.
+    /// Whether all nodes share one small log, as in an embedded cluster, on a disk that also suffers corruption.
     pub shares_log: bool,
-    /// Whether another thread does the nodes' work on pages, and takes its time.
+    /// Whether the nodes' page jobs are delayed, as if another thread ran them.
     pub shares_work: bool,
-    /// Whether writers keep several batches under way, as they do across zones.
+    /// Whether writers keep several batches in flight, as they do across zones.
     pub pipelines: bool,
-    /// Whether groups fall idle at the end.
+    /// Whether to end the run with the check of idle groups.
     pub idles: bool,
-    /// Segments in each group. Scripts and tails need six.
+    /// The number of segments in each group. Scripts and tail segments require six.
     pub copies: redoubt_protocol::Copies,
 }
 
-/// What came of a run.
+/// The outcome of a run.
 #[derive(Debug)]
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// The faults it had.
+    /// The faults that were enabled.
     pub plan: FaultPlan,
-    /// What happened, counted.
+    /// How often each event occurred.
     pub coverage: Coverage,
-    /// Events handled.
+    /// The number of simulation events handled.
     pub events: u64,
-    /// The newest lines of the trace, when they were kept.
+    /// The last lines of the trace, if it was kept in memory.
     pub trace: Vec<String>,
-    /// What was found to be wrong.
+    /// The violation that was found, if any.
     pub failure: Option<String>,
 }
 
@@ -71,7 +71,7 @@ thread_local! {
     static LAST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Has panics of simulated runs kept instead of printed.
+/// Installs a panic hook that captures the panics of simulated runs instead of printing them.
 fn keep_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -88,7 +88,7 @@ fn keep_panics() {
     });
 }
 
-/// Runs a seed.
+/// Runs the storage simulation for one seed.
 pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     keep_panics();
     let mut plan = match options.script {
@@ -111,7 +111,8 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
         (plan.has_cold_pages, plan.is_tight) = (true, true);
     }
     if options.script.is_some_and(|script| Script::EMBEDDED.contains(&script)) {
-        // A log that goes round would bring the lagging segment its neighbours' images.
+        // Use a large log, because wrapping around would by itself give the lagging segment its neighbours' page
+        // images.
         (plan.is_together, plan.is_tight, plan.has_tails) = (true, false, false);
     }
     plan.pipelines = options.pipelines;
@@ -145,8 +146,8 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     }
 }
 
-/// Leaves out one kind of fault after the other for as long as the seed still fails, and returns those that can
-/// all be left out.
+/// Disables one kind of fault after another, as long as the seed still fails. Returns the faults that can all be
+/// disabled together.
 pub fn shrink(seed: u64, options: &Options) -> Vec<Fault> {
     let mut without = options.without.clone();
     let plan = run(seed, options, Trace::Off).plan;

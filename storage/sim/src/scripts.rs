@@ -1,5 +1,5 @@
-//! Scripts: what faults by chance bring about too rarely. The rest of a run is as in any other: what must hold is checked
-//! all the time, then everything heals.
+//! Scripted scenarios that random faults produce too rarely. The rest of a run is as usual: invariants are checked
+//! throughout, and at the end all faults stop and the cluster must converge.
 
 mod losses;
 mod stalls;
@@ -10,41 +10,47 @@ use redoubt_protocol::FillSource;
 use crate::party::Party;
 use crate::world::World;
 
-/// What happens.
+/// A scripted fault scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Script {
-    /// Two nodes lag, a third one loses its disk and returns; the next opener reaches these three only in one group.
-    /// Then the new segments are filled, and hosts at both ends are killed meanwhile.
+    /// Two nodes lag, and a third loses its disk and returns. In one group, the next recovery reaches only these three.
+    /// Then the new segments are filled, while both sending and receiving hosts are killed.
     WipedWhileTwoLag,
-    /// A writer reaches three nodes of a group, the next opener the other three.
+    /// A writer reaches three nodes of a group, and the next recovery reaches the other three.
     ThreeAndThree,
-    /// A writer's quorum in a group hangs on a node with a slow disk. The next opener seals that one, with records on
-    /// their way to its disk, and two that have none of them; the writer does not hear of it.
+    /// A writer's quorum in one group depends on a node with a slow disk. The next recovery seals that node while
+    /// records are still being flushed there, along with two nodes that have none of those records. The writer is not
+    /// notified.
     SealedWhileSlow,
-    /// Two nodes get no records of a group any more, a third one pauses, and a fourth loses its disk. The third goes on
-    /// when the replacement has begun, and the next opener reaches the new segment and the two.
+    /// Two nodes stop receiving a group's records, a third pauses, and a fourth loses its disk. The third resumes once
+    /// the replacement has started, and the next recovery reaches the new segment and the two lagging ones.
     ReplacedWhileOnePauses,
-    /// Two of the three full segments are away while logs go round and writers change. Then the third loses its disk.
+    /// Two of the three full segments are down while logs wrap around and writers change. Then the third loses its
+    /// disk.
     FullSegmentsAway,
-    /// A writer paces its batches, peers cannot help each other, and one node after the other falls silent.
+    /// A writer sends its batches only to the leading quorum, peers cannot gossip, and one node after another becomes
+    /// unresponsive.
     LeadersFallSilent,
-    /// Another opener takes an epoch while the writer makes a new segment, and no segment hears of it.
+    /// Another process takes a new epoch while the writer is creating a segment, and no segment learns of that epoch.
     DeposedWhileReplacing,
     /// A zone and one more node lose their disks, perhaps during a replacement, while two survivors lag and writers change.
     ZonePlusOneLost,
-    /// Three nodes are given up and return, perhaps with the old writer, to a store that has forgotten the repair.
+    /// Three nodes are abandoned and then return, possibly with the old writer, after the metadata store was rolled
+    /// back to before the repair.
     GivenUpComeBack,
-    /// Four nodes are given up, and return.
+    /// Four nodes are abandoned and then return.
     TooManyGivenUp,
-    /// Up to three nodes stay away and spares replace them. Then they return and take their share.
+    /// Up to three nodes stay down and spares replace them. Then they return and segments are rebalanced onto them.
     SparesTakeOver,
-    /// Links and disks are a hundred times slower. A recovery must copy to two nodes that were away, and then a disk is lost.
+    /// Links and disks are a hundred times slower. A recovery must copy records to two nodes that were down, and then a
+    /// disk is lost.
     SlowLinksAndDisks,
-    /// Two nodes are away while logs go round, and most pages stay as they were. Peers or a recovery give them the others.
+    /// Two nodes are down while logs wrap around, and most pages stay unchanged. Peers or a recovery must send them the
+    /// changed pages.
     AwayForARound,
     /// In an idle embedded cluster a segment lags, and its request for a neighbour's next pages is lost.
     EmbeddedRequestLost,
-    /// The same, but a recovery passes the pages on, and dies.
+    /// Like `EmbeddedRequestLost`, but the pages are relayed by a recovery that then dies.
     EmbeddedDonorGone,
 }
 
@@ -68,14 +74,14 @@ impl Script {
         Script::EmbeddedDonorGone,
     ];
 
-    /// Those in which all nodes share one log.
+    /// The scripts in which all nodes share one log.
     pub const EMBEDDED: [Script; 2] = [Script::EmbeddedRequestLost, Script::EmbeddedDonorGone];
 
-    /// Those with twelve hosts. Two of three of their seeds have tails.
+    /// The scripts with twelve hosts. Two thirds of their seeds have tail segments.
     pub const WITH_SPARES: [Script; 4] =
         [Script::ZonePlusOneLost, Script::GivenUpComeBack, Script::TooManyGivenUp, Script::SparesTakeOver];
 
-    /// Its name on the command line.
+    /// Returns the script's name on the command line.
     pub fn word(self) -> &'static str {
         match self {
             Script::WipedWhileTwoLag => "wiped-while-two-lag",
@@ -97,20 +103,20 @@ impl Script {
     }
 }
 
-/// The group that parts of are cut off.
+/// The protection group that the scripts partition.
 const GROUP: PgId = PgId::new(1);
-/// Those that have what is acknowledged.
+/// The hosts that have all acknowledged records.
 const AHEAD: [usize; 3] = [0, 1, 2];
-/// Those that lag, or get less.
+/// The hosts that lag or receive fewer records.
 const LAGGING: [usize; 2] = [3, 4];
-/// The one that loses its disk.
+/// The host that loses its disk.
 const WIPED: usize = 5;
 
 impl World {
-    /// Plays a script.
+    /// Runs a script.
     pub(crate) fn play(&mut self, script: Script) {
         if script == Script::LeadersFallSilent {
-            // Nobody but the writer can bring a straggler on.
+            // Only the writer can bring a lagging segment up to date, so it must retain all records.
             self.shape.straggler_bytes = u64::MAX;
         }
         self.run_until(100_000);
@@ -141,13 +147,13 @@ impl World {
         self.run_until(self.now_us + for_us);
     }
 
-    /// The epoch of the newest writer, if its volume is open.
+    /// Returns the epoch of the newest writer, if it has opened the volume.
     fn writer_epoch(&self) -> Option<VolumeEpoch> {
         let newest = self.computes.last().filter(|c| c.is_alive && c.writer.is_some());
         newest.map(|compute| compute.epoch)
     }
 
-    /// Cuts hosts off from others, in the group.
+    /// Blocks the target group's messages between `hosts` and `others`.
     fn cut(&mut self, id: u64, hosts: &[usize], others: &[Party]) {
         for host in hosts {
             let apart = others.iter().filter(|other| **other != Party::Host(*host));
@@ -173,7 +179,7 @@ impl World {
             self.go_on_for(10_000);
         }
         assert!(is_named(self), "the lost segments are not replaced");
-        // The next one hears those who have everything in the other groups only.
+        // The next recovery can reach the up-to-date hosts only in the other groups.
         let next = Party::Compute(self.metadata.epoch.next());
         let hidden = self.network.new_block();
         self.cut(hidden, &AHEAD, &[next]);
@@ -198,7 +204,8 @@ impl World {
         self.cut(apart, &without, &[writer]);
         self.places[slow].slowness = self.strikes.between(50, 300);
         self.go_on_for(200_000);
-        // The writer hears no more than what the slow one says of this group.
+        // From now on, the writer sends nothing and receives only the responses for the target group, such as the slow
+        // host's.
         for host in &all {
             self.network.block_one_way(apart, writer, *host, None);
             for pg in (0..self.shape.groups).map(PgId::new).filter(|pg| *pg != GROUP) {
@@ -245,7 +252,8 @@ impl World {
         assert!(has_begun(self), "the lost segment is not replaced");
         self.places[paused].is_paused = false;
         self.run_host(paused);
-        // VDL stands still. The other groups must not fill small logs, or the recovery has no room for its copies.
+        // The VDL is stalled. The other groups must not fill the small logs, or the recovery would have no space for
+        // its copies.
         self.go_on_for(300_000);
         let next = Party::Compute(self.metadata.epoch.next());
         let hidden = self.network.new_block();
@@ -256,7 +264,8 @@ impl World {
         self.go_on_for(100_000);
     }
 
-    /// Goes on until a record that is yet to be appended has been acknowledged.
+    /// Runs until a record that has not been appended yet is acknowledged. Panics if that takes longer than
+    /// `within_us`.
     fn expect_commit(&mut self, within_us: u64) {
         let (end_us, mut next) = (self.now_us + within_us, None);
         loop {
@@ -321,7 +330,7 @@ impl World {
         self.start_compute();
         self.expect_commit(WITHIN_US);
         self.wipe(WIPED);
-        // The last check waits for a moment without open reads.
+        // Slow down the workload, because the final check waits for a time without pending reads.
         self.shape.work_us = 200_000;
     }
 

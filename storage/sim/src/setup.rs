@@ -1,4 +1,4 @@
-//! Making the cluster, and who writes when.
+//! Creates the cluster, and drives the compute processes and their workload.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ use crate::layout::PATIENCE_MS;
 use crate::party::Party;
 use crate::world::{Event, NODES, World, ZONES};
 
-/// Where there are cold pages, so many of each group are hot.
+/// The number of hot pages in each group, in runs with cold pages.
 const HOT_PAGES: u64 = 4;
-/// The share of changes that go to any page, hot or cold.
+/// The share of changes, per thousand, that may go to any page rather than only to a hot one.
 const COLD_PERMILLE: u64 = 50;
 
 impl World {
-    /// Starts the hosts and makes the segments of all groups, without faults.
+    /// Starts the hosts and creates the segments of all groups, without faults.
     pub(crate) fn make_cluster(&mut self) {
         (0..self.places.len()).for_each(|host| self.start_host(host));
         let history = Arc::new(History::new(VolumeEpoch::ZERO));
@@ -35,7 +35,7 @@ impl World {
             });
             let make = if self.plan.has_tails { Membership::full_and_tail } else { Membership::uniform };
             let mut members = Vec::from_iter(members.take(self.plan.copies.count()));
-            // The nodes of a zone take turns at the full segment. Scripts name the nodes that have it.
+            // Alternate which node of a zone has the full segment, except in scripts, which rely on fixed nodes.
             if self.plan.has_tails && !self.plan.is_scripted && pg.get() % 2 == 1 {
                 members.reverse();
             }
@@ -59,12 +59,12 @@ impl World {
             self.metadata.add_group(pg, membership);
         }
         for host in 0..self.places.len() {
-            // From now on flushes take their time.
+            // From now on, flushes take simulated time.
             self.places[host].host.storage.hold_flushes();
         }
     }
 
-    /// Lets everything begin that goes on by itself.
+    /// Schedules the first occurrence of all recurring events.
     pub(crate) fn begin(&mut self) {
         for host in 0..self.places.len() {
             let delay_us = self.rng.between(1_000, 15_000);
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// Sees to it that somebody writes, or is about to.
+    /// Starts a compute process unless one is already writing or recovering.
     pub(crate) fn watch(&mut self) {
         let is_busy = self.computes.last().is_some_and(|c| {
             c.is_alive && (c.writer.is_some() || !matches!(c.opening(), OpeningState::Fenced(_)))
@@ -92,7 +92,7 @@ impl World {
         self.at(delay_us, Event::Watch);
     }
 
-    /// A process takes the next epoch by compare-and-set, and begins to open the volume.
+    /// Starts a compute process, which takes the next epoch by compare-and-set and begins to recover the volume.
     pub(crate) fn start_compute(&mut self) {
         self.metadata.epoch = self.metadata.epoch.next();
         let epoch = self.metadata.epoch;
@@ -118,7 +118,7 @@ impl World {
         self.after_compute(self.computes.len() - 1);
     }
 
-    /// A volume was opened: its writer connects to everyone and begins to work.
+    /// Connects the writer of a newly opened volume to all running hosts and starts its workload.
     pub(crate) fn opened(&mut self, at: usize) {
         let epoch = self.computes[at].epoch;
         self.say(&Party::Compute(epoch), format_args!("has opened the volume"));
@@ -131,7 +131,7 @@ impl World {
         self.at(100, Event::Work { epoch });
     }
 
-    /// Connects a writer to its segments on some hosts.
+    /// Connects a writer to its segments on the hosts for which `is_up` is true.
     pub(crate) fn connect_writer(&mut self, at: usize, is_up: impl Fn(usize) -> bool) {
         let Some(mut writer) = self.computes[at].writer.take() else { return };
         for pg in (0..self.shape.groups).map(PgId::new) {
@@ -143,7 +143,7 @@ impl World {
         self.computes[at].writer = Some(writer);
     }
 
-    /// Some round trips have passed for a process.
+    /// Handles a compute process's periodic tick, which comes every few round trips.
     pub(crate) fn tick(&mut self, epoch: VolumeEpoch) {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         self.computes[at].tick();
@@ -161,7 +161,7 @@ impl World {
         self.at(tick_us, Event::Tick { epoch });
     }
 
-    /// A writer works: a mini-transaction, perhaps a read.
+    /// Runs one step of a writer's workload: an MTR, and sometimes a read.
     pub(crate) fn work(&mut self, epoch: VolumeEpoch) {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         let pages = self.pages_to_change();

@@ -1,4 +1,5 @@
-//! One real page store against a model: merging, discarding, cleaning and migration under kills, torn writes, rot and full disks.
+//! Tests one real page store against a model. It merges, discards, cleans and migrates under crashes, torn writes,
+//! corruption and full disks.
 
 mod device;
 mod version_1;
@@ -29,17 +30,18 @@ const FILE: &str = "pages";
 const STORE_ID: u64 = 77;
 const SEGMENT: SegmentId = SegmentId::new(9);
 const STEPS: usize = 120;
-/// What a store without images may take: spare, open and growing extents of 64 KiB.
+/// The most space that a store without page images may use: its spare, open and growing extents of 64 KiB.
 const EMPTY_BYTES: u64 = 28 << 16;
 
 type Checked<T = ()> = Result<T, Box<dyn Error>>;
 type Read = Result<Option<Page>, StoreError>;
 type SlowRead = Pin<Box<dyn Future<Output = bool>>>;
 
-/// Runs one seed; odd ones begin with a store of version 1. A bug has effect only with the feature `planted-bugs`.
+/// Runs the page store simulation for one seed. Odd seeds start with a version 1 store. `bug` has an effect only with
+/// the feature `planted-bugs`.
 ///
 /// # Errors
-/// What was found wrong.
+/// Describes the first violation found.
 pub fn run_store(seed: u64, bug: Option<StoreBug>) -> Result<Coverage, String> {
     let run = async {
         let mut run = Run::new(seed, bug).await?;
@@ -55,13 +57,13 @@ pub fn run_store(seed: u64, bug: Option<StoreBug>) -> Result<Coverage, String> {
 #[derive(Clone, Default)]
 struct Model {
     pages: BTreeMap<PageId, Rc<Page>>,
-    /// Pages with a blob that was damaged.
+    /// The pages that have a corrupted blob.
     rotten: BTreeSet<PageId>,
     applied: Lsn,
 }
 
 impl Model {
-    /// Changes a page, and returns the record of it.
+    /// Changes a page and returns the log record for the change.
     fn change(&mut self, id: PageId, rng: &mut Rng) -> Vec<u8> {
         let page = Rc::make_mut(self.pages.entry(id).or_insert_with(|| Page::absent(id).into()));
         let is_new = !page.is_initialised() || page.is_blank() || !page.fits(400);
@@ -113,7 +115,8 @@ struct Run {
     #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "there is nothing to plant"))]
     bug: Option<StoreBug>,
     model: Model,
-    /// A read that waits for the device while the store changes. It ends with whether it was right.
+    /// A read that is blocked on the device while the store changes. Its output is whether it returned the correct
+    /// page.
     slow_read: Option<SlowRead>,
     coverage: Coverage,
 }
@@ -162,7 +165,7 @@ impl Run {
     }
 
     async fn step(&mut self, step: usize) -> Checked {
-        // The migration comes first, and is short.
+        // Inject more faults in the first steps, because the migration happens then and is short.
         self.strike(if step < 4 { 400 } else { 50 }).await?;
         let (mut next, was_migrating) = (self.model.clone(), self.store.is_migrating());
         let (done, killed) = match self.rng.below(10) {
@@ -289,7 +292,7 @@ impl Run {
         Ok(())
     }
 
-    /// What the store has counted along is what a walk of its index finds.
+    /// Checks that the store's incrementally maintained space counts equal those from a walk of its index.
     async fn check_space(&self) -> Checked {
         let space = |store: &PageStore<Device>| (store.live_bytes(), store.counts());
         ensure(
@@ -298,7 +301,7 @@ impl Run {
         )
     }
 
-    /// Ends with all pages discarded on a full disk, or with rot anywhere.
+    /// Ends the run by discarding all pages on a full disk, or by corrupting random parts of the file.
     async fn finish(mut self) -> Checked<Coverage> {
         let storage = self.machine.storage.clone();
         self.machine.kill_after.set(None);
@@ -347,7 +350,8 @@ impl Run {
     }
 }
 
-/// Mostly neighbours; some across a leaf of version 1, and some so far away that the index grows by levels.
+/// Returns a random page ID. Most are close together, some span a leaf boundary of the version 1 index, and some are so
+/// high that the index gains levels.
 fn any_page(rng: &mut Rng) -> PageId {
     PageId::new(match rng.below(100) {
         0 => 1 << rng.below(36),

@@ -1,4 +1,4 @@
-//! Faults as they happen.
+//! Injects faults into a running simulation.
 
 use redoubt_io::forgetting::Fault as DiskFault;
 use redoubt_page::PgId;
@@ -12,7 +12,7 @@ use crate::rng::Rng;
 use crate::world::{Event, World, ZONES};
 
 impl World {
-    /// A fault of a kind, now; and the next of its kind, later.
+    /// Injects a fault now, and schedules the next fault of the same kind.
     pub(crate) fn strike(&mut self, fault: Fault) {
         if self.is_healing {
             return;
@@ -79,8 +79,8 @@ impl World {
         self.at(for_us, Event::Unblock(id));
     }
 
-    /// An opener often cannot reach some segments, while the writer that it overtakes can, and does not hear of
-    /// it. The worst choice is to cut it off from those that are furthest.
+    /// Randomly cuts a recovering process off from some segments, while the old writer can still reach them and does
+    /// not learn of the recovery. The worst case is to cut it off from the most advanced segments.
     pub(crate) fn cut_off(&mut self, epoch: redoubt_page::VolumeEpoch) {
         let is_on = self.plan.strength(Fault::Partition) + self.plan.strength(Fault::OneWay) > 0;
         if self.is_healing || !is_on || self.strikes.permille(300) {
@@ -91,7 +91,7 @@ impl World {
         let hides = self.strikes.permille(700);
         let older = self.computes.iter().rev().find(|c| c.is_alive && c.epoch < epoch).map(|c| c.epoch);
         for (pg, membership) in (0_u32..).map(PgId::new).zip(self.metadata.memberships.clone()) {
-            // Group 0 needs promises of a write quorum, the others of a read quorum.
+            // Group 0 needs promises from a write quorum, and the other groups from a read quorum.
             let most = if pg == PgId::new(0) { 2 } else { 3 };
             let mut order: Vec<_> = membership.members().to_vec();
             for at in (1..order.len()).rev() {
@@ -152,7 +152,8 @@ impl World {
 
     fn inject(&mut self, host: usize, fault: DiskFault) {
         let files = self.places[host].host.disk().files();
-        // Mostly the log that is being written: the one that was changed last is not known, so any with contents.
+        // The target should be the log being written, but the last changed file is not known, so choose any non-empty
+        // file.
         let used: Vec<&String> =
             files.iter().filter(|(_, b)| b.iter().any(|b| *b != 0)).map(|(n, _)| n).collect();
         let Some(name) = self.strikes.pick(&used) else { return };
@@ -160,12 +161,13 @@ impl World {
         self.places[host].host.storage.inject(name, fault);
     }
 
-    /// Hosts with one node each whose disks may be hurt in one run: what a volume must survive, and go on after.
+    /// Returns the maximum number of single-node hosts whose disks may be damaged in one run. The volume must survive
+    /// that many and keep working.
     fn most_hurt(&self) -> usize {
         (self.plan.copies.count() - 1) / 2
     }
 
-    /// Hosts that have been hurt for good, or as good as.
+    /// Returns the number of hosts that are damaged, or were wiped and are not fully repaired yet.
     fn hurt(&self) -> usize {
         let is_hurt = |host: &usize| {
             let place = &self.places[*host];
@@ -174,7 +176,7 @@ impl World {
         (0..self.places.len()).filter(is_hurt).count()
     }
 
-    /// Whether all segments that a wiped host had have been replaced.
+    /// Whether all segments that a host lost in a wipe have been replaced. True if it was never wiped.
     pub(crate) fn is_whole(&self, host: usize) -> bool {
         let wiped_before = self.places[host].wiped_before;
         let is_settled = |pg: PgId| self.metadata.memberships[pg.get() as usize].alternatives().len() == 1;
@@ -188,7 +190,8 @@ impl World {
         if is_alone && is_new && (self.hurt() >= self.most_hurt() || !self.is_whole(host)) {
             return;
         }
-        // Nodes that share a disk have copies side by side. Two places at most, so that four copies are whole.
+        // Nodes that share a disk store their copies next to each other. Corrupt at most two sectors, so that four
+        // copies stay intact.
         if !is_alone && self.coverage.count("sector rotted") >= self.most_hurt() as u64 {
             return;
         }
@@ -245,7 +248,7 @@ impl World {
         self.start_compute();
     }
 
-    /// A host loses its disk, and everything on it; its node returns with nothing.
+    /// Wipes a host's disk, unless too many hosts are damaged already. Its node restarts empty.
     pub(crate) fn wipe(&mut self, host: usize) {
         let place = &self.places[host];
         let may = place.host.nodes.len() == 1 && !place.is_damaged && self.is_whole(host);
@@ -254,7 +257,7 @@ impl World {
         }
     }
 
-    /// As `wipe`, however many hosts are hurt.
+    /// Like `wipe`, but regardless of how many hosts are damaged.
     pub(crate) fn lose_disk(&mut self, host: usize) {
         self.coverage.hit("disk wiped");
         self.say(&Party::Host(host), format_args!("loses its disk"));

@@ -1,6 +1,7 @@
-//! Small commits beside bulk writers, under the protocol's [`Throttle`].
+//! Simulates small commits running concurrently with bulk writers, under the protocol's [`Throttle`].
 //!
-//! The volume is a model: one write loop with a flush time and a bandwidth, behind a round trip. An LSN is a count of bytes.
+//! The volume is modelled as one write loop with a flush time and a bandwidth, reached over a network round trip. An
+//! LSN is a byte count.
 
 use std::collections::VecDeque;
 use std::num::NonZeroU64;
@@ -13,41 +14,42 @@ use crate::run::Wrong;
 
 const MB: u64 = 1 << 20;
 const STEP_US: u64 = 50;
-/// A phase is judged after the first of these times, for the second.
+/// Each phase warms up for `WARM_UP_US` and is then measured for `MEASURED_US`.
 const SETTLING_US: u64 = 7_000_000;
 const JUDGED_US: u64 = 5_000_000;
 const MAX_UNACKED_BYTES: u64 = 32 * MB;
 const MAX_WRITE_BYTES: u64 = 4 * MB;
-/// A bulk writer could append 320 MB a second, and a small transaction is made every 2 ms.
+/// A bulk writer can append up to 320 MB per second, and a small transaction starts every 2 ms.
 const BULK_STEP_BYTES: u64 = 16 << 10;
 const SMALL_BYTES: u64 = 600;
 const SMALL_INTERVAL_US: u64 = 2_000;
-/// The processors stay busy for so long after a bulk writer has appended.
+/// How long the CPUs stay busy after a bulk writer has appended.
 const BUSY_US: u64 = 10_000;
 const ARCHIVE_BUFFER_BYTES: u64 = 64 * MB;
 const ARCHIVE_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 * MB).expect("not zero");
 
-/// The conditions for some seconds, and what must hold under them.
+/// One phase of the simulation: the conditions for some seconds, and the bounds that must hold under them.
 #[derive(Clone, Copy)]
 struct Phase {
     name: &'static str,
     trip_us: u64,
     flush_us: u64,
     disk_mb_per_s: u64,
-    /// One write in fifty first waits so long for other work of the node.
+    /// The delay that other work on the node adds to one write in fifty.
     pause_us: u64,
-    /// Every write takes so much longer while the processors are busy with a bulk job.
+    /// The delay added to every write while the CPUs are busy with a bulk job.
     contention_us: u64,
-    /// The bulk writers commit after so many bytes.
+    /// The number of bytes after which a bulk writer commits.
     transaction_bytes: u64,
     archive_mb_per_s: u64,
     bulk_writers: usize,
     has_commits: bool,
-    /// What further light sessions append in each step, all together.
+    /// The total bytes that additional light sessions append in each step.
     crowd_bytes: u64,
-    /// The bound on the 99th percentile of small commits.
+    /// The maximum allowed 99th percentile of the latency of small commits.
     p99_us: u64,
-    /// What the bulk writers get at least, in percent of the slower of disk and archive.
+    /// The minimum throughput of the bulk writers, as a percentage of the disk's or the archive's bandwidth, whichever
+    /// is lower.
     bulk_percent: u64,
 }
 
@@ -129,7 +131,7 @@ struct Model {
     throttle: Throttle,
     now_us: u64,
     appended: u64,
-    /// How far the log has been sent, taken by the write loop, acknowledged, and archived.
+    /// The positions up to which the log has been sent, consumed by the write loop, acknowledged, and archived.
     sent: u64,
     written: u64,
     vdl: u64,
@@ -137,9 +139,9 @@ struct Model {
     awaited: u64,
     disk_free_us: u64,
     busy_until_us: u64,
-    /// When each write's acknowledgement arrives, and where the write ends.
+    /// The arrival time of each write's acknowledgement, and the write's end LSN.
     acknowledgements: VecDeque<(u64, u64)>,
-    /// When each small transaction began, and where its commit ends.
+    /// The start time of each small transaction, and the end LSN of its commit.
     commits: VecDeque<(u64, u64)>,
     next_commit_us: u64,
     latencies_us: Vec<u64>,
@@ -154,7 +156,7 @@ impl Model {
         Pressure::of_archive(self.appended - self.archived, ARCHIVE_BUFFER_BYTES, ARCHIVE_MIN_BYTES_PER_S)
     }
 
-    /// Asks for admission if that is due. Returns whether the session may append.
+    /// Requests admission from the throttle if `is_due` is set. Returns whether the session may append.
     fn admits(&mut self, session: &mut Session, is_due: bool) -> bool {
         if is_due && session.ticket.is_none() {
             let portion = session.writes.portion(self.now_us);
@@ -266,10 +268,10 @@ impl Model {
     }
 }
 
-/// One seed.
+/// Runs the throttling simulation for one seed.
 ///
 /// # Errors
-/// The first phase in which small commits were too slow, or bulk writers got too little.
+/// Describes the first phase in which small commits were too slow or bulk writers got too little bandwidth.
 #[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "planted only"))]
 pub fn run_throttling(seed: u64, wrong: Wrong) -> Result<(), String> {
     let mut model = Model {

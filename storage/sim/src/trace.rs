@@ -1,4 +1,4 @@
-//! What happened, a line per event.
+//! The trace of a run, with one line per event.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -9,38 +9,39 @@ use std::path::Path;
 
 use redoubt_protocol::Message;
 
-/// Where the lines go.
+/// The destination of a run's trace.
 #[derive(Debug, Default)]
 pub enum Trace {
-    /// Nowhere.
+    /// Discards the trace.
     #[default]
     Off,
-    /// Into memory, this many at most, the newest ones.
+    /// Keeps up to the given number of the newest lines in memory.
     Keep(usize, RefCell<VecDeque<String>>),
-    /// All of them into a file. What happened to hosts, writers and the network goes to standard output as well.
+    /// Writes all lines to a file. Major events of hosts, writers and the network also go to standard output.
     Tell(RefCell<BufWriter<File>>),
 }
 
 impl Trace {
-    /// A trace that keeps the newest lines.
+    /// Creates a trace that keeps the newest `lines` lines in memory.
     pub fn keep(lines: usize) -> Trace {
         Trace::Keep(lines, RefCell::default())
     }
 
-    /// A trace that tells the story and writes everything to a new file.
+    /// Creates a trace that writes all lines to a new file and prints the major events.
     ///
     /// # Errors
-    /// When the file cannot be made.
+    /// Fails if the file cannot be created.
     pub fn tell(path: &Path) -> io::Result<Trace> {
         Ok(Trace::Tell(RefCell::new(BufWriter::new(File::create(path)?))))
     }
 
-    /// Whether anything is done with lines.
+    /// Whether the trace is enabled.
     pub fn is_on(&self) -> bool {
         !matches!(self, Trace::Off)
     }
 
-    /// One event: when, who, what; and whether it is a part of the story.
+    /// Records one event with its time, its actor and its description. `is_major` events are also printed by a file
+    /// trace.
     pub fn line(&self, now_us: u64, is_story: bool, who: &dyn fmt::Display, what: fmt::Arguments<'_>) {
         let line = || format!("{:>10.3} ms  {who:<10} {what}", now_us as f64 / 1000.0);
         match self {
@@ -62,7 +63,7 @@ impl Trace {
         }
     }
 
-    /// The lines kept.
+    /// Returns the lines kept in memory.
     pub fn kept(&self) -> Vec<String> {
         match self {
             Trace::Keep(_, kept) => kept.borrow().iter().cloned().collect(),
@@ -71,7 +72,7 @@ impl Trace {
     }
 }
 
-/// A message in a few words.
+/// Formats a message as a short summary.
 pub struct Brief<'a>(pub &'a Message);
 
 impl fmt::Display for Brief<'_> {

@@ -1,5 +1,6 @@
-//! What must be true, whatever happens. Kept apart from the machines and nodes: it hears what writers number, what
-//! they acknowledge, what recoveries decide and what segments say, and asks nobody.
+//! The checker of the invariants that must always hold. It is independent of the state machines and nodes, and only
+//! observes: the records that writers append and acknowledge, the decisions of recoveries, and the messages that
+//! segments send.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -8,32 +9,33 @@ use std::sync::Arc;
 use redoubt_page::{Lsn, Page, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{Address, Decision, History, Message, RecordBatch, SegmentId, WriterStart};
 
-/// A record that some writer numbered.
+/// A record to which a writer has assigned an LSN.
 #[derive(Clone, Debug)]
 struct Written {
     epoch: VolumeEpoch,
     pg: PgId,
     page: PageId,
     prev_pg: Lsn,
-    /// The page with this record in.
+    /// The page after this record is applied.
     image: Page,
 }
 
-/// What a segment said of itself, that must hold of everything it says later.
+/// The state that a segment has reported. Its later reports must be consistent with it.
 #[derive(Clone, Debug, Default)]
 struct Said {
     promised: VolumeEpoch,
-    /// By the history's epoch: the lowest and highest SCL told in the last go that told one.
+    /// For each history epoch, the lowest and highest SCL in the last batch of messages that reported one.
     scl: BTreeMap<VolumeEpoch, (Lsn, Lsn)>,
     joined: bool,
 }
 
 impl Said {
-    /// Takes in what was said in one go, if it can follow what was said before.
+    /// Checks that the reports from one batch of messages are consistent with the earlier ones, and merges them in.
     ///
-    /// A history may be taken back: a recovery that finds it on some segments, and knows that its writer never opened,
-    /// writes the list it starts from over it (rule 6 of the protocol). What the later history voided does not come
-    /// back, so SCL may be lower then than it was under the earlier one; not than under the later one.
+    /// A history may be reverted. If a recovery finds it on some segments and knows that its writer never opened the
+    /// volume, the recovery overwrites it with its own base history (rule 6 of the protocol). Records that the later
+    /// history truncated do not come back. The SCL may then be lower than it was under the earlier history, but not
+    /// lower than under the later one.
     fn go_on(&mut self, segment: SegmentId, new: Said) {
         for (history, (scl, _)) in &new.scl {
             let later = (Bound::Excluded(*history), Bound::Unbounded);
@@ -52,35 +54,35 @@ impl Said {
     }
 }
 
-/// See the module.
+/// The ground truth of a run, against which all invariants are checked.
 #[derive(Debug, Default)]
 pub struct Truth {
-    /// The VDL that each recovery found on the fewest reports.
+    /// The VDL of each recovery's first decision, which is based on the fewest reports.
     first_decisions: BTreeMap<VolumeEpoch, Lsn>,
-    /// Every LSN ever given out.
+    /// Every record that was ever assigned an LSN.
     written: BTreeMap<Lsn, Written>,
     /// The LSNs of each page's records.
     of_page: BTreeMap<PageId, BTreeSet<Lsn>>,
     of_group: BTreeMap<PgId, BTreeSet<Lsn>>,
-    /// The last records of the groups, as each writer sees them.
+    /// The LSN of each group's last record, as each writer sees it.
     tails: BTreeMap<(VolumeEpoch, PgId), Lsn>,
-    /// The last record of each mini-transaction, and in how many groups it has records.
+    /// The LSN of each MTR's last record, with the number of groups that the MTR spans.
     cpls: BTreeMap<Lsn, usize>,
-    /// The highest LSN that each writer told its clients is durable.
+    /// The highest LSN that each writer has reported to its clients as durable.
     acknowledged: BTreeMap<VolumeEpoch, Lsn>,
     vcl: BTreeMap<VolumeEpoch, Lsn>,
-    /// The volumes that were opened: VDL and history.
+    /// The VDL and history with which each epoch opened the volume.
     opened: BTreeMap<VolumeEpoch, (Lsn, Arc<History>)>,
     said: BTreeMap<SegmentId, Said>,
-    /// Segments whose disk was damaged: what they said before may be forgotten.
+    /// Segments whose disk was damaged. They may have lost what they reported earlier.
     damaged: BTreeSet<SegmentId>,
-    /// Segments that have left their groups, of which the same holds.
+    /// Segments that have left their groups. They may also have dropped what they reported earlier.
     retired: BTreeSet<SegmentId>,
 }
 
 impl Truth {
-    /// A writer numbered a mini-transaction: LSN, group, and the page with the record in. No LSN is ever given out
-    /// twice, whoever is or was writing.
+    /// Records an MTR that a writer appended, with each record's LSN, group and resulting page. Asserts that no LSN is
+    /// ever assigned twice, by any writer.
     pub fn appended(&mut self, epoch: VolumeEpoch, records: Vec<(Lsn, PgId, Page)>) {
         let groups: BTreeSet<PgId> = records.iter().map(|(_, pg, _)| *pg).collect();
         let cpl = records.last().map(|(lsn, ..)| *lsn).expect("a mini-transaction has records");
@@ -97,8 +99,8 @@ impl Truth {
         self.cpls.insert(cpl, groups.len());
     }
 
-    /// A writer told its clients that everything up to here is durable. Nothing of it may be void in any volume
-    /// opened since. Returns how many mini-transactions over several groups were among what is new.
+    /// Records that a writer reported everything up to `vdl` as durable. Asserts that no later recovery has truncated
+    /// any of it. Returns how many of the newly durable MTRs span several groups.
     pub fn acknowledged(&mut self, epoch: VolumeEpoch, vdl: Lsn) -> u64 {
         for (later, recovered) in self.first_decisions.range(epoch.next()..) {
             assert!(
@@ -119,7 +121,7 @@ impl Truth {
         self.cpls.range(before.next()..=vdl).filter(|(_, groups)| **groups > 1).count() as u64
     }
 
-    /// VCL rises for as long as a writer lives, and is never below VDL.
+    /// Asserts that a writer's VCL never decreases and is never below its VDL.
     pub fn saw_vcl(&mut self, epoch: VolumeEpoch, vdl: Lsn, vcl: Lsn) {
         let known = self.vcl.entry(epoch).or_default();
         assert!(vdl <= vcl, "VDL {vdl} is above VCL {vcl}");
@@ -127,7 +129,8 @@ impl Truth {
         *known = vcl;
     }
 
-    /// A recovery decided, whether or not it will ever open: everything acknowledged must be in.
+    /// Records a recovery's decision, even if that recovery never opens the volume. Asserts that the decision includes
+    /// all acknowledged records.
     pub fn decided(&mut self, epoch: VolumeEpoch, decision: &Decision) {
         self.first_decisions.insert(epoch, decision.vdl);
         for (writer, acknowledged) in self.acknowledged.range(..epoch) {
@@ -155,13 +158,13 @@ impl Truth {
         }
     }
 
-    /// A recovery opened a volume.
+    /// Records and checks the state with which a recovery opened the volume.
     pub fn opened(&mut self, start: &WriterStart) {
         let epoch = start.volume_epoch;
         if let Some((_, (vdl, _))) = self.opened.range(..epoch).next_back() {
             assert!(*vdl <= start.vdl, "VDL fell from {vdl} to {} across a recovery", start.vdl);
         }
-        // A writer that is being fenced may have been told of old acknowledgements after the decision, not of new.
+        // A writer that is being fenced may receive old acknowledgements after the decision, but no new ones.
         for (writer, acknowledged) in self.acknowledged.range(..epoch) {
             assert!(
                 *acknowledged <= start.vdl,
@@ -177,7 +180,7 @@ impl Truth {
         self.opened.insert(epoch, (start.vdl, Arc::clone(&start.history)));
     }
 
-    /// The last record of a group, at or below an LSN, that survives in a history.
+    /// Returns the LSN of a group's last record at or below `upto` that survives in `history`.
     pub fn tail_at(&self, history: &History, pg: PgId, upto: Lsn) -> Lsn {
         let mut mine = self.of_group.get(&pg).into_iter().flat_map(|of| of.range(..=upto).rev());
         mine.find(|lsn| self.is_alive(history, **lsn)).copied().unwrap_or(Lsn::ZERO)
@@ -188,31 +191,32 @@ impl Truth {
         !history.is_voided(lsn) && self.written[&lsn].epoch <= history.epoch()
     }
 
-    /// A page as of a read point, in the volume that has this history.
+    /// Returns a page as of a read point, in the volume that has this history.
     pub fn page_at(&self, history: &History, page: PageId, at: Lsn) -> Page {
         let mut of_page = self.of_page.get(&page).into_iter().flat_map(|of| of.range(..=at).rev());
         let newest = of_page.find(|lsn| self.is_alive(history, **lsn));
         newest.map_or_else(|| Page::absent(page), |lsn| self.written[lsn].image.clone())
     }
 
-    /// The disk of this segment was damaged.
+    /// Records that a segment's disk was damaged.
     pub fn damaged(&mut self, segment: SegmentId) {
         self.damaged.insert(segment);
     }
 
-    /// A membership without this segment is in use.
+    /// Records that a membership without this segment is in use.
     pub fn retired(&mut self, segment: SegmentId) {
         self.retired.insert(segment);
     }
 
-    /// Whether its disk was damaged.
+    /// Whether a segment's disk was damaged.
     pub fn is_damaged(&self, segment: SegmentId) -> bool {
         self.damaged.contains(&segment)
     }
 
-    /// Segments of one host said something, in one go: nodes put what they send in order by its receiver, so nothing
-    /// is known of the order between these. Promises never go back, through restarts neither; SCL never falls under
-    /// one history; who counts in quorums counts for good; and an SCL is a record of the segment's group.
+    /// Checks one batch of messages from the segments of a host. Their relative order is unknown, because nodes sort
+    /// their output by receiver. Asserts that promised epochs never decrease, even across restarts; that the SCL never
+    /// decreases under one history; that a segment that counts in quorums always will; and that an SCL is the LSN of a
+    /// record of the segment's group.
     pub fn heard<'a>(&mut self, messages: impl Iterator<Item = &'a Message>) {
         let mut news: BTreeMap<SegmentId, Said> = BTreeMap::new();
         for message in messages {
@@ -221,7 +225,7 @@ impl Truth {
                 continue;
             }
             let (promised, history, scl, joined) = match message {
-                // It names the newest epoch heard of, which may not be durable yet.
+                // An acknowledgement carries the newest epoch that the segment has seen, which may not be durable yet.
                 Message::AppendAck(m) => (VolumeEpoch::ZERO, None, m.scl, None),
                 Message::SealReport(m) => (m.volume_epoch, Some(m.history.epoch()), m.scl, Some(m.joined)),
                 Message::HistoryWritten(m) => (m.volume_epoch, Some(m.history_epoch), m.scl, None),
@@ -242,7 +246,7 @@ impl Truth {
                 new.joined |= joined;
             }
             if let Some(history) = history {
-                // Told twice in one go: the lower one came first.
+                // If the batch reports two SCLs, the lower one came first.
                 let (low, high) = new.scl.entry(history).or_insert((scl, scl));
                 (*low, *high) = (scl.min(*low), scl.max(*high));
             }
@@ -252,8 +256,8 @@ impl Truth {
         }
     }
 
-    /// A segment was asked for all it holds above `after`, and this is the beginning of it. Link by link it must be
-    /// what was written and is alive in the history of its epoch.
+    /// Checks the first batch of a segment's response to a request for all its records above `after`. Each record in
+    /// the chain must be one that was written and that survives in the history of `epoch`.
     pub fn check_chain(&self, from: Address, epoch: VolumeEpoch, after: Lsn, batch: &RecordBatch) {
         let Some((_, (_, history))) = self.opened.range(..=epoch).next_back() else { return };
         let mut at = batch.summary().prev_pg_lsn();
@@ -272,7 +276,7 @@ impl Truth {
         }
     }
 
-    /// Everything that the newest writer appended has been acknowledged, and it did append.
+    /// Asserts that the writer of `epoch` appended records and that all of them were acknowledged.
     pub fn check_all_acknowledged(&self, epoch: VolumeEpoch) {
         let acknowledged = self.acknowledged.get(&epoch).copied().unwrap_or_default();
         let mut mine = self.written.iter().filter(|(_, w)| w.epoch == epoch).map(|(lsn, _)| *lsn);
@@ -280,7 +284,8 @@ impl Truth {
         assert!(acknowledged > Lsn::ZERO, "epoch {epoch} had nothing acknowledged after everything healed");
     }
 
-    /// Every mini-transaction that any writer had acknowledged is in this history, and how many records are not.
+    /// Asserts that every MTR that any writer acknowledged survives in this history. Returns the number of records that
+    /// do not survive.
     pub fn check_survivors(&self, history: &History) -> u64 {
         for (writer, acknowledged) in &self.acknowledged {
             for (lsn, written) in self.written.range(..=*acknowledged) {
@@ -291,12 +296,12 @@ impl Truth {
         self.written.keys().filter(|lsn| !self.is_alive(history, **lsn)).count() as u64
     }
 
-    /// All pages ever written to.
+    /// Returns all pages that were ever written.
     pub fn pages(&self) -> impl Iterator<Item = PageId> {
         self.of_page.keys().copied()
     }
 
-    /// The history of the volume opened last.
+    /// Returns the epoch and history with which the volume was last opened.
     pub fn newest_history(&self) -> Option<(VolumeEpoch, Arc<History>)> {
         self.opened.last_key_value().map(|(epoch, (_, history))| (*epoch, Arc::clone(history)))
     }

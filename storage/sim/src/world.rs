@@ -1,4 +1,4 @@
-//! The world of one seed: hosts, compute processes, a network, virtual time, and one queue of events.
+//! The simulated world of one seed: hosts, compute processes, a network, virtual time and a single event queue.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -20,40 +20,41 @@ use crate::rng::Rng;
 use crate::trace::{Brief, Trace};
 use crate::truth::Truth;
 
-/// Storage nodes, two in each zone.
+/// The number of storage nodes, two in each zone.
 pub(crate) const NODES: u16 = 6;
-/// Availability zones.
+/// The number of availability zones.
 pub(crate) const ZONES: u16 = 3;
 
-/// Chunks of a log in which no run gives anything up.
+/// The number of chunks in a log that is so large that no run recycles any.
 const ROOMY_CHUNKS: u64 = 100;
 
-/// LSNs above the allocation base when all nodes share one small log. Six copies of what is not durable yet lie in it:
-/// a volume lets a shard fetch little at a time, all six of a batch together, where the simulation sends to each.
+/// The LSN allocation limit when all nodes share one small log. That log contains six copies of all records that are
+/// not durable yet. A real volume limits this by letting a shard fetch only a little at a time, all six copies of a
+/// batch together, whereas the simulation sends to each segment separately.
 const TOGETHER_LIMIT: u64 = 60;
 
-/// What a seed draws about the cluster, besides faults.
+/// The cluster and workload parameters that a seed chooses, apart from its faults.
 #[derive(Clone, Debug)]
 pub struct Shape {
     /// The nodes of each host.
     pub hosts: Vec<Vec<NodeId>>,
-    /// Protection groups.
+    /// The number of protection groups.
     pub groups: u32,
-    /// Pages in each segment.
+    /// The number of pages in each segment.
     pub segment_pages: u64,
-    /// LSNs that may be above the allocation base.
+    /// How many LSNs may be allocated above the allocation base.
     pub allocation_limit: u64,
-    /// Chunks in each log.
+    /// The number of chunks in each log.
     pub chunks: u64,
-    /// Bytes by which items are made longer, at most.
+    /// The maximum number of padding bytes added to a page item.
     pub padding: usize,
-    /// The mean interval between two mini-transactions.
+    /// The mean interval between two MTRs.
     pub work_us: u64,
-    /// What a flush takes on a quick host.
+    /// The duration of a flush on a host that is not slowed down.
     pub flush_us: u64,
-    /// How many points back reads may reach.
+    /// How many recent read points remain readable.
     pub keep_points: usize,
-    /// Bytes kept by a writer for slow segments.
+    /// The number of bytes that a writer retains for slow segments.
     pub straggler_bytes: u64,
 }
 
@@ -63,7 +64,7 @@ impl Shape {
         let node = NodeId::new;
         let is_apart = plan.is_scripted || plan.has_tails || plan.strength(Fault::Wipe) > 0;
         let layout = if is_apart { 0 } else { rng.below(10) };
-        // Nodes that share a log have no spares, as in the product.
+        // Nodes that share a log have no spares, as in the real server.
         let copies = plan.copies.count() as u16;
         let hosts = match layout {
             _ if plan.is_together => vec![(0..copies).map(node).collect()],
@@ -80,9 +81,10 @@ impl Shape {
             segment_pages: if plan.has_cold_pages { 64 } else { [3, 8, 16][rng.below(3)] },
             allocation_limit: if plan.is_together { TOGETHER_LIMIT } else { [150, 600, 5000][rng.below(3)] },
             chunks: match is_tight {
-                // Every start of a host begins one, and a recovery has to copy before anything is freed.
+                // Every start of a host begins a new chunk, and a recovery has to copy records before any chunk is
+                // freed.
                 true if plan.is_together => [8, 10, 12][rng.below(3)],
-                // No product has fewer than eight. Where no host is killed, less has to do.
+                // A real log never has fewer than eight chunks. In runs where no host is killed, fewer must suffice.
                 true if plan.is_scripted || plan.has_tails => [8, 10, 12][rng.below(3)],
                 true => [5, 8, 12][rng.below(3)],
                 false => ROOMY_CHUNKS,
@@ -96,7 +98,7 @@ impl Shape {
     }
 }
 
-/// What comes next.
+/// An event in the simulation's queue.
 #[derive(Debug)]
 pub(crate) enum Event {
     Deliver {
@@ -105,7 +107,7 @@ pub(crate) enum Event {
         number: u64,
         message: Box<Message>,
     },
-    /// A host's flushes are done, unless it was killed since.
+    /// A host's pending flushes complete, unless it has been killed in the meantime.
     Flushed {
         host: usize,
         boot: u64,
@@ -126,7 +128,7 @@ pub(crate) enum Event {
         host: usize,
     },
     Probe,
-    /// Sees to it that somebody writes.
+    /// Starts a compute process unless one is already writing or recovering.
     Watch,
     Strike(Fault),
     Unblock(u64),
@@ -138,24 +140,24 @@ pub(crate) enum Event {
     },
 }
 
-/// A host and what is being done to it.
+/// A host, with the state of the faults injected into it.
 pub(crate) struct Place {
     pub(crate) host: Host,
     pub(crate) boot: u64,
     pub(crate) flush_scheduled: bool,
     pub(crate) slowness: u64,
     pub(crate) is_paused: bool,
-    /// Something of its disk was damaged, so that it may never serve again.
+    /// Whether part of the host's disk was corrupted, so that the host may never serve again.
     pub(crate) is_damaged: bool,
-    /// It lost its disk when this was the next segment's number: its segments below it are gone.
+    /// The next segment ID at the time when the host's disk was wiped. Its segments with lower IDs are lost.
     pub(crate) wiped_before: u64,
     pub(crate) is_full: bool,
-    /// It cannot be started any more.
+    /// Whether the host can no longer be started.
     pub(crate) is_dead: bool,
     pub(crate) starts: u64,
 }
 
-/// See the module.
+/// The complete state of one simulation run.
 pub struct World {
     pub(crate) now_us: u64,
     queue: BinaryHeap<Reverse<(u64, u64)>>,
@@ -173,21 +175,21 @@ pub struct World {
     pub(crate) metadata: Metadata,
     pub(crate) store_served_ms: u64,
     pub(crate) truth: Truth,
-    /// What happened, counted.
+    /// How often each event has occurred.
     pub coverage: Coverage,
     pub(crate) trace: Trace,
-    /// Events handled.
+    /// The number of events handled so far.
     pub handled: u64,
     pub(crate) is_healing: bool,
     pub(crate) flush_bug: FlushBug,
-    /// What the segments last said of themselves to the simulation.
+    /// The last status that each segment reported to the simulation.
     pub(crate) statuses: BTreeMap<SegmentId, redoubt_protocol::Status>,
     #[cfg(feature = "planted-bugs")]
     pub(crate) planted: redoubt_protocol::Planted,
 }
 
 impl World {
-    /// A world with a cluster that nobody has opened yet.
+    /// Creates a world whose volume has not been opened yet.
     pub(crate) fn new(seed: u64, plan: FaultPlan, flush_bug: FlushBug, trace: Trace) -> World {
         let shape = Shape::draw(seed, &plan);
         let chunk_bytes = 1 << 20;
@@ -197,7 +199,7 @@ impl World {
             lazy_chunks: if plan.is_tight { 1 } else { ROOMY_CHUNKS as usize },
             cached_pages: 16,
             cached_blocks: 4,
-            // The larger size takes long records for a load.
+            // With the larger size, nodes treat long records as a bulk load.
             fresh_bytes: if seed % 7 == 6 { 128 << 10 } else { 4096 },
             prefetch_bytes: if seed.is_multiple_of(5) { 16 << 10 } else { 1 << 20 },
             cached_index_nodes: 4,
@@ -247,13 +249,13 @@ impl World {
         }
     }
 
-    /// Plants a wrong variant everywhere.
+    /// Injects a bug into all hosts and compute processes.
     #[cfg(feature = "planted-bugs")]
     pub(crate) fn plant(&mut self, planted: redoubt_protocol::Planted) {
         self.planted = planted;
     }
 
-    /// Adds what hosts have counted themselves.
+    /// Adds the hosts' own counters to the coverage.
     pub(crate) fn count_hosts(&mut self) {
         for place in &self.places {
             let failures = place.host.disk().failures();
@@ -281,7 +283,7 @@ impl World {
         self.next_number
     }
 
-    /// Handles events until this time.
+    /// Handles events until the given time.
     pub(crate) fn run_until(&mut self, end_us: u64) {
         while let Some(Reverse((at_us, number))) = self.queue.peek().copied() {
             if at_us > end_us {
@@ -320,12 +322,12 @@ impl World {
 
     // Hosts.
 
-    /// Something happened that a reader of the run wants to know first.
+    /// Traces a major event, one that a reader of the trace should see first.
     pub(crate) fn say(&self, who: &dyn std::fmt::Display, what: std::fmt::Arguments<'_>) {
         self.trace.line(self.now_us, true, who, what);
     }
 
-    /// One of the many small things: a message, a flush.
+    /// Traces a minor event, such as a message or a flush.
     pub(crate) fn note(&self, who: &dyn std::fmt::Display, what: std::fmt::Arguments<'_>) {
         self.trace.line(self.now_us, false, who, what);
     }
@@ -344,7 +346,7 @@ impl World {
         self.run_host(host);
     }
 
-    /// Lets a host go on until it waits, and sends what it has to send.
+    /// Runs a host until it blocks, and sends its outgoing messages.
     pub(crate) fn run_host(&mut self, host: usize) {
         if self.places[host].is_paused {
             return;
@@ -380,7 +382,7 @@ impl World {
         }
         place.flush_scheduled = false;
         if place.is_paused {
-            // The device is done; the process will see it later.
+            // The device has finished, but the paused process will only notice later.
             place.flush_scheduled = true;
             return self.at(2_000, Event::Flushed { host, boot });
         }
@@ -390,7 +392,7 @@ impl World {
         self.run_host(host);
     }
 
-    /// A process ended by itself: its machine starts again, without what was only in memory.
+    /// Handles a process that exited on its own. Its machine restarts, losing all unflushed state.
     fn host_ended(&mut self, host: usize, ended: &Ended) {
         self.say(&Party::Host(host), format_args!("ended: {ended:?}"));
         let place = &self.places[host];
@@ -433,7 +435,7 @@ impl World {
         epochs.into_iter().for_each(|epoch| self.pump(epoch));
     }
 
-    /// The segments that the metadata place on a host.
+    /// Returns the segments that the metadata places on a host.
     pub(crate) fn addresses_on(&self, host: usize) -> Vec<Address> {
         let nodes = &self.places[host].host.nodes;
         let mut found = Vec::new();
@@ -444,7 +446,7 @@ impl World {
         found
     }
 
-    /// The host of a node.
+    /// Returns the index of a node's host.
     pub(crate) fn host_of(&self, node: NodeId) -> usize {
         let found = self.places.iter().position(|p| p.host.nodes.contains(&node));
         found.expect("every node has a host")
@@ -452,7 +454,7 @@ impl World {
 
     // Messages.
 
-    /// A host's node wants something sent.
+    /// Routes a message that one of a host's nodes has sent.
     fn host_said(&mut self, host: usize, to: Origin, message: Message) {
         let is_damage = match &message {
             Message::SealReport(report) => !report.clean,
@@ -534,7 +536,7 @@ impl World {
         self.after_compute(at);
     }
 
-    /// Looks at what a compute process has come to, and sends what it has to send.
+    /// Checks a compute process's progress and sends its outgoing messages.
     pub(crate) fn after_compute(&mut self, at: usize) {
         let epoch = self.computes[at].epoch;
         while let Some((to, message)) = self.computes[at].poll_opening() {
@@ -549,7 +551,7 @@ impl World {
         self.pump(epoch);
     }
 
-    /// A writer's connections have room.
+    /// Sends a writer's pending messages, as far as its connections have capacity.
     pub(crate) fn pump(&mut self, epoch: VolumeEpoch) {
         let now_us = self.now_us;
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
@@ -576,12 +578,12 @@ impl World {
         }
     }
 
-    /// Where a segment is that was ever named.
+    /// Returns the host of a segment that has been in any published membership.
     pub(crate) fn host_of_segment(&self, address: Address) -> Option<usize> {
         self.metadata.nodes.get(&address.segment).map(|node| self.host_of(*node))
     }
 
-    /// Pages drawn for a mini-transaction.
+    /// Chooses random pages for an MTR.
     pub(crate) fn some_pages(&mut self) -> Vec<PageId> {
         let all = u64::from(self.shape.groups) * self.shape.segment_pages;
         let count = 1 + self.rng.below(4);

@@ -1,16 +1,18 @@
-//! Every planted bug is caught by a named range of seeds: what the clean seeds prove is worth something only then.
+//! Tests that every injected bug is caught by a specific range of seeds. Without this, passing seeds would prove
+//! little.
 
 use std::ops::Range;
 
 use redoubt_protocol::Planted;
 use redoubt_sim::{FlushBug, Options, Script, Trace, Wrong, run, run_leases, run_readers};
 
-/// The first of the seeds that `tests/sim/clean.rs` finds nothing in.
+/// The first of the seeds that pass in `tests/sim/clean.rs`.
 const SEEDS: Range<u64> = 0..40;
-/// Those of every script that `tests/sim/scripts.rs` finds nothing in.
+/// The seeds of each script that pass in `tests/sim/scripts.rs`.
 const SCRIPT_SEEDS: Range<u64> = 0..20;
 
-/// The first seed of the range that fails with this wrong on purpose. None of these ranges holds one that fails without.
+/// Returns the first seed in the range that fails with the given bugs injected. No seed in these ranges fails without
+/// them.
 fn caught_by(wrong: Wrong, script: Option<Script>, mut seeds: Range<u64>) -> Option<u64> {
     let options = Options { wrong, script, ..Options::default() };
     seeds.find(|seed| run(*seed, &options, Trace::Off).failure.is_some())
@@ -84,7 +86,7 @@ fn wrong_machines_are_caught() {
         Planted::ReadsBehind,
         Planted::VdlIgnoresCpl,
     ];
-    // These need several things to fall together.
+    // These bugs need several faults to coincide.
     let by_scripts = [
         (Planted::AckAtReadQuorum, Script::ThreeAndThree),
         (Planted::ReportBeforeSeal, Script::SealedWhileSlow),

@@ -1,11 +1,11 @@
-//! What must hold, whatever the metadata store says.
+//! The invariants of the growth simulation, which must hold whatever the metadata store contains.
 
 use redoubt_protocol::{Epochs, ReadPage, StoredLayout, WriterCore};
 
 use super::process::groups_of;
 use super::*;
 
-/// What a writer found when it opened the volume.
+/// The state that a writer found when it opened the volume.
 pub(super) struct Opened {
     history: Arc<History>,
     tails: Vec<Lsn>,
@@ -18,7 +18,7 @@ impl Opened {
 }
 
 impl World {
-    /// The opening would notice these too, but could not get past them.
+    /// Checks a survey's result. Recovery would detect these errors too, but would then be stuck.
     pub(super) fn check_surveyed(
         &self,
         stored: &StoredLayout,
@@ -88,7 +88,8 @@ impl World {
         )
     }
 
-    /// What may be read is on a read quorum, unless a disk or a later opener has interfered.
+    /// Checks that all readable records are on a read quorum, unless a disk was lost or a later recovery has
+    /// interfered.
     pub(super) fn check_readable(&self, writer: &WriterCore) -> Result<(), String> {
         for (pg, group) in (0..).map(PgId::new).zip(groups_of(writer)) {
             let holds = |segment| {
@@ -102,7 +103,7 @@ impl World {
         Ok(())
     }
 
-    /// Every segment that admits a read as of VDL serves exactly the records up to its group's tail.
+    /// Checks that every segment that accepts a read at the VDL serves exactly the records up to its group's tail.
     pub(super) fn check_reads(&self, writer: &WriterCore) -> Result<(), String> {
         for (pg, group) in (0..).map(PgId::new).zip(groups_of(writer)) {
             let epochs = Epochs { volume: writer.volume_epoch(), membership: group.epoch() };

@@ -1,4 +1,5 @@
-//! A node: the protocol's segments on a disk that flushes at once and keeps every record.
+//! A model storage node: the protocol's segment state machines on a disk that flushes instantly and retains every
+//! record.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use crate::run::Wrong;
 
 pub(super) struct Segment {
     pub(super) core: SegmentCore,
-    /// One batch for each record.
+    /// The stored records, each as its own batch.
     records: BTreeMap<Lsn, RecordBatch>,
 }
 
@@ -24,7 +25,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Returns the answers.
+    /// Handles a message and returns the responses.
     pub(super) fn take(&mut self, from: Origin, message: Message, wrong: Wrong) -> Vec<(Origin, Message)> {
         let to = message.address();
         match &message {
@@ -45,7 +46,7 @@ impl Node {
         segment.carry_out()
     }
 
-    /// Each segment's question to one of its peers.
+    /// Returns each segment's gossip request to a random peer.
     pub(super) fn gossip(&self, rng: &mut Rng) -> Vec<(NodeId, Message)> {
         let ask = |(pg, Segment { core, .. }): (&PgId, &Segment)| {
             let peer = rng.pick(core.control().membership.members())?;
@@ -76,7 +77,7 @@ impl Node {
 }
 
 impl Segment {
-    /// The last record in the page that it would serve.
+    /// Returns the LSN of the last record in the page that this segment would serve, or `None` if it rejects the read.
     pub(super) fn read(&self, read: &ReadPage) -> Option<Lsn> {
         self.core.admit_read(read).ok()?;
         Some(self.records.range(..=read.read_point).next_back().map_or(Lsn::ZERO, |(lsn, _)| *lsn))

@@ -1,4 +1,5 @@
-//! A compute process: it surveys, opens, writes, grows and repairs, with the machines in the order of `storage/client`.
+//! A model compute process. It surveys, recovers, writes, grows and repairs the volume, driving the state machines in
+//! the same order as `storage/client`.
 
 use redoubt_page::{Op, OpsBuf, PageKind};
 use redoubt_protocol::{
@@ -14,7 +15,7 @@ const ALLOCATION_LIMIT: u64 = 100;
 const PATIENCE_TICKS: u64 = 100;
 const READ_AFTER_TICKS: u64 = 40;
 const GIVE_UP_TICKS: u64 = 500;
-/// The growth machine's clock runs faster than the store's, so that its timeouts pass within a run.
+/// The growth state machine's clock runs faster than the store's, so that its timeouts expire within a run.
 const GROWTH_MS_PER_TICK: u64 = 100;
 
 #[derive(Default)]
@@ -24,10 +25,10 @@ pub(super) struct Process {
     pub(super) inbox: Vec<Message>,
     pub(super) answer: Option<(GrowthStep, StoreAnswer<Value>)>,
     pub(super) frozen: Option<(u64, StoreBackup<Value>)>,
-    /// The newest epoch that had opened when it started, and its groups.
+    /// The newest epoch that had opened the volume when this process started, and that epoch's group count.
     earlier: (VolumeEpoch, usize),
     begun: u64,
-    /// With the record that it began from.
+    /// The running survey, with the volume counters that it started from.
     survey: Option<(SurveyCore, VolumeCounters)>,
     pub(super) opening: Option<OpeningCore>,
     members: Option<MembershipCore>,
@@ -133,7 +134,7 @@ impl World {
             survey.on_tick();
         }
         survey.questions().into_iter().for_each(|ask| self.ask(process.id, ask.node, Message::AskHeld(ask)));
-        // Tentative results are taken at once: waiting must not be needed for safety.
+        // Accept tentative results immediately, because safety must not depend on waiting.
         let Some(outcome) = survey.outcome() else { return Ok(()) };
         process.has_ended = true;
         let Some(layout) = outcome.layout.filter(|_| self.counters() == *began_from) else { return Ok(()) };
@@ -223,7 +224,8 @@ impl World {
             let answer = self.execute(request);
             let reserved = members.reserve_segments_below(0);
             members.on_answer(answer.clone());
-            // A store that went back may offer any numbers. What counts is those that the machine keeps.
+            // A store that was rolled back may hand out any segment IDs. Only the IDs that the state machine keeps are
+            // checked.
             if let (LayoutAnswer::Identities(_), Some(growth)) = (&answer, &process.growth) {
                 let is_reserving = process.is_asking || growth.known().next_segment > reserved;
                 ensure(
@@ -238,7 +240,8 @@ impl World {
         Ok(())
     }
 
-    /// Records go mostly to the last group, so that a deposed writer need not hear of its successor.
+    /// Runs the writer for one tick. Most records go to the last group, so that a deposed writer may remain unaware of
+    /// its successor.
     fn write(&mut self, process: &mut Process) -> Result<(), String> {
         let Some(writer) = &mut process.writer else { return Ok(()) };
         for (lsn, pg) in process.unacknowledged.extract_if(..=writer.vdl(), |_, _| true) {
@@ -277,7 +280,8 @@ impl World {
         Ok(())
     }
 
-    /// Returns whether the store knows no newer writer.
+    /// Corrects the store if it is behind the writer's counters. Returns true unless the store has a newer writer's
+    /// epoch.
     fn restore_if_behind(&mut self, known: VolumeCounters, groups: &[Arc<Membership>]) -> bool {
         let stored = self.counters();
         if stored.volume_epoch <= known.volume_epoch && stored.is_behind(known) {
@@ -296,7 +300,7 @@ impl World {
             false => 50 * u64::from(self.grown_at < self.opened_at),
         };
         if process.growth.is_none() && self.rng.permille(permille) {
-            // The newest nodes of each zone.
+            // Choose the two newest nodes of each zone.
             let active = self.active();
             let is_chosen = |n: &(NodeId, Zone)| {
                 active.iter().filter(|other| other.1 == n.1 && other.0 > n.0).count() < 2

@@ -1,4 +1,5 @@
-//! The layout's keys. Growth's requests travel and fail; the others take effect at once.
+//! The volume layout's keys in the simulated metadata store. Requests of the growth state machine can be delayed or
+//! fail. All others take effect immediately.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Scripts in which a group loses its write quorum for good, or nodes come and go. Hosts 6 to 11 begin without segments; each is
-//! in the zone of the host six below it.
+//! Scripts in which a group permanently loses its write quorum, or nodes join and leave. Hosts 6 to 11 start without
+//! segments, and host `n + 6` is in the same zone as host `n`.
 
 use redoubt_page::PgId;
 use redoubt_protocol::ChangeStep;
@@ -10,11 +10,12 @@ use crate::party::Party;
 use crate::world::{NODES, World};
 
 const FOUNDERS: usize = NODES as usize;
-/// How long anything may take that must happen.
+/// The timeout for any event that must happen.
 const LIMIT_US: u64 = 15_000_000;
 
 impl World {
-    /// A zone and one more host, and the other three, the one with the last zone's full segments first.
+    /// Randomly splits the six hosts into one zone plus one more host, and the remaining three. The first of the
+    /// remaining three has the full segments of the intact zone.
     fn zone_plus_one(&mut self) -> ([usize; 3], [usize; 3]) {
         let (zone, step) = (self.strikes.below(3), 1 + self.strikes.below(2));
         let (more, intact) = ((zone + step) % 3 + 3 * self.strikes.below(2), (zone + 2 * step) % 3);
@@ -40,21 +41,22 @@ impl World {
         }
     }
 
-    /// Cuts hosts off from all other hosts.
+    /// Cuts hosts off from all other hosts. Returns the ID of the block rules.
     fn isolate(&mut self, hosts: &[usize]) -> u64 {
         let id = self.network.new_block();
         self.part(id, hosts, (0..self.places.len()).filter(|host| !hosts.contains(host)).map(Party::Host));
         id
     }
 
-    /// What an operator does about a host: adds another of its zone, and drains it.
+    /// Abandons a host as an administrator would: adds another host in its zone and drains this one.
     fn give_up(&mut self, host: usize) {
         self.say(&"operator", format_args!("drains host {host}"));
         self.metadata.pool.active.extend([node_of(host + FOUNDERS)]);
         self.metadata.pool.active.remove(&node_of(host).0);
     }
 
-    /// Leaves what is acknowledged in the next moments to the other four hosts.
+    /// Cuts `hosts` off and runs briefly, so that only the other four hosts have the newly acknowledged records.
+    /// Returns the ID of the block rules.
     fn let_lag(&mut self, hosts: &[usize]) -> u64 {
         let id = self.isolate(hosts);
         self.part(id, hosts, [Party::Compute(self.metadata.epoch)]);
@@ -73,7 +75,8 @@ impl World {
         let (lost, mut left) = self.zone_plus_one();
         left.rotate_left(self.strikes.below(3));
         self.metadata.store.faults = StoreFaults::UNRELIABLE;
-        // A replacement may be at any of its steps: of a host that is about to be lost, or of one that stays.
+        // A replacement may be in progress at any step, either of a host that is about to be lost or of one that
+        // survives.
         match self.strikes.below(4) {
             0 => self.lose_disk(lost[2]),
             1 => self.give_up(lost[0]),
@@ -97,7 +100,7 @@ impl World {
                 self.kill_writer();
             }
             if self.strikes.permille(500) {
-                // The only host with all that was acknowledged is late.
+                // The only host with all acknowledged records comes up late.
                 self.kill_for(left[0], 250_000, "host killed");
             }
             self.start_compute();
@@ -106,7 +109,7 @@ impl World {
         self.go_on_for(50_000);
     }
 
-    /// Goes on until the writer has a change at this step, but not for long.
+    /// Runs until one of the writer's membership changes reaches `step`, or for at most half a second.
     fn go_on_to(&mut self, step: ChangeStep) {
         for _ in 0..500 {
             let mut changes =
@@ -118,11 +121,11 @@ impl World {
         }
     }
 
-    /// Strikes at one of a repair's worst moments, or not at all.
+    /// Randomly injects a fault at one of the most critical steps of a repair, or does nothing.
     fn interrupt_repair(&mut self, [ahead, lagging @ ..]: [usize; 3]) {
         let (id, writer) = (self.network.new_block(), self.metadata.epoch);
         match self.strikes.below(5) {
-            // It is named, and the next opener hears only segments that lack acknowledged records.
+            // The repair is published, and the next recovery reaches only segments that lack acknowledged records.
             0 => {
                 for pg in (0..self.shape.groups).map(PgId::new) {
                     for other in (0..self.places.len()).map(Party::Host).chain([Party::Compute(writer)]) {
@@ -136,7 +139,7 @@ impl World {
                 self.part(id, &[ahead], [Party::Compute(writer.next())]);
                 self.start_compute();
             }
-            // The writer is deposed while it names it, and no segment tells it.
+            // The writer is deposed while it publishes the repair, and no segment notifies it.
             1 => {
                 self.go_on_to(ChangeStep::Naming);
                 self.part(id, &Vec::from_iter(0..self.places.len()), [Party::Compute(writer.next())]);
@@ -159,7 +162,7 @@ impl World {
         let apart = self.isolate(&away);
         let others: Vec<usize> = (0..self.places.len()).filter(|host| !away.contains(host)).collect();
         if self.strikes.permille(500) {
-            // The old writer lives on with those that are given up.
+            // The old writer keeps running, connected to the abandoned hosts.
             self.part(apart, &others, [Party::Compute(self.metadata.epoch)]);
             self.part(apart, &away, [Party::Compute(self.metadata.epoch.next())]);
             self.start_compute();
@@ -174,11 +177,11 @@ impl World {
             self.say(&"store", format_args!("goes back"));
             self.metadata.store.restore(backup);
             self.metadata.look_into_store();
-            // There are nodes enough for a second repair, from the wrong three.
+            // Provide enough nodes for a second repair, which would start from the wrong three segments.
             self.metadata.pool.active =
                 pool.active.into_iter().chain(left.map(|host| node_of(host + FOUNDERS))).collect();
         }
-        // The next opener hears those that were given up, and later one survivor as well.
+        // The next recovery reaches the abandoned hosts first, and later one survivor as well.
         let (next, hidden) = (Party::Compute(self.metadata.epoch.next()), self.network.new_block());
         self.part(apart, &left[1..], [next]);
         self.part(hidden, &left[..1], [next]);
@@ -228,7 +231,7 @@ impl World {
                 && away.iter().all(|host| !world.metadata.pool.active.contains_key(&node_of(*host).0))
         });
         self.expect_commit(LIMIT_US);
-        // They return with their old segments, and take a share again.
+        // The hosts return with their old segments, and get their share of segments again.
         self.metadata.pool.replace_after_ms = None;
         self.metadata.store.faults = StoreFaults::default();
         away.iter().for_each(|host| self.start_host(*host));

@@ -1,4 +1,5 @@
-//! Page transfers that stall in an idle embedded cluster, where neither gossip nor new records come to their help.
+//! Scripts with page transfers that stall in an idle embedded cluster, where neither gossip nor new records restart
+//! them.
 
 use std::time::Duration;
 
@@ -9,19 +10,20 @@ use super::GROUP;
 use crate::party::Party;
 use crate::world::World;
 
-/// By the host's clock: the timeout of a transfer, and time for the next attempt.
+/// The time allowed for catching up, by the host's clock. It covers a transfer's timeout and one more attempt.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(15);
 
 impl World {
-    /// The simulation passes a neighbour's first pages on to a lagging segment, and drops the requests that it gets back.
+    /// Stalls a page transfer and checks that the segment still catches up. The simulation relays a neighbour's first
+    /// pages to a lagging segment, and drops the requests for more.
     pub(super) fn stall_transfer(&mut self, source: FillSource) {
-        // The writer's work ends.
+        // Stop the writer's workload.
         self.shape.work_us = 1_000_000_000;
         self.go_on_for(100_000);
         let group = Vec::from_iter(self.addresses_on(0).into_iter().filter(|to| to.pg == GROUP));
         let (donor, lagging) = (group[0], group[1 + self.strikes.below(group.len() - 1)]);
         self.network.loses_records_to = Some(lagging.segment);
-        // The neighbours may close the gap before the pages come.
+        // Retry, because the neighbours may fill the gap before the pages arrive.
         let last = (0..20).find_map(|_| self.begin_transfer(donor, lagging, source));
         let last = last.expect("no transfer begins");
         let deadline = self.places[0].host.clock() + CAUGHT_UP_WITHIN;
@@ -32,11 +34,11 @@ impl World {
         self.network.loses_records_to = None;
     }
 
-    /// Commits records that one segment does not get, and has pages offered to it. Returns the last record, if the segment
-    /// has accepted the offer.
+    /// Commits records that one segment does not receive, and has a donor offer it pages. Returns the LSN of the last
+    /// record if the segment accepted the offer.
     fn begin_transfer(&mut self, donor: Address, lagging: Address, source: FillSource) -> Option<Lsn> {
         let (at, epoch) = (self.computes.len() - 1, self.writer_epoch().expect("the volume is open"));
-        // More than one message holds.
+        // Change more pages than fit in one message.
         let first = self.geometry.pages_of(GROUP).start;
         let pages = [0, 1, 2].map(|page| PageId::new(first + page));
         assert!(self.computes[at].append(&pages, 10, &mut self.truth), "an idle writer has no room");

@@ -1,4 +1,4 @@
-//! A page file whose machine can be killed before any operation.
+//! A simulated page file whose machine can be killed before any modifying operation.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -12,10 +12,10 @@ use redoubt_io::{IoBuf, PageDevice};
 #[derive(Default)]
 pub struct Machine {
     pub storage: ForgettingStorage,
-    /// The changes that are left before the kill, and its seed.
+    /// The number of modifying operations left before the kill, and the seed for the kill.
     pub kill_after: Cell<Option<(usize, u64)>>,
     pub is_killed: Cell<bool>,
-    /// Reads wait while this is set.
+    /// While this is set, reads block.
     pub holds_reads: Cell<bool>,
 }
 

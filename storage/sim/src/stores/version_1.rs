@@ -1,4 +1,4 @@
-//! Writes a page store as formats 2 and 3 had it.
+//! Writes a version 1 page store, as used by formats 2 and 3.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::rng::Rng;
 const FANOUT: u64 = 1016;
 const HEIGHT: u32 = 4;
 
-/// The file, with free slots here and there.
+/// Returns the contents of a store file with the model's pages and randomly placed free slots.
 pub fn file_of(model: &Model, cipher: Option<Cipher>, rng: &mut Rng) -> Vec<u8> {
     let mut slots = vec![Vec::new(); 2];
     let mut put = |contents: Vec<u8>| {

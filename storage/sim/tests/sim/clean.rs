@@ -1,11 +1,11 @@
-//! Seeds in which nothing is wrong on purpose: nothing may be found, and every fault must really have happened.
+//! Seeds without injected bugs. No invariant may be violated, and every kind of fault must actually occur.
 
 use std::ops::Range;
 
 use redoubt_protocol::Copies;
 use redoubt_sim::{Coverage, MUST_HAPPEN, Options, Script, Trace, run};
 
-/// What `make test` runs of the longer ranges below.
+/// The subset of the longer ranges below that `make test` runs.
 #[test]
 fn a_few_seeds_of_each_kind_find_nothing() {
     for seed in 0..2 {
@@ -140,13 +140,13 @@ fn a_shared_log_merges_and_discards_under_all_faults_of_its_disk() {
 
 #[test]
 fn growth_and_surveys_survive_a_failing_store() {
-    // In 598 the store offers a repair the numbers of a new group.
+    // In seed 598, the store hands a repair the segment IDs of a new group.
     for seed in (0..400).chain([598]) {
         assert_eq!(redoubt_sim::run_growth(seed, Default::default()), Ok(()), "seed {seed}");
     }
 }
 
-/// `STORE_SEEDS` asks for more seeds.
+/// Set `STORE_SEEDS` to run more seeds.
 #[test]
 fn page_stores_lose_nothing() {
     let (mut total, mut failed) = (Coverage::default(), Vec::new());

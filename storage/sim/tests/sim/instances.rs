@@ -1,4 +1,4 @@
-//! Readers, the writer's lease, and the archive's owner and times.
+//! Simulations of readers, the writer's lease, archive ownership and the archive's timestamps.
 
 use redoubt_sim::{ClockBug, Wrong, run_clocks, run_leases, run_readers};
 

@@ -1,4 +1,4 @@
-//! Runs without planted bugs, in which nothing may be found.
+//! Simulation runs without injected bugs, in which no invariant may be violated.
 
 mod clean;
 mod instances;

@@ -1,8 +1,8 @@
-//! Scripts in which nothing is wrong on purpose: whatever falls together, nothing may be lost and nothing stand still.
+//! Scripts without injected bugs. Whichever faults coincide, no data may be lost and the volume must not stall.
 
 use redoubt_sim::{Options, Script, Trace, run};
 
-/// Runs seeds of a script, and returns what the first one that fails found.
+/// Runs a script with the given seeds, and returns the first failure.
 fn first_failure(script: Script, seeds: impl IntoIterator<Item = u64>) -> Option<String> {
     let options = Options { script: Some(script), ..Options::default() };
     seeds.into_iter().find_map(|seed| {
@@ -11,10 +11,10 @@ fn first_failure(script: Script, seeds: impl IntoIterator<Item = u64>) -> Option
     })
 }
 
-/// Seeds above the first ones that found something once: logs that were full of what no recovery had vouched for.
+/// Higher seeds that once found a bug, in which logs filled up with records that no recovery had confirmed.
 const FOUND_SOMETHING_ONCE: [u64; 5] = [62, 133, 200, 308, 355];
 
-/// What `make test` runs of the longer ranges below.
+/// The subset of the longer ranges below that `make test` runs.
 #[test]
 fn one_seed_of_each() {
     for script in Script::ALL {
@@ -27,12 +27,13 @@ fn one_wiped_while_two_lag() {
     assert_eq!(first_failure(Script::WipedWhileTwoLag, (0..20).chain(FOUND_SOMETHING_ONCE)), None);
 }
 
-/// Who catches up with pages is fed by what the disk has for that, so that no commit waits behind the reads.
+/// Page images for a peer that is catching up must be read through the disk's bulk read path, so that commits do not
+/// wait behind those reads.
 #[test]
 fn images_for_peers_are_read_by_the_reader_for_peers() {
     let options = Options { script: Some(Script::WipedWhileTwoLag), ..Options::default() };
     let runs: Vec<_> = (0..8).map(|seed| run(seed, &options, Trace::Off).coverage).collect();
-    // How far somebody lags behind is up to the seed.
+    // How far a segment lags depends on the seed.
     for event in ["pages given in the place of records", "image read for a peer"] {
         assert!(runs.iter().any(|coverage| coverage.count(event) > 0), "{event}: {runs:?}");
     }
@@ -105,7 +106,8 @@ fn spares_take_over() {
     assert_eq!(first_failure(Script::SparesTakeOver, 0..6), None);
 }
 
-/// Nothing that a run does may depend on anything but its seed: a script keeps logs full, where it did once.
+/// A run must depend only on its seed. This uses a script that keeps the logs full, a case that once was
+/// nondeterministic.
 #[test]
 fn a_script_is_the_same_run_again() {
     let options = Options { script: Some(Script::WipedWhileTwoLag), ..Options::default() };
