@@ -1,8 +1,8 @@
 //! Access privileges: PostgreSQL's `aclitem` (src/include/utils/acl.h).
 //!
-//! In a datum an `aclitem` is its text form with role OIDs in the place of role names (`10=arwd/10`,
-//! `=r/10` for PUBLIC), so that renaming a role rewrites nothing. Names are put in on output, by those
-//! who can ask for them.
+//! A datum stores an `aclitem` as text with role OIDs instead of role names (`10=arwd/10`, `=r/10` for PUBLIC), so
+//! renaming a role does not rewrite any ACL. The names are substituted on output, by code that has access to the
+//! catalogs.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -15,66 +15,67 @@ use std::sync::Arc;
 pub struct Privileges(pub u32);
 
 impl Privileges {
-    /// `a`
+    /// INSERT, written `a` in an ACL.
     pub const INSERT: Self = Self(1 << 0);
-    /// `r`
+    /// SELECT, written `r` in an ACL.
     pub const SELECT: Self = Self(1 << 1);
-    /// `w`
+    /// UPDATE, written `w` in an ACL.
     pub const UPDATE: Self = Self(1 << 2);
-    /// `d`
+    /// DELETE, written `d` in an ACL.
     pub const DELETE: Self = Self(1 << 3);
-    /// `D`
+    /// TRUNCATE, written `D` in an ACL.
     pub const TRUNCATE: Self = Self(1 << 4);
-    /// `x`
+    /// REFERENCES, written `x` in an ACL.
     pub const REFERENCES: Self = Self(1 << 5);
-    /// `t`
+    /// TRIGGER, written `t` in an ACL.
     pub const TRIGGER: Self = Self(1 << 6);
-    /// `X`
+    /// EXECUTE, written `X` in an ACL.
     pub const EXECUTE: Self = Self(1 << 7);
-    /// `U`
+    /// USAGE, written `U` in an ACL.
     pub const USAGE: Self = Self(1 << 8);
-    /// `C`
+    /// CREATE, written `C` in an ACL.
     pub const CREATE: Self = Self(1 << 9);
-    /// `T`
+    /// TEMPORARY, written `T` in an ACL.
     pub const TEMPORARY: Self = Self(1 << 10);
-    /// `c`
+    /// CONNECT, written `c` in an ACL.
     pub const CONNECT: Self = Self(1 << 11);
-    /// `s`
+    /// SET, written `s` in an ACL.
     pub const SET: Self = Self(1 << 12);
-    /// `A`
+    /// ALTER SYSTEM, written `A` in an ACL.
     pub const ALTER_SYSTEM: Self = Self(1 << 13);
-    /// `m`, of PostgreSQL 17. In a cluster of 15, ALL does not include it, and owners have it without an entry.
+    /// MAINTAIN (added in PostgreSQL 17), written `m` in an ACL. In a version 15 cluster, ALL does not include it, and
+    /// owners have it without an ACL entry.
     pub const MAINTAIN: Self = Self(1 << 14);
 
     /// No privilege.
     pub const NONE: Self = Self(0);
-    /// All that exist for a table.
+    /// All table privileges.
     pub const ALL_TABLE: Self = Self(0x7f);
-    /// All that exist for a column.
+    /// All column privileges.
     pub const ALL_COLUMN: Self = Self(1 | 2 | 4 | 32);
-    /// All that exist for a sequence.
+    /// All sequence privileges.
     pub const ALL_SEQUENCE: Self = Self(2 | 4 | 256);
-    /// All that exist for a database.
+    /// All database privileges.
     pub const ALL_DATABASE: Self = Self(512 | 1024 | 2048);
-    /// All that exist for a schema.
+    /// All schema privileges.
     pub const ALL_SCHEMA: Self = Self(256 | 512);
 
-    /// Both sets.
+    /// Returns the privileges that are in either set.
     pub const fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Those in both sets.
+    /// Returns the privileges that are in both sets.
     pub const fn intersection(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
-    /// Those of `self` that `other` lacks.
+    /// Returns the privileges that are in `self` but not in `other`.
     pub const fn minus(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
-    /// Whether every privilege of `other` is here.
+    /// Whether this set includes every privilege in `other`.
     pub const fn contains(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }
@@ -94,13 +95,13 @@ pub const PARAMETER_OWNER: Oid = 10;
 /// Privileges that one role granted to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AclItem {
-    /// Who may; 0 is PUBLIC.
+    /// The role that holds the privileges; 0 is PUBLIC.
     pub grantee: Oid,
-    /// Who granted.
+    /// The role that granted the privileges.
     pub grantor: Oid,
-    /// What.
+    /// The granted privileges.
     pub privileges: Privileges,
-    /// Which of them the grantee may grant on.
+    /// The privileges that the grantee may grant to others (WITH GRANT OPTION).
     pub grant_options: Privileges,
 }
 
@@ -129,10 +130,10 @@ fn write_privileges(f: &mut impl fmt::Write, all: Privileges, options: Privilege
 }
 
 impl AclItem {
-    /// Reads `grantee=privileges/grantor`; `role` turns what stands for a role into its OID.
+    /// Parses `grantee=privileges/grantor`. `role` resolves the text of a role to its OID.
     ///
     /// # Errors
-    /// `22P02` for anything that is not an `aclitem`, and those of `role`.
+    /// `22P02` if the text is not a valid `aclitem`, or any error from `role`.
     pub fn parse(text: &str, mut role: impl FnMut(&str) -> PgResult<Oid>) -> PgResult<AclItem> {
         let bad =
             || PgError::new(code::INVALID_TEXT_REPRESENTATION, format!("malformed aclitem: \"{text}\""));
@@ -158,10 +159,10 @@ impl AclItem {
         })
     }
 
-    /// Reads the form that datums hold, where roles are OIDs.
+    /// Parses the stored form, in which roles are written as OIDs.
     ///
     /// # Errors
-    /// `22P02` for anything else.
+    /// `22P02` if the text is malformed.
     pub fn from_stored(text: &str) -> PgResult<AclItem> {
         AclItem::parse(text, |role| {
             role.parse().map_err(|_| {
@@ -170,7 +171,7 @@ impl AclItem {
         })
     }
 
-    /// The text that clients see, with role names.
+    /// Formats the item as clients see it, with role names instead of OIDs.
     pub fn to_text(&self, mut role_name: impl FnMut(Oid) -> String) -> String {
         let mut text = if self.grantee == 0 { String::new() } else { role_name(self.grantee) };
         text.push('=');
@@ -181,16 +182,16 @@ impl AclItem {
     }
 }
 
-/// An access control list. A column that holds none (NULL) means the kind's default.
+/// An access control list. A NULL ACL column means the default privileges for the object's kind.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Acl(pub Arc<[AclItem]>);
 
-/// Kinds of object that have privileges, and with them a default list.
+/// The kinds of object that have privileges. Each kind has a default ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclObject {
     /// Table, view, materialised view, foreign table.
     Table,
-    /// Column: nothing by default.
+    /// Column. Its default ACL is empty.
     Column,
     /// Sequence.
     Sequence,
@@ -217,17 +218,17 @@ pub enum AclObject {
 }
 
 impl AclObject {
-    /// Every privilege that the kind knows.
+    /// Returns every privilege that applies to this kind of object in any supported version.
     pub fn known(self) -> Privileges {
         if self == AclObject::Table { self.all().union(Privileges::MAINTAIN) } else { self.all() }
     }
 
-    /// What ALL PRIVILEGES grants, or revokes.
+    /// Returns the privileges that GRANT ALL grants or, if `is_grant` is false, that REVOKE ALL revokes.
     pub fn all_for(self, is_grant: bool) -> Privileges {
         if is_grant { self.all() } else { self.known() }
     }
 
-    /// The privileges that the kind has in the cluster's version.
+    /// Returns the privileges that apply to this kind of object in the cluster's PostgreSQL version.
     pub fn all(self) -> Privileges {
         match self {
             AclObject::Table if Behavior::MaintainPrivilege.is_on() => {
@@ -249,7 +250,7 @@ impl AclObject {
         }
     }
 
-    /// What everybody may do with a new object of the kind.
+    /// Returns the privileges that PUBLIC has by default on a new object of this kind.
     pub fn public(self) -> Privileges {
         match self {
             AclObject::Database => Privileges::TEMPORARY.union(Privileges::CONNECT),
@@ -261,7 +262,7 @@ impl AclObject {
 }
 
 impl Acl {
-    /// The list that a NULL stands for: PUBLIC's defaults and all for the owner.
+    /// Returns the ACL that NULL stands for: PUBLIC's default privileges, and all privileges for the owner.
     pub fn default_for(kind: AclObject, owner: Oid) -> Acl {
         let item = |grantee, privileges| AclItem {
             grantee,
@@ -279,8 +280,7 @@ impl Acl {
         Acl(items.into())
     }
 
-    /// The same privileges after the object has gone from one owner to another: what the old one held and
-    /// granted is the new one's.
+    /// Returns this ACL after an ownership change: `new` replaces `old` as both grantee and grantor.
     pub fn with_owner(&self, old: Oid, new: Oid) -> Acl {
         let moved = |role| if role == old { new } else { role };
         let mut items: Vec<AclItem> = Vec::with_capacity(self.0.len());
@@ -297,8 +297,8 @@ impl Acl {
         Acl(items.into())
     }
 
-    /// The privileges that PUBLIC and any role for which `is_member` holds have together. The
-    /// owner's implied grant options are the caller's business.
+    /// Returns the union of the privileges of PUBLIC and of every role for which `is_member` is true. The caller must
+    /// handle the owner's implicit grant options.
     pub fn privileges(&self, mut is_member: impl FnMut(Oid) -> bool) -> Privileges {
         let mut held = Privileges::NONE;
         for item in self.0.iter() {

@@ -1,4 +1,4 @@
-//! Making the catalogs of a new volume: the facts into `template1`, and copies of it for `template0` and
+//! Creates the catalogs of a new volume: loads the initial data into `template1`, then copies it to `template0` and
 //! `postgres`.
 
 use crate::database_storage::copy_system_relations;
@@ -13,19 +13,20 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_txn::{Isolation, Txn};
 
-/// What a program must understand to write a volume, or to follow its writer. It opens no volume of a later version. New facts
-/// need no new version.
+/// The catalog version that a binary must support to write a volume or to replicate from its writer. A binary refuses
+/// to open a volume with a later version. Changes to the initial data do not need a new version.
 pub const CATALOG_VERSION: u64 = 6;
-/// Up to format 4. The catalogs have the same layout, but those programs would misread what is written now.
+/// The oldest catalog version that can be opened, used up to format 4. The catalog layout is the same, but binaries of
+/// that age would misread what is written now.
 pub(crate) const OLDEST_VERSION: u64 = 3;
 
-/// Makes the catalogs if the volume has none yet; otherwise brings them up to the facts, if those have changed.
-/// A new volume gets the process's PostgreSQL version; an old one gives the process its own.
+/// Creates the catalogs if the volume has none. Otherwise, updates them if the initial data has changed. A new volume
+/// takes the process's PostgreSQL version; an existing volume sets the process's version.
 ///
-/// It is one transaction: after a crash there is all of it or nothing, and nothing of the nothing stays.
+/// This runs as one transaction: after a crash it is either complete or leaves nothing behind.
 ///
 /// # Errors
-/// `XX001` when the catalogs are of another version; those of reading and writing pages.
+/// `XX001` if the catalogs have an unsupported version. Also fails if a page cannot be read or written.
 pub fn bootstrap(engine: &Engine) -> PgResult<()> {
     if (OLDEST_VERSION..CATALOG_VERSION).contains(&engine.space().register(Register::CatalogVersion)) {
         engine.space().set_register(Register::CatalogVersion, CATALOG_VERSION)?;
@@ -39,8 +40,8 @@ pub fn bootstrap(engine: &Engine) -> PgResult<()> {
         _ => {}
     }
     engine.sweep_storage()?;
-    // What an unfinished bootstrap made has just gone, so whatever is here is whole: only the version was not
-    // written any more.
+    // The sweep has just removed anything that an unfinished bootstrap created. If `pg_class` exists, the catalogs are
+    // complete and only the version remains to be written.
     let pg_class = RelKey::main(system_node(TEMPLATE1, 1259));
     if engine.space().relation(pg_class)?.is_none() {
         write_facts(engine, write_catalogs)?;
@@ -48,7 +49,7 @@ pub fn bootstrap(engine: &Engine) -> PgResult<()> {
     engine.space().set_register(Register::CatalogVersion, CATALOG_VERSION)
 }
 
-/// Runs `write` as one transaction, after which the catalogs have this program's facts.
+/// Runs `write` as one transaction, then records that the catalogs match this binary's initial data.
 fn write_facts(engine: &Engine, write: fn(&Engine, &Txn) -> PgResult<()>) -> PgResult<()> {
     in_transaction(engine, |txn| write(engine, txn).and_then(|()| txn.note_catalog_change()))?;
     engine.space().set_register(Register::CatalogFacts, facts::checksum())
@@ -61,7 +62,7 @@ pub(crate) fn in_transaction(engine: &Engine, work: impl FnOnce(&Txn) -> PgResul
     let end = work(&txn).and_then(|()| txn.commit());
     drop(txn);
     engine.txns().disconnect(&backend);
-    // Snapshots see what is durable.
+    // Wait for durability, because snapshots see only durable commits.
     engine.pool().wait_durable(end?)
 }
 
@@ -74,7 +75,7 @@ fn write_catalogs(engine: &Engine, txn: &Txn) -> PgResult<()> {
     copy_system_relations(engine, txn, TEMPLATE1, POSTGRES)
 }
 
-/// Makes a catalog and its indexes. A shared one is of database 0.
+/// Creates a catalog and its indexes. Shared catalogs belong to database 0.
 pub(crate) fn write_catalog(
     engine: &Engine,
     txn: &Txn,

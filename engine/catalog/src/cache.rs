@@ -1,20 +1,20 @@
-//! What has been read from the catalogs, shared by all sessions of a database.
+//! The catalog cache, shared by all sessions of a database.
 //!
-//! An entry is the answer to one lookup (a [`Key`]), present or absent, as of every snapshot from the
-//! entry's `from` on. The rules that keep this true, numbered so that code can cite them:
+//! An entry is the result of one lookup (a [`Key`]), positive or negative, and is valid for every snapshot at or after
+//! the entry's `valid_from`. The following rules maintain this. They are numbered so that code can cite them:
 //!
-//! 1. A transaction that changes catalog rows notes the keys of the old and new rows
-//!    ([`crate::invalidation`]). Until it ends it answers those keys itself, from pages.
-//! 2. Before its commit record is appended, its keys are *pending* here, and their entries gone. No
+//! 1. A transaction that changes catalog rows records the keys of the old and new rows ([`crate::invalidation`]). Until
+//!    it ends, it bypasses this cache for those keys and reads pages.
+//! 2. Before its commit record is appended, its keys are marked *pending* here and their entries are removed. No
 //!    snapshot can include the commit before that.
-//! 3. When the commit's LSN is known, it is noted as the key's last change, and the key is no
-//!    longer pending. An abort only does the latter.
-//! 4. A reader may use an entry when its snapshot is at or after the entry's `from`.
-//! 5. What a reader has read from pages with a snapshot becomes an entry only if the key is not
-//!    pending and its last change is not after the snapshot; that change is the entry's `from`.
+//! 3. Once the commit LSN is known, it is recorded as each key's last change, and the key is no longer pending. An
+//!    abort only clears the pending mark.
+//! 4. A lookup may use an entry if its snapshot is at or after the entry's `valid_from`.
+//! 5. A result read from pages is cached only if the key is not pending and its last change is not after the lookup's
+//!    snapshot. The LSN of that change becomes the entry's `valid_from`.
 //!
-//! Last changes are forgotten a shard at a time: the shard's *floor* then stands for every key
-//! without a note of its own, which is never lower than the truth.
+//! Last-change LSNs are discarded one shard at a time. The shard's `floor` then serves as the last change of every key
+//! that has no LSN of its own, and is never lower than the real one.
 
 use hashbrown::{Equivalent, HashMap};
 use parking_lot::RwLock;
@@ -26,7 +26,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The kinds of question that are cached; each has one kind of key and one kind of answer.
+/// The kinds of catalog lookup that are cached. Each has its own key shape and result type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(missing_docs)] // The variants say it.
 pub enum Lookup {
@@ -77,14 +77,15 @@ pub enum Lookup {
     TablespaceByOid,
     TablespaceByName,
     MembershipOptions,
-    /// Never asked: it changes with every lookup of the database that is not [`Lookup::is_tracked`].
+    /// A pseudo-key that is never looked up. It is invalidated together with any per-database key that is not
+    /// [`Lookup::is_tracked`].
     OtherObjects,
-    /// The same for the shared catalogs.
+    /// Like `OtherObjects`, for the shared catalogs.
     OtherSharedObjects,
 }
 
 impl Lookup {
-    /// Whether plans depend on it key by key.
+    /// Whether cached plans track their dependencies on this kind of lookup by individual key.
     pub(crate) fn is_tracked(self) -> bool {
         matches!(
             self,
@@ -100,7 +101,7 @@ impl Lookup {
         )
     }
 
-    /// Whether the answer lies in a catalog that all databases share.
+    /// Whether the lookup reads a catalog that all databases share.
     pub fn is_shared(self) -> bool {
         matches!(
             self,
@@ -117,7 +118,7 @@ impl Lookup {
     }
 }
 
-/// One question: a lookup and its arguments.
+/// A cache key: a kind of lookup and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
     lookup: Lookup,
@@ -126,36 +127,36 @@ pub struct Key {
     name: Option<Arc<str>>,
 }
 
-/// A [`Key`] whose name is borrowed, so that asking allocates nothing.
+/// A [`Key`] with a borrowed name, so that a lookup does not allocate.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyRef<'a> {
-    /// The question.
+    /// The kind of lookup.
     pub lookup: Lookup,
-    /// The first OID asked for (the schema, when there is a name), or 0.
+    /// The first OID argument (the schema, in a lookup by name), or 0.
     pub first: Oid,
-    /// The second, or 0.
+    /// The second OID argument, or 0.
     pub second: Oid,
-    /// The name asked for.
+    /// The name being looked up, if any.
     pub name: Option<&'a str>,
 }
 
 impl<'a> KeyRef<'a> {
-    /// A question about one OID.
+    /// Returns the key for a lookup by one OID.
     pub fn oid(lookup: Lookup, oid: Oid) -> Self {
         KeyRef { lookup, first: oid, second: 0, name: None }
     }
 
-    /// A question about two OIDs.
+    /// Returns the key for a lookup by two OIDs.
     pub fn pair(lookup: Lookup, first: Oid, second: Oid) -> Self {
         KeyRef { lookup, first, second, name: None }
     }
 
-    /// A question about a name in a schema (0 where schemas do not matter).
+    /// Returns the key for a lookup by name in a schema. `schema` is 0 if the lookup does not involve one.
     pub fn name(lookup: Lookup, schema: Oid, name: &'a str) -> Self {
         KeyRef { lookup, first: schema, second: 0, name: Some(name) }
     }
 
-    /// The key that owns its name.
+    /// Converts to an owned [`Key`].
     pub fn to_key(self) -> Key {
         Key { lookup: self.lookup, first: self.first, second: self.second, name: self.name.map(Arc::from) }
     }
@@ -168,12 +169,12 @@ impl<'a> KeyRef<'a> {
 }
 
 impl Key {
-    /// The same question, borrowed.
+    /// Returns a borrowed form of this key.
     pub fn as_ref(&self) -> KeyRef<'_> {
         KeyRef { lookup: self.lookup, first: self.first, second: self.second, name: self.name.as_deref() }
     }
 
-    /// What is asked.
+    /// Returns the kind of lookup.
     pub fn lookup(&self) -> Lookup {
         self.lookup
     }
@@ -204,14 +205,14 @@ impl Equivalent<Key> for KeyRef<'_> {
     }
 }
 
-/// The answer to a question.
+/// The result of a lookup.
 #[derive(Clone, Debug)]
 pub enum Answer {
     /// There is no such object.
     Absent,
-    /// Its OID; the object itself is asked for by that.
+    /// The object's OID. The object itself is fetched by a second lookup with that OID.
     Oid(Oid),
-    /// The object, of the lookup's type.
+    /// The object. Its concrete type depends on the kind of lookup.
     Object(Arc<dyn Any + Send + Sync>),
 }
 
@@ -224,9 +225,9 @@ struct Entry {
 #[derive(Debug, Default)]
 struct Shard {
     entries: HashMap<Key, Entry, FxBuildHasher>,
-    /// When a key last changed; keys without a note changed at or before `floor`.
+    /// The LSN of each key's last change. Keys not in the map last changed at or before `floor`.
     changed: HashMap<Key, Lsn, FxBuildHasher>,
-    /// How many committing transactions hold the key.
+    /// For each pending key, the number of committing transactions that changed it.
     pending: HashMap<Key, u32, FxBuildHasher>,
     floor: Lsn,
 }
@@ -238,37 +239,38 @@ impl Shard {
 }
 
 const SHARDS: usize = 16;
-/// Entries per shard beyond which the shard is emptied: a bound on memory, not a working set.
+/// A shard is cleared when it reaches this many entries. This only bounds memory; it is not sized to a working set.
 const MAX_ENTRIES: usize = 16 * 1024;
-/// The room that a table keeps when it is emptied again and again. Emptying takes time for all of its room, used or not.
+/// The capacity that a shard's hash table retains on invalidation. Invalidations can be frequent, and clearing takes
+/// time proportional to capacity, used or not.
 pub(crate) const KEPT_CAPACITY: usize = 256;
-/// Notes of changes per shard beyond which they are folded into the floor.
+/// When a shard has this many last-change LSNs, they are collapsed into its `floor`.
 const MAX_CHANGES: usize = 4 * 1024;
 
-/// The answers for one database; database 0 has the shared catalogs'.
+/// The catalog cache of one database. The cache of database 0 serves the shared catalogs.
 #[derive(Debug, Default)]
 pub struct DatabaseCache {
     shards: [RwLock<Shard>; SHARDS],
     /// The highest LSN of a commit that changed the catalogs.
     last_change: AtomicU64,
-    /// How many such commits are under way.
+    /// The number of catalog-changing commits in progress.
     committing: AtomicU64,
 }
 
 impl DatabaseCache {
     fn shard(&self, key: &KeyRef<'_>) -> &RwLock<Shard> {
-        // The map uses the low and the very top bits, so these are independent of its buckets.
+        // The hash map uses the lowest and highest bits, so the bits used here are independent of its buckets.
         &self.shards[(key.hash_code() >> 40) as usize % SHARDS]
     }
 
-    /// The cached answer, if it holds for a snapshot at `snapshot` (rule 4).
+    /// Returns the cached result if it is valid for a snapshot at LSN `snapshot` (rule 4).
     pub fn get(&self, key: &KeyRef<'_>, snapshot: Lsn) -> Option<Answer> {
         let shard = self.shard(key).read();
         let entry = shard.entries.get(key)?;
         (entry.from <= snapshot).then(|| entry.answer.clone())
     }
 
-    /// Keeps what was read from pages at `snapshot`, if rule 5 allows.
+    /// Caches a result that was read from pages at `snapshot`, if rule 5 allows it.
     pub fn put(&self, key: &KeyRef<'_>, snapshot: Lsn, answer: Answer) {
         let mut shard = self.shard(key).write();
         let from = shard.last_change(key);
@@ -281,20 +283,20 @@ impl DatabaseCache {
         shard.entries.insert(key.to_key(), Entry { from, answer });
     }
 
-    /// Whether the key has not changed after `version`, and is not about to.
+    /// Whether the key has not changed after `version` and has no pending change.
     pub(crate) fn is_unchanged(&self, key: &KeyRef<'_>, version: Lsn) -> bool {
         let shard = self.shard(key).read();
         !shard.pending.contains_key(key) && shard.last_change(key) <= version
     }
 
-    /// Rule 2.
+    /// Marks the key as pending and removes its entry (rule 2).
     fn begin(&self, key: &Key) {
         let mut shard = self.shard(&key.as_ref()).write();
         *shard.pending.entry(key.clone()).or_insert(0) += 1;
         shard.entries.remove(key);
     }
 
-    /// Rule 3.
+    /// Clears the key's pending mark and, on commit, records the LSN of the change (rule 3).
     fn end(&self, key: &Key, committed: Option<Lsn>) {
         let mut shard = self.shard(&key.as_ref()).write();
         let count = shard.pending.get_mut(key).expect("an ending key is pending");
@@ -312,12 +314,12 @@ impl DatabaseCache {
         *last = (*last).max(lsn);
     }
 
-    /// The last change of these catalogs, if it is known and a snapshot at `snapshot` includes it:
-    /// two snapshots with equal answers see the same catalogs. `None` while a change commits.
+    /// Returns the LSN of the last catalog change, if a snapshot at `snapshot` includes it. Two snapshots with the same
+    /// result see identical catalogs. Returns `None` while a change is committing.
     #[inline]
     pub fn version(&self, snapshot: Lsn) -> Option<Lsn> {
-        // In this order: who sees no commit under way sees the last change of all that a snapshot
-        // can include (rule 2).
+        // The order of the loads matters: if no commit is in progress, `last_change` covers every commit that a
+        // snapshot can include (rule 2).
         if self.committing.load(Ordering::Acquire) != 0 {
             return None;
         }
@@ -325,7 +327,8 @@ impl DatabaseCache {
         (last <= snapshot).then_some(last)
     }
 
-    /// Anything may have changed at `lsn`, which no snapshot includes yet: rules 2 and 3 for all keys at once.
+    /// Invalidates every key as of `lsn`, which no snapshot includes yet. This applies rules 2 and 3 to all keys at
+    /// once.
     pub(crate) fn invalidate(&self, lsn: Lsn) {
         self.last_change.fetch_max(lsn.get(), Ordering::AcqRel);
         for shard in &self.shards {
@@ -336,7 +339,7 @@ impl DatabaseCache {
         }
     }
 
-    /// Forgets everything read so far; true answers are read again.
+    /// Removes all entries, so that later lookups read the catalogs again.
     pub fn clear(&self) {
         for shard in &self.shards {
             shard.write().entries.clear();
@@ -344,8 +347,8 @@ impl DatabaseCache {
     }
 }
 
-/// The keys of a transaction about to commit, pending in the caches of its database and of the
-/// cluster. Dropping it without [`Pending::committed`] means that the transaction aborted.
+/// The keys changed by a committing transaction, marked pending in its database's cache and in the shared cache.
+/// Dropping this without calling [`PendingInvalidations::committed`] means that the transaction aborted.
 #[derive(Debug)]
 #[must_use = "keys stay pending until the transaction's end is told"]
 pub struct Pending {
@@ -356,7 +359,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Makes keys pending (rule 2). Call it before the commit record is appended.
+    /// Marks the keys as pending (rule 2). Must be called before the commit record is appended.
     pub fn begin(keys: Vec<Key>, own: Arc<DatabaseCache>, shared: Arc<DatabaseCache>) -> Pending {
         let pending = Pending { keys, own, shared, commit: None };
         pending.shared.committing.fetch_add(1, Ordering::AcqRel);
@@ -371,7 +374,7 @@ impl Pending {
         if key.lookup.is_shared() { &self.shared } else { &self.own }
     }
 
-    /// The transaction committed at this LSN.
+    /// Records that the transaction committed at `lsn`.
     pub fn committed(mut self, lsn: Lsn) {
         self.commit = Some(lsn);
     }

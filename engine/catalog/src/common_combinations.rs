@@ -1,12 +1,13 @@
-//! The type `pg_mcv_list`: the most common combinations of a statistics object's keys.
+//! The type `pg_mcv_list`: the most common value combinations of an extended statistics object.
 //!
-//! Its bytes are stored values: an array of the keys' types, then of each combination two shares and the keys.
+//! It is stored as a sequence of encoded datums: an array of the key types, then, for each combination, its two
+//! frequencies and its values.
 
 use redoubt_access::value::{Values, encode};
 use redoubt_error::PgResult;
 use redoubt_functions::{ArrayValue, Datum, Oid, types};
 
-/// A list, the most common first.
+/// A multivariate most-common-values list, in order of decreasing frequency.
 #[derive(Default)]
 pub struct CommonCombinations {
     /// The type of each key.
@@ -15,21 +16,21 @@ pub struct CommonCombinations {
     pub items: Vec<Combination>,
 }
 
-/// A value for each key.
+/// One combination of values in an MCV list, with one value per key.
 pub struct Combination {
-    /// The share of rows that have it.
+    /// The fraction of rows that have this combination.
     pub frequency: f64,
-    /// The share that would have it if the keys were independent.
+    /// The fraction of rows that would have this combination if the keys were independent.
     pub base_frequency: f64,
     /// The values.
     pub values: Vec<Datum>,
 }
 
 impl CommonCombinations {
-    /// The stored form; NULL for an empty list.
+    /// Returns the stored form, or NULL for an empty list.
     ///
     /// # Errors
-    /// A value cannot be stored.
+    /// Fails if a value cannot be encoded.
     pub fn to_datum(&self) -> PgResult<Datum> {
         let mut bytes = Vec::new();
         let types = ArrayValue::from_elems(types::OID, self.types.iter().copied().map(Datum::Oid).collect());
@@ -41,10 +42,10 @@ impl CommonCombinations {
         Ok(if self.items.is_empty() { Datum::Null } else { Datum::Bytea(bytes.into()) })
     }
 
-    /// Reads the stored form.
+    /// Decodes the stored form.
     ///
     /// # Errors
-    /// It is damaged.
+    /// Fails if the data is corrupt.
     pub fn from_datum(stored: &Datum) -> PgResult<Self> {
         let mut list = Self::default();
         let Datum::Bytea(bytes) = stored else { return Ok(list) };

@@ -1,4 +1,4 @@
-//! The pages of whole databases: copying a template's, and giving up a dropped database's.
+//! Storage operations on whole databases: copying a template, and freeing the storage of a dropped database.
 
 use crate::nodes::{has_system_node, node_of, system_node, unshared_system_relations};
 use crate::pages::{PageStore, open_catalog, scan_heap};
@@ -12,14 +12,14 @@ use redoubt_page::{Op, Page};
 use redoubt_txn::{Snapshot, Txn};
 use std::collections::HashSet;
 
-/// Most system relations of a new database have fewer.
+/// The number of blocks to prefetch per catalog. Most system relations of a new database are smaller than this.
 const CATALOG_BLOCKS_AHEAD: u32 = 32;
 
-/// Makes the storage of a new database: a copy of all that the template has. Nobody may be connected to
-/// the template meanwhile. `store` is a session's of any database.
+/// Creates the storage of a new database by copying all of the template's relations. No session may be connected to the
+/// template meanwhile. `store` may belong to a session of any database.
 ///
 /// # Errors
-/// Those of reading and writing pages.
+/// Fails if a page cannot be read or written.
 pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgResult<()> {
     let (engine, txn) = (store.engine(), store.txn());
     copy_system_relations(engine, txn, template, database)?;
@@ -42,10 +42,10 @@ pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgR
     Ok(())
 }
 
-/// Gives the built-in collations of `libc` a version, in a database that was just copied and stores nothing.
+/// Sets the version of the built-in `libc` collations in a newly copied database that has no user data.
 ///
 /// # Errors
-/// Those of reading and writing pages.
+/// Fails if a catalog page cannot be read or written.
 pub fn set_collation_version(store: &PageStore<'_>, database: Oid, version: &str) -> PgResult<()> {
     let session = store.catalog().session(database);
     let target = PageStore::new(store.engine(), store.catalog(), &session, store.txn(), &store.snapshot());
@@ -63,8 +63,8 @@ pub fn set_collation_version(store: &PageStore<'_>, database: Oid, version: &str
     Ok(())
 }
 
-/// Starts to fetch the catalogs that nearly every statement reads, unless they are open. Each would cost the first
-/// statement several round trips.
+/// Starts prefetching the catalogs that nearly every statement reads, unless they are already open. Otherwise each
+/// would cost the first statement several round trips.
 pub fn read_catalogs_ahead(engine: &Engine, database: Oid) {
     const NAMES: [&str; 16] = [
         "pg_class",
@@ -92,10 +92,10 @@ pub fn read_catalogs_ahead(engine: &Engine, database: Oid) {
         .open_ahead(relations.map(|relation| system_node(database, relation)), CATALOG_BLOCKS_AHEAD);
 }
 
-/// Gives up the storage of a dropped database.
+/// Frees the storage of a dropped database.
 ///
 /// # Errors
-/// Those of reading and writing pages.
+/// Fails if a page cannot be read or written.
 pub fn drop_database_storage(store: &PageStore<'_>, database: Oid) -> PgResult<()> {
     for (_, node) in user_relations(store.engine(), database, &store.snapshot())? {
         store.drop_storage(node)?;
@@ -106,10 +106,11 @@ pub fn drop_database_storage(store: &PageStore<'_>, database: Oid) -> PgResult<(
     Ok(())
 }
 
-/// How many pages the relations of a database have that are its own. What is dropped meanwhile may be counted or not.
+/// Returns the total number of pages in a database's non-shared relations. Relations that are dropped concurrently may
+/// or may not be counted.
 ///
 /// # Errors
-/// Those of reading pages.
+/// Fails if a catalog page cannot be read.
 pub fn database_pages(store: &PageStore<'_>, database: Oid) -> PgResult<i64> {
     let engine = store.engine();
     let space = engine.space();
@@ -125,18 +126,18 @@ pub fn database_pages(store: &PageStore<'_>, database: Oid) -> PgResult<i64> {
     Ok(pages)
 }
 
-/// Whether a database stores nothing of its users.
+/// Whether a database has no user relations with storage.
 ///
 /// # Errors
-/// Those of reading pages.
+/// Fails if a catalog page cannot be read.
 pub fn is_empty_database(store: &PageStore<'_>, database: Oid) -> PgResult<bool> {
     Ok(user_relations(store.engine(), database, &store.snapshot())?.is_empty())
 }
 
-/// The rows of any database's `pg_class`, each with its storage if it has one.
+/// Returns the `pg_class` rows of any database, each with its relfilenode if it has storage.
 ///
 /// # Errors
-/// Those of reading pages.
+/// Fails if a catalog page cannot be read.
 pub fn database_relations(store: &PageStore<'_>, database: Oid) -> PgResult<Vec<(PgClass, Option<RelNode>)>> {
     let (catalog, mut relations) = (catalog_of::<PgClass>(), Vec::new());
     scan_heap(
@@ -153,7 +154,8 @@ pub fn database_relations(store: &PageStore<'_>, database: Oid) -> PgResult<Vec<
     Ok(relations)
 }
 
-/// The relations of a database that have storage, other than where bootstrap put the system's, with it.
+/// Returns a database's relations that have storage, with their relfilenodes. Shared relations and system relations
+/// still at their bootstrap relfilenode are excluded.
 fn user_relations(engine: &Engine, database: Oid, snapshot: &Snapshot) -> PgResult<Vec<(PgClass, RelNode)>> {
     let catalog = catalog_of::<PgClass>();
     let heap = open_catalog(engine, database, catalog)?;
@@ -169,7 +171,7 @@ fn user_relations(engine: &Engine, database: Oid, snapshot: &Snapshot) -> PgResu
     Ok(relations)
 }
 
-/// Copies the system relations of one database for another.
+/// Copies the system relations of database `from` to database `to`.
 pub(crate) fn copy_system_relations(engine: &Engine, txn: &Txn, from: Oid, to: Oid) -> PgResult<()> {
     engine.space().open_ahead(
         unshared_system_relations().map(|relation| system_node(from, relation)),
@@ -181,7 +183,8 @@ pub(crate) fn copy_system_relations(engine: &Engine, txn: &Txn, from: Oid, to: O
     Ok(())
 }
 
-/// Copies all forks of a relation, page by page. Pages refer to each other by block, so copies need no change.
+/// Copies all forks of a relation, page by page. Pages refer to each other only by block number, so the copies need no
+/// adjustment.
 fn copy_relation(engine: &Engine, txn: &Txn, from: RelNode, to: RelNode) -> PgResult<()> {
     let space = engine.space();
     for key in space.forks_of(from) {
@@ -197,9 +200,9 @@ fn copy_relation(engine: &Engine, txn: &Txn, from: RelNode, to: RelNode) -> PgRe
     Ok(())
 }
 
-/// Puts a page's items, at their slots, on a page that is new.
+/// Copies a page's items to the same slots of a newly allocated page.
 fn copy_items(engine: &Engine, from: &Page, to: &PinnedPage) -> PgResult<()> {
-    /// What an operation takes beside its item.
+    /// The size of an operation, excluding its item.
     const OP_BYTES: usize = 16;
     let slots = from.slot_count();
     if slots == 0 {
@@ -212,7 +215,8 @@ fn copy_items(engine: &Engine, from: &Page, to: &PinnedPage) -> PgResult<()> {
         let bytes = from.item(slot).unwrap_or_default();
         mtr.change(page, &Op::InsertItem { slot, bytes, shift: false });
     }
-    // Unused slots between used ones were filled for the moment, so that the next could follow.
+    // Unused slots between used ones were filled temporarily so that the later slots could be inserted. Delete them
+    // now.
     for slot in (0..slots).filter(|slot| from.item(*slot).is_none()) {
         mtr.change(page, &Op::DeleteItem { slot, shift: false });
     }

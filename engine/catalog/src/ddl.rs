@@ -1,7 +1,7 @@
-//! Changing the catalogs: the primitives that CREATE, ALTER and DROP are made of.
+//! Catalog modification: the primitives from which CREATE, ALTER and DROP are built.
 //!
-//! They keep the catalogs consistent with each other (rows, dependencies, owners) and check names; what a
-//! statement's text means, who may do it, and the locks that it takes first are the callers' business.
+//! They keep the catalogs consistent with each other (rows, dependencies, owners) and check names. The caller is
+//! responsible for interpreting the statement, checking permissions and taking the initial locks.
 
 mod address;
 mod base_types;
@@ -111,8 +111,8 @@ pub mod class {
     pub const LARGE_OBJECT: Oid = 2613;
 }
 
-/// Objects with lower OIDs belong to the system: they are never dropped, and nothing needs to record
-/// that it depends on them (PostgreSQL's `FirstUnpinnedObjectId`).
+/// Objects with lower OIDs are pinned system objects: they are never dropped, so dependencies on them are not recorded
+/// (PostgreSQL's `FirstUnpinnedObjectId`).
 pub const FIRST_UNPINNED_OID: Oid = 12000;
 
 /// The schema `pg_catalog`.
@@ -121,7 +121,7 @@ pub const PG_CATALOG: Oid = 11;
 /// The longest name, in bytes (PostgreSQL's `NAMEDATALEN - 1`).
 pub const MAX_NAME_BYTES: usize = 63;
 
-/// One statement's changes.
+/// The handle through which one statement modifies the catalogs.
 #[derive(Clone, Copy)]
 pub struct Ddl<'a> {
     store: &'a dyn WriteStore,
@@ -129,64 +129,64 @@ pub struct Ddl<'a> {
 }
 
 impl<'a> Ddl<'a> {
-    /// Changes go to `store`; messages name objects as they must be named along `path`, the schemas of the
-    /// search path.
+    /// Creates a handle that writes to `store`. `path` is the search path, which determines whether object names in
+    /// messages are schema-qualified.
     pub fn new(store: &'a dyn WriteStore, path: &'a [Oid]) -> Self {
         Ddl { store, path }
     }
 
-    /// The catalogs with all changes so far.
+    /// Returns a view of the catalogs that includes all changes so far.
     pub fn view(&self) -> CatalogView<'a> {
         self.store.view()
     }
 
-    /// Adds a row.
+    /// Inserts a row.
     ///
     /// # Errors
-    /// Those of [`WriteStore::insert`].
+    /// Same as [`WriteStore::insert`].
     pub fn insert<R: CatalogRow>(&self, row: &R) -> PgResult<RowId> {
         self.store.insert(catalog_of::<R>(), &row.to_datums())
     }
 
-    /// Replaces a row that was read.
+    /// Replaces a previously read row.
     ///
     /// # Errors
-    /// Those of [`WriteStore::update`].
+    /// Same as [`WriteStore::update`].
     pub fn update<R: CatalogRow>(&self, id: RowId, old: &R, new: &R) -> PgResult<()> {
         self.store.update(catalog_of::<R>(), id, &old.to_datums(), &new.to_datums())?;
         Ok(())
     }
 
-    /// Removes a row that was read.
+    /// Deletes a previously read row.
     ///
     /// # Errors
-    /// Those of [`WriteStore::delete`].
+    /// Same as [`WriteStore::delete`].
     pub fn remove<R: CatalogRow>(&self, id: RowId, old: &R) -> PgResult<()> {
         self.store.delete(catalog_of::<R>(), id, &old.to_datums())
     }
 
-    /// Rows by the leading columns of a system index, with their places.
+    /// Returns the rows, with their row IDs, that match `key` on the leading columns of a system index.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn find<R: CatalogRow>(&self, index: Oid, key: &[Datum]) -> PgResult<Vec<(RowId, R)>> {
         probe_rows(self.store, index, key)
     }
 
-    /// The row with this OID, which must be there.
+    /// Returns the row with this OID, which must exist.
     ///
     /// # Errors
-    /// `XX000` when it is not; those of reading pages.
+    /// `XX000` if it does not. Also fails if a catalog page cannot be read.
     pub fn find_oid<R: CatalogRow>(&self, index: Oid, oid: Oid) -> PgResult<(RowId, R)> {
         self.find(index, &[Datum::Oid(oid)])?
             .pop()
             .ok_or_else(|| PgError::internal(format!("could not find tuple {oid} in {}", R::CATALOG.name)))
     }
 
-    /// Changes the row with this OID.
+    /// Updates the row with this OID by applying `edit`.
     ///
     /// # Errors
-    /// As for [`Ddl::find_oid`] and [`Ddl::update`].
+    /// Same as [`Ddl::find_oid`] and [`Ddl::update`].
     pub fn change<R: CatalogRow + Clone>(
         &self,
         index: Oid,
@@ -199,10 +199,11 @@ impl<'a> Ddl<'a> {
         self.update(id, &old, &new)
     }
 
-    /// Changes the row with this OID where it lies, for everybody and for good; see [`WriteStore::overwrite`].
+    /// Updates the row with this OID in place. The change is visible to all transactions and is not rolled back; see
+    /// [`WriteStore::overwrite`].
     ///
     /// # Errors
-    /// As for [`Ddl::find_oid`] and [`WriteStore::overwrite`].
+    /// Same as [`Ddl::find_oid`] and [`WriteStore::overwrite`].
     pub fn overwrite<R: CatalogRow + Clone>(
         &self,
         index: Oid,
@@ -215,10 +216,10 @@ impl<'a> Ddl<'a> {
         self.store.overwrite(catalog_of::<R>(), id, &old.to_datums(), &new.to_datums())
     }
 
-    /// Removes all rows by the leading columns of a system index.
+    /// Deletes all rows that match `key` on the leading columns of a system index.
     ///
     /// # Errors
-    /// Those of reading and writing pages.
+    /// Fails if a catalog page cannot be read or written.
     pub fn remove_all<R: CatalogRow>(&self, index: Oid, key: &[Datum]) -> PgResult<()> {
         for (id, row) in self.find::<R>(index, key)? {
             self.remove(id, &row)?;
@@ -226,16 +227,16 @@ impl<'a> Ddl<'a> {
         Ok(())
     }
 
-    /// An OID that nothing ever had.
+    /// Allocates an OID that has never been used.
     ///
     /// # Errors
-    /// Those of [`WriteStore::allocate_oid`].
+    /// Same as [`WriteStore::allocate_oid`].
     pub fn allocate_oid(&self) -> PgResult<Oid> {
         self.store.allocate_oid()
     }
 }
 
-/// A name cut to [`MAX_NAME_BYTES`], between characters.
+/// Truncates a name to [`MAX_NAME_BYTES`], at a character boundary.
 pub fn truncate_name(name: &str) -> &str {
     let mut end = name.len().min(MAX_NAME_BYTES);
     while !name.is_char_boundary(end) {

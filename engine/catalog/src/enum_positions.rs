@@ -1,8 +1,9 @@
-//! Where the labels of an enum stand, for its values.
+//! The sort positions of enum labels, as stored in enum values.
 //!
-//! A value holds its label's position, a float, and its OID, and values are ordered by that pair. They lie in rows, index
-//! keys, stored trees and other sessions' plans, so a label keeps its pair for ever. The position is `enumsortorder` until
-//! that is renumbered. From then on the positions are a row of `pg_seclabel`, under the type's OID and the class of labels.
+//! An enum value contains its label's position (a float) and OID, and values sort by that pair. Values are stored in
+//! rows, index keys, stored query trees and other sessions' plans, so a label's pair can never change. The position
+//! equals `enumsortorder` until that column is renumbered. After that, the positions are stored in a `pg_seclabel` row,
+//! keyed by the type's OID and the class of `pg_enum`.
 
 use crate::index_oids as index;
 use crate::rows::{CatalogRow, PgEnum, PgSeclabel};
@@ -10,32 +11,33 @@ use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, EnumValue, Oid};
 
-/// A label that shares its position leaves one part in so many of the room on the side where no more are expected.
+/// When a new label shares a position with a neighbor, its OID is chosen to leave 1/N of the free OID range on the side
+/// where no further labels are expected. This is N.
 const PARTS_OF_ROOM: u64 = 32;
 
 impl CatalogView<'_> {
-    /// Whether an enum's values hold other positions than `enumsortorder`.
+    /// Whether an enum was renumbered, so that the positions in its values differ from `enumsortorder`.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn is_renumbered_enum(&self, type_oid: Oid) -> PgResult<bool> {
         Ok(!self.probe::<PgSeclabel>(index::SECLABEL_OBJECT, &key(type_oid))?.is_empty())
     }
 }
 
-/// That of a type's row in `pg_seclabel`.
+/// Returns the index key of the `pg_seclabel` row that stores a type's label positions.
 pub(crate) fn key(type_oid: Oid) -> [Datum; 2] {
     [type_oid, PgEnum::CATALOG.oid].map(Datum::Oid)
 }
 
-/// The row for these members, which are in the order in which they were added.
+/// Builds the `pg_seclabel` row that stores the positions of `members`, which are listed oldest first.
 pub(crate) fn to_row(type_oid: Oid, members: &[EnumValue]) -> PgSeclabel {
     let pairs = Vec::from_iter(members.iter().map(|member| format!("{}={}", member.oid, member.sort)));
     let (provider, label) = ("redoubt".into(), pairs.join(" ").into());
     PgSeclabel { objoid: type_oid, classoid: PgEnum::CATALOG.oid, objsubid: 0, provider, label }
 }
 
-/// The members in what was found under [`key`]; none if the type was never renumbered.
+/// Parses the members from the rows found under [`key`]. The result is empty if the type was never renumbered.
 pub(crate) fn from_rows(rows: &[PgSeclabel]) -> PgResult<Vec<EnumValue>> {
     let read = |pair: &str| {
         let (oid, sort) = pair.split_once('=')?;
@@ -45,7 +47,7 @@ pub(crate) fn from_rows(rows: &[PgSeclabel]) -> PgResult<Vec<EnumValue>> {
     members.ok_or_else(|| PgError::internal("the positions of an enum's labels are damaged"))
 }
 
-/// A number between two neighbours, if a float can hold one.
+/// Returns a sort position between two neighbors, or `None` if a float cannot represent one.
 pub(crate) fn number_between(neighbours: [Option<f32>; 2]) -> Option<f32> {
     let number = match neighbours {
         [None, None] => 1.0,
@@ -56,14 +58,14 @@ pub(crate) fn number_between(neighbours: [Option<f32>; 2]) -> Option<f32> {
     (!neighbours.contains(&Some(number))).then_some(number)
 }
 
-/// The pairs between two with no position between them, the best first. Labels tend to come in runs: if `ascends`, the next
-/// is expected above this one.
+/// Returns candidate (position, OID) pairs between two labels that have no free position between them, best first.
+/// Labels tend to be added in runs: if `ascends`, the next one is expected above the new one.
 pub(crate) fn pairs_between(
     low: EnumValue,
     high: EnumValue,
     ascends: bool,
 ) -> impl Iterator<Item = EnumValue> {
-    // The OIDs of the higher position count on from those of the lower one.
+    // Treat the OIDs at the higher position as continuing after those at the lower position.
     let (from, to) =
         (u64::from(low.oid), u64::from(high.oid) + (u64::from(low.sort < high.sort) << Oid::BITS));
     let room = to.saturating_sub(from);

@@ -1,4 +1,5 @@
-//! The facts files: the system catalogs' rows as a new PostgreSQL database has them (facts/README.md).
+//! The initial catalog data: the rows that the system catalogs have in a new PostgreSQL database. The files are
+//! described in facts/README.md.
 
 pub(crate) mod files;
 
@@ -14,10 +15,10 @@ use std::hash::BuildHasher;
 /// `pg_language.oid` of `sql`.
 const SQL_LANGUAGE: Oid = 14;
 
-/// The rows that a new database has in this catalog, in the files' order.
+/// Returns this catalog's rows in a new database, in file order.
 ///
 /// # Panics
-/// If a file does not fit its catalog: the files are part of the program.
+/// If a file does not match its catalog. That is a bug, since the files are compiled into the binary.
 pub fn rows(catalog: &CatalogColumns) -> Vec<Vec<Datum>> {
     match parse(catalog) {
         Ok(rows) => rows,
@@ -25,23 +26,23 @@ pub fn rows(catalog: &CatalogColumns) -> Vec<Vec<Datum>> {
     }
 }
 
-/// As [`rows`], as row structs.
+/// Like [`rows`], but returns typed row structs.
 ///
 /// # Panics
-/// As [`rows`].
+/// Same as [`rows`].
 pub fn typed<R: CatalogRow>() -> Vec<R> {
     let typed: PgResult<Vec<R>> =
         rows(&R::CATALOG.in_current_version()).iter().map(|row| R::from_datums(row)).collect();
     typed.expect("the facts have the row struct's types")
 }
 
-/// The OIDs of the members of an extension that every new database has.
+/// Returns the OIDs of the members of a preinstalled extension.
 pub(crate) fn members_of(extension: Oid) -> Vec<Oid> {
     let rows = typed::<PgDepend>();
     rows.iter().filter(|row| row.deptype == 'e' && row.refobjid == extension).map(|row| row.objid).collect()
 }
 
-/// A number, never 0, that changes when the facts or the bodies of views and functions do.
+/// Returns a nonzero checksum of the initial data and of the bodies of system views and functions.
 pub(crate) fn checksum() -> u64 {
     let (facts, views): (Vec<_>, Vec<_>) =
         (files::in_use().collect(), crate::system_views::sources().collect());
@@ -75,7 +76,7 @@ fn parse(catalog: &CatalogColumns) -> PgResult<Vec<Vec<Datum>>> {
     Ok(rows)
 }
 
-/// Gives a function in language SQL our body.
+/// Fills in Redoubt's own body for a built-in SQL-language function.
 fn add_body(row: &mut [Datum]) {
     const PROLANG: usize = 4;
     const PROSRC: usize = 25;
@@ -85,12 +86,12 @@ fn add_body(row: &mut [Datum]) {
     }
 }
 
-/// Gives a system view our query.
+/// Fills in Redoubt's own query for a system view's rule.
 fn add_view(row: &mut [Datum]) -> PgResult<()> {
     const EV_CLASS: usize = 2;
     const EV_ACTION: usize = 7;
     assert_eq!(PgRewrite::CATALOG.columns[EV_ACTION].0, "ev_action");
-    // UPDATE of `pg_settings` is SET.
+    // An UPDATE of `pg_settings` acts as SET.
     let rule = match row[1].as_str()? {
         "pg_settings_u" => Some(("new.name = old.name", "SELECT set_config(old.name, new.setting, false)")),
         "pg_settings_n" => Some(("<>", "")),
@@ -190,7 +191,7 @@ fn array_items(text: &str) -> PgResult<Vec<String>> {
     Ok(items)
 }
 
-/// The OID of a role that every cluster has.
+/// Returns the OID of a built-in role.
 fn role(name: &str) -> PgResult<Oid> {
     static ROLES: PerVersion<Vec<&str>> = PerVersion::new(|| files::lines("pg_authid").1);
     let found = ROLES.iter().find_map(|line| {

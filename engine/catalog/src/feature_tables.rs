@@ -1,5 +1,5 @@
-//! The tables of schema `information_schema` that say what there is of the SQL standard. They are ordinary tables that
-//! come with the system, filled.
+//! The `information_schema` tables that describe SQL standard conformance. They are ordinary tables, populated at
+//! bootstrap.
 
 use crate::facts;
 use crate::rows::{CatalogColumns, PgAttribute};
@@ -7,7 +7,7 @@ use crate::system::{SystemCatalog, descriptor};
 use redoubt_functions::types::{INT4, TEXT};
 use std::sync::LazyLock;
 
-/// Their names and columns, the columns by what their domains are over.
+/// The names and columns of the tables. A column is listed with the base type of its domain.
 pub(crate) static FEATURE_TABLES: [CatalogColumns; 4] = [
     CatalogColumns {
         oid: 13391,
@@ -51,7 +51,7 @@ pub(crate) static FEATURE_TABLES: [CatalogColumns; 4] = [
     },
 ];
 
-/// The tables with their descriptors, as bootstrap makes them.
+/// Returns the tables with their tuple descriptors, as bootstrap creates them.
 pub(crate) fn feature_tables() -> &'static [SystemCatalog] {
     static TABLES: LazyLock<Vec<SystemCatalog>> = LazyLock::new(|| {
         let attributes: Vec<PgAttribute> = facts::typed();

@@ -1,7 +1,7 @@
-//! What a function may do: what `pg_proc` says of it, and what is known of the code in the binary.
+//! Behavioral properties of functions: those declared in `pg_proc`, and those known about built-in implementations.
 //!
-//! The code is known by its symbol, which neither a new name nor a user's function of the same name changes.
-//! `redoubt_analyze::properties` asks the same questions of whole expressions.
+//! A built-in implementation is identified by its symbol, so renaming the function or creating a user function with the
+//! same name has no effect. `redoubt_analyze::properties` computes the same properties for whole expressions.
 
 use crate::rows::PgProc;
 use redoubt_functions::{Oid, types};
@@ -9,19 +9,19 @@ use redoubt_version::is_built_in;
 use rustc_hash::FxHashMap;
 use std::sync::LazyLock;
 
-/// For how long equal arguments give one result.
+/// A function's volatility: how long the same arguments are guaranteed to give the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Volatility {
-    /// For ever.
+    /// The same arguments always give the same result.
     Immutable,
-    /// Within a statement.
+    /// The same arguments give the same result within a statement.
     Stable,
-    /// Not even twice.
+    /// The result may differ on every call.
     Volatile,
 }
 
 impl Volatility {
-    /// From `pg_proc.provolatile`.
+    /// Converts from a `pg_proc.provolatile` letter.
     pub fn from_letter(letter: char) -> Self {
         match letter {
             'i' => Self::Immutable,
@@ -30,7 +30,7 @@ impl Volatility {
         }
     }
 
-    /// As in `pg_proc.provolatile`.
+    /// Returns the `pg_proc.provolatile` letter.
     pub fn letter(self) -> char {
         match self {
             Self::Immutable => 'i',
@@ -40,70 +40,71 @@ impl Volatility {
     }
 }
 
-/// What a call reads or changes besides its arguments.
+/// The state that a function call reads or changes besides its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Whatever its volatility allows, short of running queries.
+    /// The call may do anything that its volatility allows, except run queries.
     Unknown,
-    /// It reads settings or the catalogs, and changes nothing.
+    /// The call reads settings or the catalogs, and changes nothing.
     ReadsSettings,
-    /// Nothing that a statement does has a bearing on it, nor it on anything.
+    /// The call neither affects nor is affected by anything else that the statement does.
     Independent,
-    /// It takes the next value of a series. Such calls only have to keep their order.
+    /// The call returns the next value of a series, as `nextval` does. Such calls only need to stay in order.
     Generates,
-    /// It runs a user's code or query, which may do anything.
+    /// The call runs user code or a query, which may do anything.
     RunsQueries,
 }
 
-/// For which arguments a call raises an error.
+/// The conditions under which a function call can raise an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// For none, if it takes their types at all.
+    /// The call never fails on arguments of the types that it accepts.
     Never,
-    /// Only if its result has more digits than `numeric` holds.
+    /// The call fails only if the result has more digits than `numeric` can hold.
     NumericOverflow,
-    /// Only if the second, a pattern of LIKE, ends in its escape character.
+    /// The call fails only if the second argument, a LIKE pattern, ends with its escape character.
     TrailingEscape,
-    /// Above all if the last, a divisor, is zero.
+    /// The call can fail, mainly when the last argument, a divisor, is zero.
     Division,
-    /// Nothing is known.
+    /// The call may fail; the conditions are unknown.
     Possible,
 }
 
-/// What a function may do.
+/// A function's volatility, side effects and failure conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Properties {
-    /// As it is declared.
+    /// The declared volatility.
     pub volatility: Volatility,
-    /// It is the server's or a built-in extension's, and no user has written its code.
+    /// Whether the function is implemented by the server or a built-in extension, rather than by user code.
     pub is_native: bool,
-    /// It tells of its arguments by its result alone.
+    /// Whether the function reveals nothing about its arguments except through its result.
     pub is_leakproof: bool,
-    /// What else it reads or changes.
+    /// The state that the function reads or changes besides its arguments.
     pub effect: Effect,
-    /// When it fails.
+    /// The conditions under which the function can fail.
     pub failure: Failure,
 }
 
 impl Properties {
-    /// Of code in the binary that has no row in `pg_proc`.
+    /// Returns the properties of a built-in operation that has no `pg_proc` row.
     pub fn native(volatility: Volatility) -> Self {
         let (effect, failure) = (Effect::Unknown, Failure::Possible);
         Self { volatility, is_native: true, is_leakproof: false, effect, failure }
     }
 
-    /// Whether it is declared VOLATILE.
+    /// Whether the function is declared VOLATILE.
     pub fn is_volatile(self) -> bool {
         self.volatility == Volatility::Volatile
     }
 
-    /// Whether it is declared IMMUTABLE.
+    /// Whether the function is declared IMMUTABLE.
     pub fn is_immutable(self) -> bool {
         self.volatility == Volatility::Immutable
     }
 }
 
-/// An extension's symbols stand without their argument types.
+/// The symbols of the built-in functions that have each known effect. Extension symbols are listed without their
+/// argument types.
 const EFFECTS: [(Effect, &str); 4] = [
     (
         Effect::ReadsSettings,
@@ -129,7 +130,8 @@ const EFFECTS: [(Effect, &str); 4] = [
     ),
 ];
 
-/// Leakproof functions never fail, and need no entry. `*` stands for each of the six comparisons.
+/// The symbols of the built-in functions that have each known failure mode. Leakproof functions never fail and need no
+/// entry. `*` expands to each of the six comparisons.
 const FAILURES: [(Failure, &str); 4] = [
     (
         Failure::Never,
@@ -164,14 +166,14 @@ fn by_symbol<T: Copy>(table: &[(T, &str)]) -> FxHashMap<String, T> {
 }
 
 impl PgProc {
-    /// Whether it is declared VOLATILE.
+    /// Whether the function is declared VOLATILE.
     pub fn is_volatile(&self) -> bool {
         Volatility::from_letter(self.provolatile) == Volatility::Volatile
     }
 
-    /// What it may do.
+    /// Returns the function's behavioral properties.
     pub fn properties(&self) -> Properties {
-        /// `internal` and `c`.
+        /// The OIDs of the languages `internal` and `c`.
         const NATIVE_LANGUAGES: [Oid; 2] = [12, 13];
         static EFFECT: LazyLock<FxHashMap<String, Effect>> = LazyLock::new(|| by_symbol(&EFFECTS));
         static FAILURE: LazyLock<FxHashMap<String, Failure>> = LazyLock::new(|| by_symbol(&FAILURES));
@@ -181,7 +183,8 @@ impl PgProc {
             return Properties { is_native: false, effect: Effect::RunsQueries, ..declared };
         }
         let symbol = self.prosrc.split_once('(').map_or(&*self.prosrc, |(name, _)| name);
-        // These are stable for the sake of the time zone, the date style or the configuration of text search.
+        // These functions are STABLE only because they read the time zone, the date style or the text search
+        // configuration.
         let reads_settings = volatility == Volatility::Stable
             && is_built_in(self.oid)
             && [types::DATE, types::TIMESTAMP, types::TIMESTAMPTZ, types::INTERVAL, types::TSQUERY]

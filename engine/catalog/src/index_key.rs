@@ -1,4 +1,4 @@
-//! Keys of the system indexes: memory-comparable bytes.
+//! Encodes system index keys as byte strings that sort in key order.
 
 use crate::system::{SystemCatalog, SystemIndex};
 use redoubt_error::PgResult;
@@ -10,7 +10,7 @@ pub(crate) fn index_key(catalog: &SystemCatalog, index: &SystemIndex, row: &[Dat
     encode(catalog, values)
 }
 
-/// The beginning that all keys have whose first columns are `values`.
+/// Returns the common prefix of all keys whose leading columns equal `values`.
 pub(crate) fn index_prefix(
     catalog: &SystemCatalog,
     index: &SystemIndex,

@@ -1,5 +1,6 @@
-//! What each index access method can do: the facts that PostgreSQL's handlers give (`IndexAmRoutine`), which DDL checks
-//! and `pg_indexam_has_property` and its like report. They hold for methods, too, that no index can be made with here.
+//! The capabilities of each index access method, as in PostgreSQL's `IndexAmRoutine`. DDL checks them, and
+//! `pg_indexam_has_property` and related functions report them. They are also defined for methods that cannot be used
+//! to create an index here.
 
 use crate::view::{BTREE, GIST, HASH, SPGIST};
 use redoubt_access::IndexKind;
@@ -11,29 +12,29 @@ use redoubt_version::is_built_in;
 pub struct IndexMethod {
     /// `pg_am.oid`.
     pub oid: Oid,
-    /// Entries lie in the order of values: ASC, DESC and NULLS FIRST mean something.
+    /// Whether entries are ordered by value, so that ASC, DESC and NULLS FIRST apply.
     pub can_order: bool,
-    /// Rows can be had in the order of an operator's result.
+    /// Whether a scan can return rows ordered by an operator's result.
     pub can_order_by_operator: bool,
-    /// A scan may turn round.
+    /// Whether a scan can run backward.
     pub can_go_backward: bool,
-    /// UNIQUE.
+    /// Whether the method supports UNIQUE indexes.
     pub can_be_unique: bool,
-    /// More than one key column.
+    /// Whether an index can have more than one key column.
     pub can_have_columns: bool,
-    /// INCLUDE.
+    /// Whether the method supports INCLUDE columns.
     pub can_include: bool,
-    /// Lists of values are looked for by the method itself.
+    /// Whether the method handles `= ANY (array)` searches itself.
     pub searches_arrays: bool,
-    /// IS NULL and IS NOT NULL.
+    /// Whether the method can search for IS NULL and IS NOT NULL.
     pub searches_nulls: bool,
-    /// CLUSTER.
+    /// Whether a table can be clustered on an index of this method.
     pub can_cluster: bool,
-    /// Rows one by one; otherwise only bitmaps.
+    /// Whether a scan can return rows one at a time. Otherwise only bitmap scans are supported.
     pub gives_rows: bool,
 }
 
-/// All of them.
+/// All index access methods.
 pub const INDEX_METHODS: &[IndexMethod] = &[
     IndexMethod {
         oid: BTREE,
@@ -78,11 +79,12 @@ pub const INDEX_METHODS: &[IndexMethod] = &[
 pub const GIN: Oid = 2742;
 /// `pg_am.oid` of BRIN.
 pub const BRIN: Oid = 3580;
-/// `pg_am.oid` of HNSW where the extension `vector` is installed: above what cannot be dropped, below what is given out.
+/// `pg_am.oid` of HNSW when the extension `vector` is installed. It lies above the pinned OIDs and below those
+/// allocated to user objects.
 pub const HNSW: Oid = 16001;
-/// The same for IVFFlat.
+/// `pg_am.oid` of IVFFlat when the extension `vector` is installed.
 pub const IVFFLAT: Oid = 16002;
-/// The same for the method of the extension `bloom`.
+/// `pg_am.oid` of the `bloom` extension's access method.
 pub const BLOOM: Oid = 16003;
 
 const NOTHING: IndexMethod = IndexMethod {
@@ -100,17 +102,17 @@ const NOTHING: IndexMethod = IndexMethod {
 };
 
 impl IndexMethod {
-    /// The method with this `pg_am.oid`, if it is an index's.
+    /// Returns the index access method with this `pg_am.oid`, if there is one.
     pub fn by_oid(oid: Oid) -> Option<&'static IndexMethod> {
         INDEX_METHODS.iter().find(|method| method.oid == Self::behind(oid))
     }
 
-    /// The method that does an index method's work. Those that users define are GiST under another name.
+    /// Returns the built-in method that implements the method `oid`. User-defined index methods are aliases of GiST.
     pub fn behind(oid: Oid) -> Oid {
         if !is_built_in(oid) { crate::GIST } else { oid }
     }
 
-    /// How its entries lie on pages; none if no index can be made with it yet.
+    /// Returns the method's on-disk index structure, or `None` if it cannot be used to create an index yet.
     pub fn kind(&self) -> Option<IndexKind> {
         match Self::behind(self.oid) {
             BTREE | HASH | GIN | BRIN | HNSW | IVFFLAT | BLOOM => Some(IndexKind::BTree),

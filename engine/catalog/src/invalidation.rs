@@ -1,16 +1,16 @@
-//! Which cached answers a catalog row takes part in.
+//! Maps a changed catalog row to the cache keys that it invalidates.
 
 use crate::cache::{Key, KeyRef, Lookup};
 use crate::rows::*;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
-/// The questions whose answers may change when this row appears, changes or goes.
+/// Returns the cache keys whose results may change when this row is inserted, updated or deleted.
 ///
-/// Catalogs that no lookup reads yield nothing: whoever reads them reads their pages.
+/// Catalogs that no cached lookup reads yield no keys, since they are always read from their pages.
 ///
 /// # Errors
-/// `XX000` when the row is not one of the catalog's.
+/// `XX000` if the row does not match the catalog.
 pub fn keys_of_row(catalog: Oid, row: &[Datum]) -> PgResult<Vec<Key>> {
     let mut keys = Keys(Vec::new());
     if !keys.of_relation_part(catalog, row)?
@@ -45,7 +45,8 @@ impl Keys {
         self.oid(Lookup::RelationByOid, oid);
     }
 
-    /// Catalogs whose rows make up a [`crate::Relation`] or an [`crate::Index`].
+    /// Adds the keys for a row that contributes to a [`crate::Relation`] or an [`crate::Index`]. Returns false for rows
+    /// of other catalogs.
     fn of_relation_part(&mut self, catalog: Oid, row: &[Datum]) -> PgResult<bool> {
         match catalog {
             1259 => {
@@ -198,7 +199,8 @@ impl Keys {
                     &row.dictname,
                 );
             }
-            // Members count too: plans were checked against them. Workers look at their subscriptions again.
+            // Changes to publication members also invalidate this key, because plans were checked against them. It also
+            // makes workers reread their subscriptions.
             6100 | 6102 | 6104 | 6106 | 6237 => self.oid(Lookup::Publications, 0),
             1260 => {
                 let row = PgAuthid::from_datums(row)?;

@@ -1,17 +1,17 @@
-//! The system catalogs: PostgreSQL's `pg_*` tables as ordinary tables on ordinary pages, and the typed,
-//! cached lookups that the analyzer, the executors and sessions make in them.
+//! The system catalogs: PostgreSQL's `pg_*` tables, stored as ordinary tables, and the typed, cached lookups used by
+//! the analyzer, the executors and sessions.
 //!
-//! | to | call |
+//! | Task | Entry point |
 //! |---|---|
-//! | make the catalogs of a new volume | [`bootstrap()`] |
+//! | create the catalogs of a new volume | [`bootstrap()`] |
 //! | connect | [`Catalog::session`] → [`SessionCatalog`] |
-//! | look things up | [`PageStore::new`], its `view()` → [`CatalogView`]; without a volume [`MemoryCatalog::view`] |
-//! | change things | [`ddl::Ddl::new`] over a [`PageStore`] or a [`MemoryCatalog`] |
+//! | look up objects | [`PageStore::new`], its `view()` → [`CatalogView`]; without a volume [`MemoryCatalog::view`] |
+//! | modify objects | [`ddl::Ddl::new`] over a [`PageStore`] or a [`MemoryCatalog`] |
 //! | end a transaction | [`SessionCatalog::begin_commit`], [`SessionCatalog::transaction_ended`] |
-//! | make and drop databases | [`ddl::Ddl::create_database`] and [`copy_database`]; [`drop_database_storage`] |
-//! | read a catalog as a table | it is one: its relation's `node` names an ordinary heap |
+//! | create and drop databases | [`ddl::Ddl::create_database`] and [`copy_database`]; [`drop_database_storage`] |
+//! | read a catalog as a table | nothing special: its relation's `node` identifies an ordinary heap |
 //!
-//! README.md says how lookups stay true while transactions change the catalogs.
+//! README.md explains how cached lookups stay correct while transactions change the catalogs.
 
 pub mod acl;
 mod bootstrap;

@@ -1,9 +1,10 @@
-//! Moving the catalogs of a volume to a later version of PostgreSQL, in one transaction.
+//! Upgrades a volume's catalogs to a later major version of PostgreSQL, in one transaction.
 //!
-//! Built-in objects have the same OIDs in all versions, so users' rows go on referring to the right ones. Each database,
-//! and the shared catalogs before them, takes two steps. [`MajorUpgrade::convert_rows`] stores the rows in the new
-//! columns; they still describe the old version, so definitions can be printed. [`MajorUpgrade::apply_facts`] then changes
-//! what differs between the two versions' facts. The process must do nothing else meanwhile: its version changes to and fro.
+//! Built-in objects have the same OIDs in all versions, so references to them from user objects stay valid. The shared
+//! catalogs, and then each database, are upgraded in two steps. [`MajorUpgrade::convert_rows`] rewrites the rows in the
+//! new column layout; they still describe the old version, so definitions can be deparsed.
+//! [`MajorUpgrade::apply_initial_data`] then applies the differences between the two versions' initial data. The
+//! process must do nothing else meanwhile, because its current version switches back and forth.
 
 mod built_in;
 mod changes;
@@ -26,7 +27,7 @@ use redoubt_functions::Datum;
 use redoubt_txn::Txn;
 use redoubt_version::{Behavior, PostgresVersion};
 
-/// The difference between two versions, and how to apply it.
+/// An upgrade in progress: the differences between two versions, and the steps that apply them.
 pub struct MajorUpgrade {
     from: PostgresVersion,
     to: PostgresVersion,
@@ -35,33 +36,33 @@ pub struct MajorUpgrade {
 }
 
 impl MajorUpgrade {
-    /// Gives the process the version `to`. The volume gets it if `txn` commits.
+    /// Starts the upgrade and switches the process to version `to`. The volume takes that version if `txn` commits.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a page cannot be written.
     pub fn begin(engine: &Engine, txn: &Txn, to: PostgresVersion) -> PgResult<Self> {
         let from = PostgresVersion::current();
-        // An attempt that was killed has left the new indexes' storage.
+        // An earlier attempt that was killed may have left behind the storage of the new indexes.
         engine.sweep_storage()?;
         crate::version::announce_upgrade(engine, to, txn.xid()?)?;
         to.make_current();
         Ok(Self { from, to, differences: built_in::differences(from)?, changes: Changes::since(from) })
     }
 
-    /// Takes both steps for the catalogs that all databases share. Returns what is in the way.
+    /// Performs both steps for the shared catalogs. Returns descriptions of any problems that block the upgrade.
     ///
     /// # Errors
-    /// Those of reading and writing pages.
+    /// Fails if a catalog page cannot be read or written.
     pub fn upgrade_shared(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
         self.convert(store, true)?;
         self.changes.renumber_columns(store, true)?;
         built_in::apply(store, &self.differences, true)
     }
 
-    /// The first step for a database. Returns what is in the way.
+    /// Performs the first step for a database. Returns descriptions of any problems that block the upgrade.
     ///
     /// # Errors
-    /// Those of reading and writing pages.
+    /// Fails if a catalog page cannot be read or written.
     pub fn convert_rows(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
         self.convert(store, false)?;
         if self.gains(Behavior::MaintainPrivilege) {
@@ -70,10 +71,10 @@ impl MajorUpgrade {
         Ok([self.changes.blockers(store)?, self.inheritance_blockers(store)?].concat())
     }
 
-    /// The second step for a database. Returns what is in the way.
+    /// Performs the second step for a database. Returns descriptions of any problems that block the upgrade.
     ///
     /// # Errors
-    /// Those of reading and writing pages.
+    /// Fails if a catalog page cannot be read or written.
     pub fn apply_facts(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
         self.changes.renumber_columns(store, false)?;
         let blockers = built_in::apply(store, &self.differences, false)?;
@@ -84,22 +85,22 @@ impl MajorUpgrade {
         Ok(blockers)
     }
 
-    /// For when the transaction has ended, either way: the process gets the version that the volume has now.
+    /// Sets the process's version to the volume's. Call this after the transaction has committed or aborted.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a page cannot be written.
     pub fn end(self, engine: &Engine) -> PgResult<()> {
         crate::version::settle(engine)?;
         engine.space().set_register(Register::CatalogFacts, crate::facts::checksum())
     }
 
-    /// Whether the new version has it and the old one does not.
+    /// Whether `behavior` is on in the new version but not in the old one.
     pub fn gains(&self, behavior: Behavior) -> bool {
         self.from.major() < behavior.since() && behavior.since() <= self.to.major()
     }
 }
 
-/// Runs `work` as a process of another version would.
+/// Runs `work` with the process's current version temporarily set to `version`.
 fn under<T>(version: PostgresVersion, work: impl FnOnce() -> T) -> T {
     let current = PostgresVersion::current();
     version.make_current();
@@ -108,7 +109,7 @@ fn under<T>(version: PostgresVersion, work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// The rows of a catalog that pass a test.
+/// Returns the rows of a catalog that satisfy a predicate.
 fn rows_where(
     store: &PageStore<'_>,
     catalog: &'static SystemCatalog,

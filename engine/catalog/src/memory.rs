@@ -1,7 +1,7 @@
-//! Catalogs without pages: the facts in memory, and what is added to them.
+//! In-memory catalogs: the initial data, plus any later changes.
 //!
-//! For everything that needs the catalogs but no volume: tests of the analyzer and the planner, tools,
-//! and the check of the page store. One user at a time, no transactions; a change is final at once.
+//! They serve code that needs catalogs but no volume: analyzer and planner tests, tools, and the comparison tests of
+//! the page store. There is one user at a time and no transactions; each change takes effect immediately.
 
 use crate::ddl::ObjectAddress;
 use crate::facts;
@@ -35,7 +35,7 @@ pub struct MemoryStore {
 struct Table {
     rows: BTreeMap<u32, Vec<Datum>>,
     next: u32,
-    /// Per index: encoded key and row number.
+    /// For each index OID, its entries: an encoded key and a row number.
     indexes: FxHashMap<Oid, BTreeMap<(Vec<u8>, u32), ()>>,
 }
 
@@ -46,7 +46,7 @@ impl Default for MemoryStore {
 }
 
 impl MemoryStore {
-    /// The catalogs of a new database.
+    /// Creates a store with the catalogs of a new database.
     pub fn new() -> MemoryStore {
         let store = MemoryStore { tables: RwLock::default(), next_oid: AtomicU32::new(FIRST_NORMAL_OID) };
         for catalog in system_catalogs() {
@@ -120,7 +120,7 @@ impl Store for MemoryStore {
     }
 }
 
-/// The catalogs of a database `postgres` in memory, with a session that changes and reads them.
+/// In-memory catalogs of the database `postgres`, with one session that reads and modifies them.
 #[derive(Debug)]
 pub struct MemoryCatalog {
     store: MemoryStore,
@@ -136,14 +136,14 @@ impl Default for MemoryCatalog {
 }
 
 impl MemoryCatalog {
-    /// The catalogs of a new database.
+    /// Creates the catalogs of a new database.
     pub fn new() -> MemoryCatalog {
         let catalog = Catalog::new();
         let session = catalog.session(POSTGRES);
         MemoryCatalog { store: MemoryStore::new(), session, changes: Mutex::new(0), _catalog: catalog }
     }
 
-    /// The catalogs as they are now.
+    /// Returns a view of the current state of the catalogs.
     pub fn view(&self) -> CatalogView<'_> {
         self.session.view_of(&self.store, Lsn::new(*self.changes.lock()))
     }
@@ -209,17 +209,17 @@ impl WriteStore for MemoryCatalog {
         self.allocate_oid()
     }
 
-    /// Nothing: there are no pages.
+    /// Does nothing, since in-memory catalogs have no relation storage.
     fn create_storage(&self, _node: RelNode, _relation: Oid, _kind: Option<IndexKind>) -> PgResult<()> {
         Ok(())
     }
 
-    /// Nothing: there are no pages.
+    /// Does nothing, since in-memory catalogs have no relation storage.
     fn drop_storage(&self, _node: RelNode) -> PgResult<()> {
         Ok(())
     }
 
-    /// Nothing: there is one user.
+    /// Does nothing, since there is only one user.
     fn lock_for_drop(&self, _object: ObjectAddress) -> PgResult<()> {
         Ok(())
     }

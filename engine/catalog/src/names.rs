@@ -1,5 +1,4 @@
-//! Names as SQL writes them: quoting, qualification, the names of types, and names made for objects that were
-//! given none.
+//! Formats and generates SQL names: quoting, schema qualification, type names, and default names for unnamed objects.
 
 use crate::ddl::{MAX_NAME_BYTES, PG_CATALOG};
 use crate::index_oids as index;
@@ -11,12 +10,12 @@ use redoubt_functions::{
     CallContext, Datum, Oid, PlainEnv, Settings, has_standard_name, modifier_text, type_name, types as t,
 };
 
-/// The identifier as SQL needs it written: quoted unless it is plain lower case and no key word.
+/// Quotes an identifier, unless it is a plain lowercase name that is not a keyword.
 pub fn quote_identifier(name: &str) -> String {
     redoubt_functions::quote_identifier(name).into_owned()
 }
 
-/// `schema.name`, each quoted where it must be; without a schema, the name alone.
+/// Formats `schema.name`, or just the name if there is no schema, quoting each part as needed.
 pub fn quote_qualified(schema: Option<&str>, name: &str) -> String {
     match schema {
         Some(schema) => format!("{}.{}", quote_identifier(schema), quote_identifier(name)),
@@ -24,7 +23,7 @@ pub fn quote_qualified(schema: Option<&str>, name: &str) -> String {
     }
 }
 
-/// `name1_name2_label` cut to the longest name there can be: the longer of the first two gives way
+/// Builds `name1_name2_label` within the maximum name length, by truncating the longer of the first two parts
 /// (PostgreSQL's `makeObjectName`).
 pub fn make_object_name(name1: &str, name2: Option<&str>, label: Option<&str>) -> String {
     let overhead = name2.map_or(0, |_| 1) + label.map_or(0, |label| label.len() + 1);
@@ -53,11 +52,11 @@ fn clip(name: &str, mut len: usize) -> &str {
 }
 
 impl CatalogView<'_> {
-    /// The SQL name of a type, qualified if it is not found along `path`. With a modifier it is the type of
-    /// a column (-1: without a limit), without one the type as such. `???` when there is no such type.
+    /// Returns the SQL name of a type, schema-qualified unless it is visible in `path`. With a `typmod` it is formatted
+    /// as a column type (-1 means no limit); without one, as the bare type. Returns `???` if there is no such type.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn format_type(&self, oid: Oid, typmod: Option<i32>, path: &[Oid]) -> PgResult<String> {
         if oid == 0 {
             return Ok("-".to_string());
@@ -71,7 +70,7 @@ impl CatalogView<'_> {
         }
         let found = self.type_must(oid)?;
         let mut name = self.qualified_type_name(found.typnamespace, &found.typname, oid, path)?;
-        // A user's type may have the modifiers of a built-in one.
+        // A user-defined type may reuse the typmod output function of a built-in type.
         let like = [t::NUMERIC, t::VARCHAR, t::BPCHAR, t::INTERVAL].into_iter().find(|like| {
             redoubt_functions::builtin_type(*like).is_some_and(|info| info.modout == found.typmodout)
         });
@@ -92,10 +91,10 @@ impl CatalogView<'_> {
         self.quote_in_schema((!visible).then_some(schema), name)
     }
 
-    /// `schema.name`, or the name alone, quoted where it must be.
+    /// Formats `schema.name`, or just the name if there is no schema, quoting each part as needed.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn quote_in_schema(&self, schema: Option<Oid>, name: &str) -> PgResult<String> {
         let schema = match schema {
             Some(oid) => self.namespace_by_oid(oid)?,
@@ -104,19 +103,19 @@ impl CatalogView<'_> {
         Ok(quote_qualified(schema.as_ref().map(|schema| &*schema.nspname), name))
     }
 
-    /// The name of a relation, qualified if it is not found along `path`.
+    /// Returns a relation's name, schema-qualified unless it is visible in `path`.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn relation_name(&self, relation: &crate::Relation, path: &[Oid]) -> PgResult<String> {
         let visible = self.relation_is_visible(&with_system(path), relation)?;
         self.quote_in_schema((!visible).then_some(relation.namespace), &relation.name)
     }
 
-    /// A function with its argument types, as `regprocedure` prints it: `lower(text)`.
+    /// Formats a function with its argument types, as `regprocedure` does: `lower(text)`.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn function_signature(&self, row: &crate::rows::PgProc, path: &[Oid]) -> PgResult<String> {
         let mut visible = false;
         for schema in self.routine_path(path) {
@@ -134,18 +133,18 @@ impl CatalogView<'_> {
         Ok(text)
     }
 
-    /// Types separated by commas.
+    /// Formats type names as a comma-separated list.
     pub(crate) fn type_list(&self, types: &[Oid], path: &[Oid]) -> PgResult<String> {
         let names: PgResult<Vec<String>> =
             types.iter().map(|oid| self.format_type(*oid, None, path)).collect();
         Ok(names?.join(","))
     }
 
-    /// A name for a relation made of up to three parts, with a number if it is taken. With
-    /// `is_constraint` no constraint of the schema has it either.
+    /// Generates an unused relation name from up to three parts, appending a number if necessary. With `is_constraint`,
+    /// the name must also differ from all constraint names in the schema.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn choose_relation_name(
         &self,
         name1: &str,
@@ -160,11 +159,11 @@ impl CatalogView<'_> {
         })
     }
 
-    /// A name for a constraint made of up to three parts, with a number if it is taken in the schema or
-    /// among `others`.
+    /// Generates a constraint name from up to three parts, appending a number if the name is used in the schema or
+    /// listed in `others`.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn choose_constraint_name(
         &self,
         name1: &str,
@@ -178,10 +177,10 @@ impl CatalogView<'_> {
         })
     }
 
-    /// The first name made of these parts that is free.
+    /// Returns the first name built from these parts, with an increasing number appended, for which `is_free` is true.
     ///
     /// # Errors
-    /// Those of the test.
+    /// Returns any error from `is_free`.
     pub fn choose_name(
         &self,
         name1: &str,
@@ -206,7 +205,7 @@ impl CatalogView<'_> {
     }
 }
 
-/// The schemas that names are looked for in: `pg_catalog` comes first unless the path names it.
+/// Returns the effective search path: `pg_catalog` comes first unless `path` lists it explicitly.
 pub(crate) fn with_system(path: &[Oid]) -> Vec<Oid> {
     let mut schemas = Vec::with_capacity(path.len() + 1);
     if !path.contains(&PG_CATALOG) {

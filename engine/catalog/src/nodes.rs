@@ -1,9 +1,9 @@
-//! Where the pages of a relation are: the storage number for its database and relfilenode.
+//! Maps a relation's database and relfilenode to its storage number (`RelNode`).
 //!
-//! Storage numbers belong to the volume, not to a database. A user's relation has a relfilenode that is
-//! unique in the volume, and that is its number. The system relations have the same relfilenodes in every
-//! database, and must be found before any catalog can be read, so their numbers are computed: `template1`
-//! and the shared catalogs have their relfilenodes themselves, every other database a block of its own.
+//! Storage numbers are unique across the volume, not per database. A user relation's relfilenode is unique in the
+//! volume and is its storage number. System relations have the same relfilenodes in every database, and must be located
+//! before any catalog can be read, so their numbers are computed: `template1` and the shared catalogs use the
+//! relfilenodes directly, and every other database has its own block of numbers.
 
 use crate::feature_tables::FEATURE_TABLES;
 use crate::index_oids;
@@ -21,15 +21,17 @@ pub const TEMPLATE0: Oid = 4;
 /// `pg_database.oid` of `postgres`.
 pub const POSTGRES: Oid = 5;
 
-/// Numbers in a database's block: more than there are system relations, so that there can be more.
+/// The size of a database's block of storage numbers. It exceeds the number of system relations, to allow for future
+/// ones.
 pub(crate) const NODES_PER_DATABASE: u32 = 512;
-/// Where the blocks of the databases made by bootstrap are: between the system relations' OIDs.
+/// The storage number blocks of `template0` and `postgres`. They lie in a gap between the OIDs of system relations.
 const BOOTSTRAP_BLOCKS: Range<u32> = 8192..8192 + 2 * NODES_PER_DATABASE;
-/// Shared relations that later versions have added. They take no place, so that an upgrade moves nothing.
+/// Shared relations added in later versions. They take no position in a database's block, so an upgrade does not
+/// renumber other relations.
 const WITHOUT_PLACE: [Oid; 2] = [index_oids::AUTH_MEMBERS_GRANTOR, index_oids::AUTH_MEMBERS_OID];
 
-/// OIDs of the system catalogs, their indexes and the tables that come filled, sorted: a relation's place here is its
-/// place in a block.
+/// The sorted OIDs of the system catalogs, their indexes and the prepopulated `information_schema` tables. A relation's
+/// position in this list determines its offset in a database's block.
 static SYSTEM_RELATIONS: PerVersion<Vec<Oid>> = PerVersion::new(|| {
     let mut oids: Vec<Oid> = Vec::new();
     for catalog in system_catalogs() {
@@ -57,13 +59,13 @@ pub(crate) fn system_node(database: Oid, relation: Oid) -> RelNode {
         0 | TEMPLATE1 => return RelNode(relation),
         TEMPLATE0 => BOOTSTRAP_BLOCKS.start,
         POSTGRES => BOOTSTRAP_BLOCKS.start + NODES_PER_DATABASE,
-        // An ordinary database has its OID and those behind it to itself.
+        // An ordinary database's block starts at the database's OID.
         ordinary => ordinary,
     };
     RelNode(block + place as u32)
 }
 
-/// The storage number of a relation by its `pg_class` row in a database.
+/// Returns the storage number of a relation, given its `pg_class` row and its database.
 pub(crate) fn node_of(class: &PgClass, database: Oid) -> RelNode {
     let number = filenode(class);
     if is_system_number(number) {
@@ -73,8 +75,8 @@ pub(crate) fn node_of(class: &PgClass, database: Oid) -> RelNode {
     }
 }
 
-/// Whether a relation's storage is where bootstrap put it. A table that came filled gets other storage when it is
-/// truncated or written anew.
+/// Whether a relation still uses the storage that bootstrap created. A prepopulated `information_schema` table gets new
+/// storage when it is truncated or rewritten.
 pub(crate) fn has_system_node(class: &PgClass) -> bool {
     is_system_number(filenode(class))
 }
@@ -87,7 +89,7 @@ fn is_system_number(number: u32) -> bool {
     number < FIRST_ORDINARY_NODE && SYSTEM_RELATIONS.binary_search(&number).is_ok()
 }
 
-/// The system relations of every database that are its own.
+/// Returns the OIDs of the system relations that each database has its own copy of.
 pub(crate) fn unshared_system_relations() -> impl Iterator<Item = Oid> {
     let unshared = system_catalogs().iter().filter(|catalog| !catalog.shared);
     unshared

@@ -1,7 +1,7 @@
-//! Giving out OIDs, which relfilenodes are too.
+//! Allocates OIDs, which also serve as relfilenodes.
 //!
-//! The counter has 64 bits, and an OID is its lower half. Once that has wrapped, OIDs that are in use are passed over, as
-//! by PostgreSQL's `GetNewOidWithIndex`. The catalogs are probed once for each range and database, not for each OID.
+//! The counter has 64 bits, and an OID is its lower half. After that half wraps around, OIDs in use are skipped, as in
+//! PostgreSQL's `GetNewOidWithIndex`. The catalogs are probed once per reserved range and database, not once per OID.
 
 use crate::index_key::index_prefix;
 use crate::nodes::NODES_PER_DATABASE;
@@ -20,10 +20,10 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
-/// How many OIDs one record makes safe to use; so many are lost in a crash.
+/// The number of OIDs reserved by one log record. Up to this many are skipped after a crash.
 const STEP: u32 = 8192;
 
-/// The OIDs that may be given out without asking the volume.
+/// Allocates OIDs from a reserved range, so that most allocations do not write to the volume.
 #[derive(Debug, Default)]
 pub(crate) struct OidAllocator {
     reserved: Mutex<Reserved>,
@@ -33,15 +33,16 @@ pub(crate) struct OidAllocator {
 struct Reserved {
     oids: Range<Oid>,
     has_wrapped: bool,
-    /// Those among them that a database cannot have, by database.
+    /// For each database, the reserved OIDs that are already in use and must be skipped.
     in_use: BTreeMap<Oid, BTreeSet<Oid>>,
 }
 
 impl OidAllocator {
-    /// So many consecutive OIDs that no storage has, and no object that the store's database sees. The first is returned.
+    /// Allocates `count` consecutive OIDs and returns the first. None of them is used as a storage number or by an
+    /// object visible in the store's database.
     ///
     /// # Errors
-    /// An interrupt; those of reading and writing pages.
+    /// Fails on an interrupt, or if a page cannot be read or written.
     pub(crate) fn allocate(&self, store: &PageStore<'_>, count: u32) -> PgResult<Oid> {
         let reserved = &mut *self.reserved.lock();
         loop {
@@ -82,10 +83,12 @@ impl Reserved {
     }
 }
 
-/// Which of these OIDs are in use. Every index entry counts: its row may be uncommitted, or visible to an old snapshot.
+/// Returns the OIDs in the range that are in use. Every index entry counts, since its row may be uncommitted or visible
+/// to an old snapshot.
 fn probe(store: &PageStore<'_>, oids: &Range<Oid>) -> PgResult<BTreeSet<Oid>> {
     let nodes = store.engine().space().relation_keys().into_iter().map(|key| key.node.0);
-    // The next writer changes the first row of whatever has a listed number.
+    // Numbers on the sequence list count as in use: the next writer modifies the first row of any relation with such a
+    // number.
     let listed = sequence_list::read(store.engine().space())?.into_iter().map(|sequence| sequence.node.0);
     let databases = scan_rows::<PgDatabase>(store)?;
     let blocks = databases.iter().flat_map(|(_, row)| row.oid..row.oid.saturating_add(NODES_PER_DATABASE));

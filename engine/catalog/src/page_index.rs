@@ -1,4 +1,4 @@
-//! The system catalogs' indexes on pages: btrees, kept in step with their catalogs.
+//! The btree indexes of the on-disk system catalogs, and their maintenance.
 
 use crate::index_key::{index_key, index_prefix};
 use crate::nodes::system_node;
@@ -13,7 +13,7 @@ use redoubt_functions::{Datum, Oid, PlainEnv, io};
 use redoubt_txn::Xid;
 use std::sync::Arc;
 
-/// The btree of an index in a database.
+/// Opens the btree of a system index in a database.
 pub(crate) fn open_index(
     engine: &Engine,
     database: Oid,
@@ -23,7 +23,7 @@ pub(crate) fn open_index(
     engine.btree(system_node(if catalog.shared { 0 } else { database }, index.oid))
 }
 
-/// Visits the rows that a snapshot sees whose first index columns equal `key`, in the index's order.
+/// Visits, in index order, the visible rows whose leading index columns equal `key`.
 pub(crate) fn probe(
     store: &PageStore<'_>,
     catalog: &'static SystemCatalog,
@@ -39,7 +39,8 @@ pub(crate) fn probe(
     let mut row = Vec::with_capacity(catalog.desc.len());
     let snapshot = store.snapshot();
     while let Some(entry) = scan.next(Direction::Forward)? {
-        // An entry stays as long as any version of its row may be seen: most lead to nothing we see.
+        // An entry remains while any version of its row may be visible to some snapshot, so many entries have no row
+        // visible to this one.
         let Some(tid) = heap.fetch_from_index(entry.tid, &snapshot, &mut buf)? else { continue };
         row.clear();
         deform(buf.tuple(), &catalog.desc, catalog.desc.len(), &mut row)?;
@@ -48,7 +49,7 @@ pub(crate) fn probe(
     Ok(())
 }
 
-/// Makes the indexes of a new catalog from its rows and their places.
+/// Builds the indexes of a new catalog from its rows and their TIDs.
 pub(crate) fn build(
     engine: &Engine,
     database: Oid,
@@ -99,7 +100,7 @@ pub(crate) fn insert(
     Ok(())
 }
 
-/// Whether an index of the catalog must have a new entry after this change.
+/// Whether an update changes the key of any index of the catalog, and so needs new index entries.
 pub(crate) fn keys_differ(catalog: &SystemCatalog, old: &[Datum], new: &[Datum]) -> PgResult<bool> {
     for index in &catalog.indexes {
         if index_key(catalog, index, old)? != index_key(catalog, index, new)? {
@@ -109,7 +110,7 @@ pub(crate) fn keys_differ(catalog: &SystemCatalog, old: &[Datum], new: &[Datum])
     Ok(false)
 }
 
-/// `23505` for a row whose key another has.
+/// Builds the `23505` unique violation error for a row.
 pub(crate) fn duplicate_key(catalog: &SystemCatalog, index: &SystemIndex, row: &[Datum]) -> PgError {
     let env = PlainEnv::default();
     let columns = || index.key.iter().map(|column| (catalog.columns.columns[*column], &row[*column]));

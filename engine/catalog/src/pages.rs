@@ -1,4 +1,4 @@
-//! Catalog rows on pages: heaps and btrees under a transaction.
+//! Transactional access to catalog rows stored in heaps and btrees.
 
 use crate::ddl::{ObjectAddress, class};
 use crate::invalidation::keys_of_row;
@@ -21,34 +21,34 @@ use redoubt_txn::{CommandId, Isolation, LockMode, LockOutcome, LockTag, LockWait
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-/// The catalogs of a session's database on pages, as one snapshot and its transaction see them.
+/// The on-disk catalogs of a session's database, as seen by one snapshot and its transaction.
 ///
-/// All that the transaction itself has written is seen, whatever the snapshot's command: a catalog is never
-/// read in the middle of a change to itself.
+/// All of the transaction's own writes are visible, regardless of the snapshot's command ID. This is safe because a
+/// catalog is never read in the middle of a change to it.
 pub struct PageStore<'a> {
     engine: &'a Engine,
     catalog: &'a Catalog,
     session: &'a SessionCatalog,
     txn: &'a Txn,
     first: Snapshot,
-    /// Of a store that follows locks.
+    /// Set if the store refreshes its snapshot after relation locks; see [`PageStore::refreshing_on_locks`].
     following: Option<Following>,
 }
 
 struct Following {
-    /// [`Txn::relation_locks`] when it last looked for changes.
+    /// The value of [`Txn::relation_locks`] at the last check for catalog changes.
     locks: Cell<u32>,
-    /// What has replaced the first snapshot.
+    /// The newer snapshot that replaces the initial one, if any.
     later: RefCell<Option<Snapshot>>,
 }
 
 impl<'a> PageStore<'a> {
-    /// The catalogs at a snapshot.
+    /// Opens the catalogs at `snapshot`.
     ///
-    /// On a writer that is one taken when the statement starts, under REPEATABLE READ too
-    /// ([`Txn::latest_snapshot`]): a transaction that changes catalogs builds on what others have committed,
-    /// and would see its own rows without theirs through an older one. For DDL it is taken after the
-    /// statement's locks.
+    /// On a writer, the snapshot is taken at the start of the statement, even under REPEATABLE READ
+    /// ([`Txn::latest_snapshot`]). A transaction that changes catalogs builds on other transactions' commits, and an
+    /// older snapshot would show its own rows without theirs. For DDL, the snapshot is taken after the statement's
+    /// locks.
     #[inline]
     pub fn new(
         engine: &'a Engine,
@@ -67,8 +67,8 @@ impl<'a> PageStore<'a> {
         }
     }
 
-    /// The same, but whenever the transaction is granted a lock on a relation, it moves on to what others have committed
-    /// by then (PostgreSQL's `AcceptInvalidationMessages`).
+    /// Returns a store that advances to the latest committed catalogs whenever the transaction acquires a relation lock
+    /// (PostgreSQL's `AcceptInvalidationMessages`).
     #[inline]
     pub fn following_locks(&self) -> Self {
         let following = Following { locks: Cell::new(self.txn.relation_locks()), later: RefCell::default() };
@@ -86,7 +86,7 @@ impl<'a> PageStore<'a> {
         let (later, granted) = (&mut *later.borrow_mut(), self.txn.relation_locks());
         if locks.replace(granted) != granted {
             let seen = later.as_ref().unwrap_or(&self.first).lsn();
-            // On a reader only the caches hear of commits.
+            // On a reader, catalog commits are reported only to the caches, so check those too.
             if seen < self.txn.manager().last_catalog_commit()
                 || self.session.view_of(self, seen).state().is_none()
             {
@@ -96,7 +96,7 @@ impl<'a> PageStore<'a> {
         read(later.as_ref().unwrap_or(&self.first))
     }
 
-    /// What was committed up to here is seen.
+    /// Returns the snapshot's LSN. Commits up to this LSN are visible.
     #[inline(always)]
     pub fn lsn(&self) -> Lsn {
         match &self.following {
@@ -113,7 +113,7 @@ impl<'a> PageStore<'a> {
         self.with_snapshot(Snapshot::lsn)
     }
 
-    /// The engine below.
+    /// Returns the storage engine.
     pub fn engine(&self) -> &'a Engine {
         self.engine
     }
@@ -123,34 +123,35 @@ impl<'a> PageStore<'a> {
         self.txn
     }
 
-    /// The session's part of the caches.
+    /// Returns the session's catalog state.
     pub fn session(&self) -> &'a SessionCatalog {
         self.session
     }
 
-    /// What the whole instance has read from the catalogs.
+    /// Returns the instance-wide catalog caches.
     pub fn catalog(&self) -> &'a Catalog {
         self.catalog
     }
 
-    /// What is seen.
+    /// Returns the snapshot through which the catalogs are currently read.
     #[inline]
     pub fn snapshot(&self) -> Snapshot {
         self.with_snapshot(Snapshot::clone)
     }
 
-    /// Whether an index leads to all rows that a snapshot sees, each under its key. One with `indcheckxmin` does only for
-    /// snapshots that were taken after its build, which are those that see it valid and in its present storage.
+    /// Whether a scan with `snapshot` can use the index, meaning that it finds every visible row under its key. An
+    /// index with `indcheckxmin` is usable only by snapshots taken after its build: those that see it as valid and with
+    /// its current storage.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn index_serves(&self, found: &Index, snapshot: &Snapshot) -> PgResult<bool> {
         if !found.row.indcheckxmin || !self.view().has_index_changed(found.oid, snapshot.lsn()) {
             return Ok(true);
         }
         let snapshot = match self.txn.isolation() {
             Isolation::ReadCommitted => snapshot.clone(),
-            // The transaction's one snapshot is older than all its own builds.
+            // Above READ COMMITTED, the transaction's snapshot predates all of its own index builds.
             _ => snapshot.at_command(CommandId::FIRST),
         };
         let (then, key) = (self.at(snapshot), [Datum::Oid(found.oid)]);
@@ -160,7 +161,7 @@ impl<'a> PageStore<'a> {
             && class.is_some_and(|row| row.relfilenode == found.node.0))
     }
 
-    /// The table that an object is a part of: whoever uses that relies on the part, and has locked the table alone.
+    /// Returns the table that an object belongs to. Users of that table rely on the object but lock only the table.
     fn table_of(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
         let (view, key) = (self.view(), [Datum::Oid(object.object)]);
         Ok(match object.class {
@@ -184,7 +185,8 @@ impl<'a> PageStore<'a> {
         .filter(|table| *table != 0))
     }
 
-    /// If an object is a partition of this table: the default partition, whose bound widens when the object goes.
+    /// If `object` is a partition of `table`, returns the table's default partition, whose bound widens when the object
+    /// is dropped.
     fn default_beside(&self, object: ObjectAddress, table: Oid) -> PgResult<Option<Oid>> {
         let view = self.view();
         if object != ObjectAddress::relation(object.object) || view.index_by_oid(object.object)?.is_some() {
@@ -199,12 +201,13 @@ impl<'a> PageStore<'a> {
         open_catalog(self.engine, self.session.database(), catalog)
     }
 
-    /// Makes the cached answers about a changed row void: for this transaction now, for others at its commit.
+    /// Invalidates the cached lookups affected by a changed row: immediately for this transaction, and at commit for
+    /// others.
     ///
     /// # Errors
-    /// `XX000` when the row is not one of the catalog's.
+    /// `XX000` if the row does not match the catalog.
     pub fn invalidate(&self, catalog: &SystemCatalog, row: &[Datum]) -> PgResult<()> {
-        // Nobody keeps the bytes of large objects, so readers have nothing to forget.
+        // Large object data is never cached, so readers have nothing to invalidate.
         if catalog.oid != class::LARGE_OBJECT {
             self.txn.note_catalog_change()?;
         }
@@ -212,7 +215,8 @@ impl<'a> PageStore<'a> {
         Ok(())
     }
 
-    /// Notes what the change of these rows makes void, and lets the next call see it.
+    /// Records the invalidations for these changed rows, and advances the command counter so that later reads see the
+    /// change.
     fn changed(&self, catalog: &SystemCatalog, rows: &[&[Datum]]) -> PgResult<()> {
         rows.iter().try_for_each(|row| self.invalidate(catalog, row))?;
         self.txn.advance_command()?;
@@ -231,22 +235,23 @@ impl<'a> PageStore<'a> {
         }
     }
 
-    /// So many consecutive OIDs; the first is returned.
+    /// Allocates a database's OID together with its block of storage numbers, which starts at that OID.
     pub(crate) fn allocate_database_oid(&self) -> PgResult<Oid> {
         self.catalog.oids().allocate(self, NODES_PER_DATABASE)
     }
 
-    /// Overwrites a row where it lies, for everybody at once and for good: for statistics, which no transaction
-    /// owns. The cached answers about it go too. Returns false, having done nothing, when the new row does not fit
-    /// the page.
+    /// Overwrites a row in place and invalidates the affected cache entries. The change is immediately visible to all
+    /// transactions and is not rolled back; it is meant for statistics. Returns false, without changing anything, if
+    /// the new row does not fit on the page.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn overwrite(&self, catalog: &'static SystemCatalog, id: RowId, row: &[Datum]) -> PgResult<bool> {
         self.overwrite_version(catalog, id, None, row)
     }
 
-    /// The same, but with `xmin` only if that transaction has made the version in this place.
+    /// Like [`PageStore::overwrite`]. If `xmin` is given, overwrites the row only if that transaction created the
+    /// version at this TID.
     fn overwrite_version(
         &self,
         catalog: &'static SystemCatalog,
@@ -261,15 +266,15 @@ impl<'a> PageStore<'a> {
         if !self.heap(catalog)?.update_in_place(Tid::new(id.block, id.slot), xmin, &tuple)? {
             return Ok(false);
         }
-        // Whoever looks from now on sees it: there is no snapshot to wait for.
+        // The change is visible to every later read, regardless of snapshot.
         pending.committed(self.lsn());
-        // What this transaction answers itself is as old.
+        // This transaction's private cache entries are stale too.
         self.session.note_change([]);
         Ok(true)
     }
 
-    /// Makes the same change in the later versions of an overwritten row. GRANT takes no lock on a table, and its
-    /// commit would bring the old values back.
+    /// Applies the same change to the newer versions of an overwritten row. GRANT takes no table lock, so a concurrent
+    /// GRANT could otherwise restore the old values when it commits.
     fn overwrite_successors(
         &self,
         catalog: &'static SystemCatalog,
@@ -284,7 +289,7 @@ impl<'a> PageStore<'a> {
         }
         loop {
             let (next, updater) = (version.tuple().ctid(), version.tuple().xmax());
-            // The place of a rolled-back version may hold any row, even one whose long values are gone.
+            // The slot of a rolled-back version may now hold any row, even one whose TOASTed values are gone.
             let is_replaced = next != tid && heap.successor(tid)? == Some(next);
             if !is_replaced || !heap.fetch_any(next, &mut version)? || version.tuple().xmin() != updater {
                 return Ok(());
@@ -302,8 +307,8 @@ impl<'a> PageStore<'a> {
     }
 }
 
-/// The `new` row of `pg_class` with `relhasindex`, if that was set in the `replaced` version after it was read as `old`.
-/// GRANT takes no lock that would keep CREATE INDEX out meanwhile, and `pg_dump` trusts the column.
+/// Returns the `new` `pg_class` row with `relhasindex` set, if that flag was set in the `replaced` version after it was
+/// read as `old`. GRANT takes no lock that blocks a concurrent CREATE INDEX, and `pg_dump` relies on the flag.
 fn with_late_index(
     catalog: &SystemCatalog,
     heap: &Heap,
@@ -326,14 +331,14 @@ fn stored(value: &Datum) -> PgResult<Vec<u8>> {
     redoubt_access::value::encode(value, &mut bytes).map(|()| bytes)
 }
 
-/// The table that holds a catalog in a database.
+/// Opens the heap that stores a catalog in a database.
 pub(crate) fn open_catalog(engine: &Engine, database: Oid, catalog: &SystemCatalog) -> PgResult<Arc<Heap>> {
     let database = if catalog.shared { 0 } else { database };
     let table = TableId { database, relation: catalog.oid };
     engine.heap(system_node(database, catalog.oid), table)
 }
 
-/// Visits the rows of a catalog in a database that a snapshot sees.
+/// Visits the rows of a catalog's heap that are visible to `snapshot`.
 pub(crate) fn scan_heap(
     heap: Arc<Heap>,
     catalog: &SystemCatalog,
@@ -420,7 +425,8 @@ impl WriteStore for PageStore<'_> {
         if PageStore::overwrite(self, catalog, id, new)? {
             return self.overwrite_successors(catalog, id, old, new);
         }
-        // Numbers that have grown take more bytes: where the page has none left, the row moves.
+        // Larger numbers take more bytes. If the page has no space for them, fall back to a normal update, which moves
+        // the row.
         self.update(catalog, id, old, new).map(|_| ())
     }
 
@@ -432,7 +438,7 @@ impl WriteStore for PageStore<'_> {
             if row.relpersistence == 't' {
                 self.txn.note_temporary_use();
             }
-            // A table that is dropped loses all its rows.
+            // Dropping a table counts as a write to all of its rows.
             let table = TableId { database: self.session.database(), relation: row.oid };
             self.txn.note_write(table, redoubt_txn::Write::Table)?;
         }
@@ -503,7 +509,7 @@ impl WriteStore for PageStore<'_> {
     fn lock_for_drop(&self, object: ObjectAddress) -> PgResult<()> {
         let database = self.session.database();
         if object.class == class::STATISTIC_EXT {
-            // ANALYZE must not write its data meanwhile.
+            // Prevent a concurrent ANALYZE from writing data for this statistics object.
             for row in self.view().probe::<crate::rows::PgStatisticExt>(
                 index::STATISTIC_EXT_OID,
                 &[Datum::Oid(object.object)],
@@ -535,7 +541,8 @@ impl WriteStore for PageStore<'_> {
     }
 }
 
-/// Whether a row was changed; another transaction's change in between is no way to go on.
+/// Converts the result of a heap update or delete into an error unless it succeeded. A concurrent change by another
+/// transaction is not retried.
 fn check_result(result: TmResult) -> PgResult<()> {
     match result {
         TmResult::Ok => Ok(()),

@@ -1,4 +1,4 @@
-//! Text forms of the `reg*` types: names of objects in, names out (PostgreSQL's regproc.c).
+//! Input and output of the `reg*` types: conversion between object names and OIDs (PostgreSQL's regproc.c).
 
 use crate::ddl::PG_CATALOG;
 use crate::names::quote_identifier;
@@ -88,11 +88,11 @@ fn split_signature(text: &str) -> PgResult<(&str, Vec<&str>)> {
 }
 
 impl CatalogView<'_> {
-    /// The object that the text form of a `reg*` value names, other than a number or `-`. `None` when
-    /// there is none, which input functions make an error of and `to_reg*` functions NULL.
+    /// Resolves the text of a `reg*` value, other than a number or `-`, to an OID. Returns `None` if there is no such
+    /// object; input functions then raise an error, and `to_reg*` functions return NULL.
     ///
     /// # Errors
-    /// Those of malformed names; `42725` for a name that stands for several; those of reading pages.
+    /// A syntax error for a malformed name, `42725` for an ambiguous name. Also fails if a catalog page cannot be read.
     pub fn reg_lookup(&self, kind: RegKind, text: &str, path: &[Oid]) -> PgResult<Option<Oid>> {
         match kind {
             RegKind::Type => Ok(parse_type_name(self, text, path)?.map(|(oid, _)| oid)),
@@ -129,12 +129,9 @@ impl CatalogView<'_> {
         }
     }
 
-    /// The error for a name that [`CatalogView::reg_lookup`] found nothing for.
-    ///
-    /// # Errors
-    /// Those of reading pages.
+    /// Builds the error for a name that [`CatalogView::reg_lookup`] did not find.
     pub fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
-        // A schema that is not there is what is missing first.
+        // If the schema does not exist, report that instead of the object.
         let has_arguments = matches!(kind, RegKind::Procedure | RegKind::Type);
         let name = text.split_once('(').filter(|_| has_arguments).map_or(text, |(name, _)| name);
         let parts = split_name(name).unwrap_or_default();
@@ -152,10 +149,10 @@ impl CatalogView<'_> {
         }
     }
 
-    /// Refuses a name in another database, and one of more than three parts.
+    /// Rejects a name that refers to another database or has more than three parts.
     ///
     /// # Errors
-    /// `0A000`, `42601`.
+    /// `0A000` for a cross-database reference, `42601` for too many parts.
     pub fn check_database_of<'n>(
         &self,
         parts: impl Iterator<Item = &'n str> + Clone,
@@ -178,7 +175,8 @@ impl CatalogView<'_> {
         Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
     }
 
-    /// A name of up to three parts as schema and name; the database, if named, must be this one.
+    /// Splits a name of up to three parts into schema and name. The database part, if present, must be the current
+    /// database.
     pub(crate) fn qualified(
         &self,
         mut parts: Vec<String>,
@@ -189,10 +187,10 @@ impl CatalogView<'_> {
         Ok((parts.pop(), name))
     }
 
-    /// The schema named, if it exists, or those of the search path.
+    /// Returns the given schema, if it exists, or the search path if no schema is given.
     pub(crate) fn schemas_to_search(&self, schema: Option<String>, path: &[Oid]) -> Vec<Oid> {
         match schema {
-            // The session's own temporary schema is in its path.
+            // The session's temporary schema is in its search path.
             Some(name) if name == "pg_temp" => {
                 path.iter().copied().filter(|schema| self.is_temporary_namespace(*schema)).take(1).collect()
             }
@@ -203,7 +201,7 @@ impl CatalogView<'_> {
         }
     }
 
-    /// The search path for all but relations and types, which never has the temporary schema.
+    /// Returns the search path for objects other than relations and types. It excludes the temporary schema.
     pub fn routine_path(&self, path: &[Oid]) -> Vec<Oid> {
         let mut schemas = crate::names::with_system(path);
         schemas.retain(|schema| !self.is_temporary_namespace(*schema));
@@ -230,8 +228,8 @@ impl CatalogView<'_> {
         })
     }
 
-    /// Functions of a name; along the path, those hidden by an earlier one with the same arguments are left
-    /// out.
+    /// Returns the functions with this name. When searching the path, a function is omitted if an earlier schema has
+    /// one with the same argument types.
     fn procs_named(&self, schema: Option<String>, name: &str, path: &[Oid]) -> PgResult<Vec<Arc<PgProc>>> {
         let schemas = self.routine_schemas(schema, path);
         let all = self.procs_for_path(name, &schemas)?;
@@ -266,7 +264,7 @@ impl CatalogView<'_> {
         Ok(found)
     }
 
-    /// `schema.+` or `+`.
+    /// Splits an operator name, `schema.+` or `+`, into schema and symbol.
     fn operator_name<'t>(&self, text: &'t str) -> PgResult<(Option<String>, &'t str)> {
         let text = text.trim();
         let symbols = text.trim_end_matches(|c| "+-*/<>=~!@#%^&|`?".contains(c));
@@ -324,11 +322,11 @@ impl CatalogView<'_> {
         Ok(found.iter().find(|row| (row.oprleft, row.oprright) == types).map(|row| row.oid))
     }
 
-    /// The text form of a `reg*` value: the name, qualified and quoted as far as it must be to be found along
-    /// `path`; `None` when there is no such object.
+    /// Returns the text of a `reg*` value: the object's name, quoted as needed and schema-qualified unless it is
+    /// visible in `path`. Returns `None` if there is no such object.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn reg_name(&self, kind: RegKind, oid: Oid, path: &[Oid]) -> PgResult<Option<String>> {
         Ok(match kind {
             RegKind::Class => match self.relation_by_oid(oid)? {
@@ -393,7 +391,7 @@ impl CatalogView<'_> {
     }
 }
 
-/// The only one of some objects, if there is any.
+/// Returns the only candidate, or `None` if there are none. Fails as ambiguous if there are several.
 fn one_of(mut found: impl Iterator<Item = Oid>, several: impl FnOnce() -> String) -> PgResult<Option<Oid>> {
     let first = found.next();
     if found.next().is_some() {
@@ -402,5 +400,5 @@ fn one_of(mut found: impl Iterator<Item = Oid>, several: impl FnOnce() -> String
     Ok(first)
 }
 
-/// The schema `pg_catalog` as a search path of its own, for the bodies of built-in functions.
+/// A search path that contains only `pg_catalog`, used for the bodies of built-in functions.
 pub const SYSTEM_PATH: &[Oid] = &[PG_CATALOG];

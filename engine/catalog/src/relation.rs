@@ -1,4 +1,4 @@
-//! Relations and indexes as the analyzer and the executors see them: one object out of the rows of many
+//! Descriptors of relations and indexes for the analyzer and the executors, each assembled from the rows of several
 //! catalogs.
 
 use crate::index_methods::IndexMethod;
@@ -15,50 +15,51 @@ use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, ReadAs, TupleDesc, ty
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
-/// A table, view, sequence, composite type or the like (`pg_class` and what hangs on it).
+/// A table, view, sequence, composite type or other relation: its `pg_class` row and related catalog rows.
 #[derive(Debug)]
 pub struct Relation {
     /// `pg_class.oid`.
     pub oid: Oid,
-    /// Its name.
+    /// The relation name.
     pub name: Arc<str>,
-    /// Its schema.
+    /// The relation's schema.
     pub namespace: Oid,
     /// `pg_class.relkind`: `r`, `i`, `S`, `v`, `m`, `c`, `t`, `f`, `p`, `I`.
     pub kind: char,
     /// The owner.
     pub owner: Oid,
-    /// The database it is in, 0 for a shared one: with `oid` what locks and messages call it.
+    /// The relation's database, or 0 for a shared relation. Together with `oid`, it identifies the relation in locks
+    /// and messages.
     pub database: Oid,
-    /// The number of its storage; meaningless for kinds without.
+    /// The relation's storage number. Meaningless for kinds that have no storage.
     pub node: RelNode,
-    /// `p`ermanent, `u`nlogged or `t`emporary.
+    /// The `relpersistence`: `p` permanent, `u` unlogged or `t` temporary.
     pub persistence: char,
-    /// Its columns, dropped ones included; column n is attribute number n + 1.
+    /// The tuple descriptor, including dropped columns. Column n has attribute number n + 1.
     pub desc: TupleDesc,
-    /// The columns' whole rows, in step with `desc`.
+    /// The `pg_attribute` row of each column, in the same order as `desc`.
     pub attributes: Vec<PgAttribute>,
     /// `attstorage` and `attcompression` of each column.
     pub column_storage: Arc<[(char, char)]>,
-    /// Its indexes, in order of OID; ask the view for each.
+    /// The OIDs of the relation's indexes, in ascending order. Use the catalog view to look each one up.
     pub indexes: Vec<Oid>,
     /// The primary key's index.
     pub primary_key: Option<Oid>,
-    /// Its constraints, in order of name.
+    /// The relation's constraints, sorted by name.
     pub constraints: Vec<Arc<PgConstraint>>,
     /// Defaults and generation expressions, in order of column.
     pub defaults: Vec<ColumnDefault>,
-    /// Its triggers, in order of name: the order they fire in.
+    /// The relation's triggers, sorted by name, which is their firing order.
     pub triggers: Vec<Arc<PgTrigger>>,
-    /// Its rewrite rules, in order of name.
+    /// The relation's rewrite rules, sorted by name.
     pub rules: Vec<Arc<PgRewrite>>,
-    /// Its row security policies, in order of name.
+    /// The relation's row security policies, sorted by name.
     pub policies: Vec<Arc<PgPolicy>>,
     /// A sequence's parameters.
     pub sequence: Option<PgSequence>,
-    /// How a partitioned table is cut.
+    /// The partitioning strategy and key, for a partitioned table.
     pub partitioned: Option<PgPartitionedTable>,
-    /// Its parents, in order: a partition has one.
+    /// The parent tables, in inheritance order. A partition has exactly one.
     pub parents: Vec<Oid>,
     /// The `pg_class` row itself.
     pub class: PgClass,
@@ -79,7 +80,7 @@ pub struct ColumnDefault {
 pub(crate) const PG_TOAST: Oid = 99;
 
 impl PgClass {
-    /// Whether it is a TOAST table or the index of one.
+    /// Whether this is a TOAST table or a TOAST table's index.
     pub fn is_toast(&self) -> bool {
         self.relkind == 't' || (self.relkind, self.relnamespace, self.relfilenode) == ('i', PG_TOAST, 0)
     }
@@ -96,13 +97,14 @@ impl PgClass {
     }
 }
 
-/// `relkind`s with pages of their own. The indexes of TOAST tables are the exception.
+/// Whether relations of this `relkind` have storage of their own. TOAST indexes are an exception, which this does not
+/// detect.
 pub fn has_storage(kind: char) -> bool {
     matches!(kind, 'r' | 'i' | 'S' | 'm')
 }
 
 impl Relation {
-    /// Whether it came with the database, as the system catalogs do.
+    /// Whether the relation is built in, like the system catalogs.
     #[inline]
     pub fn is_built_in(&self) -> bool {
         is_built_in(self.oid)
@@ -113,7 +115,7 @@ impl Relation {
         let key = [Datum::Oid(oid)];
         let Some(class) = probe_one::<PgClass>(store, index::CLASS_OID, &key)? else { return Ok(None) };
         let attributes = load_attributes(store, &class)?;
-        // `relhasindex` is a hint that a concurrent change of the row may lose.
+        // Do not rely on `relhasindex`: it is a hint that a concurrent update of the row may lose.
         let mut indexes: Vec<PgIndex> = Vec::new();
         if matches!(class.relkind, 'r' | 'm' | 't' | 'p') {
             indexes = probe_list(store, index::INDEX_INDRELID, &key)?;
@@ -180,7 +182,7 @@ impl Relation {
         Ok(())
     }
 
-    /// What locks and messages call it.
+    /// Returns the ID that identifies the relation in locks and messages.
     pub fn table_id(&self) -> TableId {
         TableId { database: self.database, relation: self.oid }
     }
@@ -195,17 +197,18 @@ impl Relation {
         self.defaults.iter().find(|default| default.attnum == attnum)
     }
 
-    /// CHECK constraints, in order of name: the order they are checked in.
+    /// Returns the CHECK constraints, sorted by name, which is their evaluation order.
     pub fn checks(&self) -> impl Iterator<Item = &Arc<PgConstraint>> {
         self.constraints.iter().filter(|row| row.contype == 'c')
     }
 
-    /// CHECK and NOT NULL constraints that children have too.
+    /// Returns the CHECK and NOT NULL constraints that child tables inherit.
     pub fn inheritable_constraints(&self) -> impl Iterator<Item = &Arc<PgConstraint>> {
         self.constraints.iter().filter(|row| row.is_inheritable())
     }
 
-    /// This table's constraint that matches an ancestor's: a CHECK by its name, a NOT NULL by its column.
+    /// Returns this table's constraint that corresponds to an ancestor's. A CHECK is matched by name, and a NOT NULL by
+    /// column.
     pub fn matching_constraint(&self, ancestor: &Relation, row: &PgConstraint) -> Option<&Arc<PgConstraint>> {
         match ancestor.not_null_column(row) {
             Some(column) => self.not_null_constraint(&column.attname),
@@ -213,21 +216,21 @@ impl Relation {
         }
     }
 
-    /// A column's NOT NULL constraint, in clusters where those have rows.
+    /// Returns a column's NOT NULL constraint, in versions that store these in `pg_constraint`.
     pub fn not_null_constraint(&self, column: &str) -> Option<&Arc<PgConstraint>> {
         self.constraints
             .iter()
             .find(|row| self.not_null_column(row).is_some_and(|own| *own.attname == *column))
     }
 
-    /// The column of one of this table's constraints, if that is a NOT NULL.
+    /// Returns the column that one of this table's constraints applies to, if it is a NOT NULL constraint.
     pub fn not_null_column(&self, row: &PgConstraint) -> Option<&PgAttribute> {
         let attnum = row.conkey.as_ref().filter(|_| row.contype == 'n')?.first()?;
         self.attributes.get(*attnum as usize - 1)
     }
 
-    /// Whether no row of this table itself has NULL in a column. `attnotnull` only says that new rows are checked:
-    /// the constraint may be NOT VALID. Children have to be asked themselves.
+    /// Whether a column is guaranteed non-null in every row of this table, excluding its children, which must be
+    /// checked separately. `attnotnull` is not enough, since the constraint may be NOT VALID.
     pub fn is_never_null(&self, attnum: i16) -> bool {
         self.has_not_null_unless(attnum, |row| !row.convalidated)
     }
@@ -244,12 +247,13 @@ impl Relation {
             && !weak.any(|column| column.attnum == attnum)
     }
 
-    /// The operators of the exclusion constraint or temporal key that one of its indexes enforces.
+    /// Returns the operators of the exclusion constraint or temporal key that `index` enforces.
     pub fn exclusion_operators(&self, index: Oid) -> Option<&[Oid]> {
         self.constraints.iter().filter(|row| row.conindid == index).find_map(|row| row.conexclop.as_deref())
     }
 
-    /// Foreign keys of this table, without the parts that they have for each partition of a referenced table.
+    /// Returns this table's foreign keys, excluding the constraints derived from them for each partition of a
+    /// referenced table.
     pub fn foreign_keys(&self) -> impl Iterator<Item = &Arc<PgConstraint>> {
         let is_own = |oid| oid != 0 && self.constraints.iter().any(|row| row.oid == oid);
         self.constraints.iter().filter(move |row| row.contype == 'f' && !is_own(row.conparentid))
@@ -266,14 +270,14 @@ impl Relation {
         self.class.option(name)
     }
 
-    /// A Boolean storage parameter in any of the spellings that were taken; `None` if it was not given.
+    /// Returns a Boolean storage parameter, in any accepted spelling, or `None` if it is not set.
     pub fn boolean_option(&self, name: &str) -> Option<bool> {
         redoubt_functions::parse_bool(self.option(name)?)
     }
 }
 
 impl PgConstraint {
-    /// Whether it is a CHECK or NOT NULL without NO INHERIT.
+    /// Whether this is a CHECK or NOT NULL constraint without NO INHERIT.
     pub fn is_inheritable(&self) -> bool {
         matches!(self.contype, 'c' | 'n') && !self.connoinherit
     }
@@ -305,7 +309,8 @@ fn table_descriptor(store: &dyn Store, database: Oid, attributes: &[PgAttribute]
     attributes.iter().map(column).collect::<PgResult<Vec<_>>>().map(TupleDesc::new)
 }
 
-/// It reads only what never changes of a type and a database, so no cached answer depends on their rows.
+/// Returns the conversion, if any, to apply when stored values of this type are read. This reads only immutable
+/// properties of the type and database, so cached relations need no invalidation when those rows change.
 fn read_as(store: &dyn Store, database: Oid, type_oid: Oid) -> PgResult<Option<ReadAs>> {
     match type_oid {
         types::TIMESTAMP => return Ok(Some(ReadAs::Timestamp)),
@@ -331,7 +336,7 @@ fn read_as(store: &dyn Store, database: Oid, type_oid: Oid) -> PgResult<Option<R
     }
 }
 
-/// The column, with the value that rows older than it show.
+/// Builds a column's descriptor, including the missing value for rows that predate the column.
 fn descriptor_of(row: &PgAttribute) -> Attribute {
     let mut column = attribute(row);
     if row.atthasmissing
@@ -347,30 +352,30 @@ pub fn missing_value(type_oid: Oid, value: Datum) -> Datum {
     Datum::Array(Arc::new(ArrayValue::from_elems(type_oid, vec![value])))
 }
 
-/// An index, complete with its operator classes.
+/// An index descriptor, including its operator classes.
 #[derive(Debug)]
 pub struct Index {
     /// `pg_class.oid`.
     pub oid: Oid,
-    /// Its name.
+    /// The index name.
     pub name: Arc<str>,
-    /// The table.
+    /// The indexed table.
     pub table: Oid,
     /// The access method.
     pub method: Oid,
-    /// The database it is in, 0 for a shared one.
+    /// The index's database, or 0 for a shared index.
     pub database: Oid,
-    /// The number of its storage.
+    /// The index's storage number.
     pub node: RelNode,
-    /// What it is over: key columns first, then included ones.
+    /// The indexed columns: key columns first, then INCLUDE columns.
     pub columns: Vec<IndexColumn>,
-    /// How many of them make up the key.
+    /// The number of key columns.
     pub key_columns: usize,
     /// A partial index's condition, in its stored form.
     pub predicate: Option<Arc<str>>,
     /// The `pg_index` row: `indisunique`, `indisprimary`, `indisvalid` and so on.
     pub row: PgIndex,
-    /// The columns of the index itself.
+    /// The tuple descriptor of the index's own columns.
     pub desc: TupleDesc,
     /// Storage parameters.
     pub options: Vec<Arc<str>>,
@@ -397,15 +402,15 @@ pub struct IndexColumn {
     pub descending: bool,
     /// NULLS FIRST.
     pub nulls_first: bool,
-    /// Those of the operator class, as `name=value`.
+    /// The operator class options, as `name=value` strings.
     pub options: Vec<Arc<str>>,
 }
 
 impl Index {
-    /// Its storage, for whoever puts no questions to it.
+    /// Opens the index's storage through the generic access method interface, for callers that do not search it.
     ///
     /// # Errors
-    /// `XX000` for an access method that no index is made with; those of opening it.
+    /// `XX000` if the access method cannot be used for indexes, or an error from opening the storage.
     pub fn open(&self, engine: &Engine) -> PgResult<Arc<dyn AccessMethod>> {
         let kind = IndexMethod::by_oid(self.method).and_then(IndexMethod::kind);
         let kind =
@@ -432,7 +437,8 @@ impl Index {
                 None => None,
             };
             let options = row.indoption.get(at).copied().unwrap_or(0);
-            // The key types of extensions' classes are only names. The keys are made of the values, under their collation.
+            // The key type of an extension's operator class is only nominal. The keys are built from the column values,
+            // using their collation.
             let nominal = class.as_ref().filter(|class| {
                 class.opckeytype != 0 && (!is_built_in(class.opckeytype) || class.opcintype == types::TEXT)
             });
@@ -466,16 +472,16 @@ impl Index {
     }
 }
 
-/// Separates the expressions of an index in `pg_index.indexprs`. SQL text cannot hold it.
+/// Separates the expressions of an index in `pg_index.indexprs`. This character cannot occur in SQL text.
 const SEPARATOR: char = '\u{1}';
 
-/// Several expressions in one `pg_node_tree`.
+/// Joins several stored expressions into one `pg_node_tree` value.
 pub fn join_expressions<S: AsRef<str>>(expressions: &[S]) -> String {
     let parts: Vec<&str> = expressions.iter().map(AsRef::as_ref).collect();
     parts.join(&SEPARATOR.to_string())
 }
 
-/// The expressions that [`join_expressions`] put together.
+/// Splits a value built by [`join_expressions`] into its expressions.
 pub fn split_expressions(joined: &str) -> Vec<Arc<str>> {
     if joined.is_empty() { Vec::new() } else { joined.split(SEPARATOR).map(Arc::from).collect() }
 }

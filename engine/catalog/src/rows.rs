@@ -1,8 +1,8 @@
-//! Typed rows of the system catalogs: one struct per catalog, its fields the columns.
+//! Typed rows of the system catalogs: one struct per catalog, with one field per column.
 //!
-//! The structs have PostgreSQL's column names; what a column means is said in its documentation (chapter "System
-//! Catalogs"). A struct has the columns of all versions. One that the cluster's version lacks is not stored, and reads as
-//! NULL or as the value after `or`.
+//! The fields have PostgreSQL's column names, and are described in its documentation (chapter "System Catalogs"). A
+//! struct has the columns of all supported versions. A column that the cluster's version lacks is not stored, and reads
+//! as NULL or as the default given after `or`.
 
 mod cluster;
 mod foreign;
@@ -34,19 +34,19 @@ pub(crate) mod column_types {
     pub(crate) const PG_STATISTIC_ARRAY: u32 = 10028;
 }
 
-/// A catalog's name and columns: those of its row struct, or those of one version.
+/// A catalog's name and column list: either all columns of its row struct, or only those of one PostgreSQL version.
 #[derive(Clone, Copy, Debug)]
 pub struct CatalogColumns {
     /// `pg_class.oid` of the catalog.
     pub oid: Oid,
-    /// Its name.
+    /// The catalog's name.
     pub name: &'static str,
     /// Column names and type OIDs.
     pub columns: &'static [(&'static str, Oid)],
 }
 
 impl CatalogColumns {
-    /// With the columns that the cluster's version has, in their order.
+    /// Returns this catalog with only the columns of the cluster's version, in that version's order.
     pub(crate) fn in_current_version(&self) -> Self {
         Self { columns: &layout::Layout::of(self).columns, ..*self }
     }
@@ -122,25 +122,25 @@ pub const CATALOGS: &[CatalogColumns] = &[
 
 /// A row of one system catalog.
 pub trait CatalogRow: Sized {
-    /// The catalog.
+    /// The catalog that rows of this type belong to.
     const CATALOG: CatalogColumns;
 
-    /// Reads a row.
+    /// Decodes a row from its column values.
     ///
     /// # Errors
-    /// `XX000` when a value is missing or of another kind than its column.
+    /// `XX000` if a value is missing or has the wrong type for its column.
     fn from_datums(row: &[Datum]) -> PgResult<Self>;
 
     /// The row's values, one per column.
     fn to_datums(&self) -> Vec<Datum>;
 }
 
-/// The Rust type of a catalog column.
+/// A Rust type that can represent a catalog column's value.
 pub trait Field: Sized {
-    /// Reads a value; errors are `XX000`.
+    /// Converts from a datum.
     ///
     /// # Errors
-    /// `XX000` when the datum is of another kind.
+    /// `XX000` if the datum has the wrong type.
     fn from_datum(datum: &Datum) -> PgResult<Self>;
 
     /// The value as a datum of the given type.
@@ -213,7 +213,7 @@ fn unexpected(datum: &Datum) -> PgError {
     PgError::internal(format!("unexpected value of kind {}", datum.kind()))
 }
 
-/// Counts that were `integer` have become `smallint`.
+/// Also handles `smallint`, because some counts that were `integer` are `smallint` in later versions.
 impl Field for i32 {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         match datum {
@@ -343,7 +343,8 @@ pub(crate) fn element_type(array: Oid) -> Oid {
     }
 }
 
-/// An array of one of those types; the vectors count from 0 and are never without a dimension.
+/// Builds a datum of one of the catalog array types. `oidvector` and `int2vector` have lower bound 0, and have one
+/// dimension even when empty.
 pub(crate) fn array_datum(array: Oid, elems: Vec<Datum>) -> Datum {
     let element = element_type(array);
     Datum::Array(Arc::new(match array {
@@ -366,7 +367,7 @@ impl Field for Acl {
 
     fn to_datum(&self, type_oid: Oid) -> Datum {
         let items = self.0.iter().map(|item| Datum::text(item.to_string())).collect();
-        // An empty list keeps its dimension: psql tells "(none)" by a length of 0.
+        // An empty ACL keeps its dimension, because psql shows "(none)" when the array length is 0.
         let mut array = ArrayValue::vector(element_type(type_oid), items);
         array.dims[0].lower = 1;
         Datum::Array(Arc::new(array))

@@ -1,7 +1,6 @@
-//! The built-in functions in language SQL: what each computes, in one statement of our own.
+//! Redoubt's own bodies for the built-in SQL-language functions, one statement each.
 //!
-//! A body is analysed with `pg_catalog` as the whole search path, so that nothing in it needs to be
-//! qualified.
+//! A body is analyzed with only `pg_catalog` in the search path, so names in it need no schema.
 
 use redoubt_functions::Oid;
 
@@ -11,13 +10,14 @@ pub fn sql_body(function: Oid) -> Option<&'static str> {
     Some(BODIES[at].1)
 }
 
-/// `timetz + date`, `interval + time` and the like are their operators' mirror images.
+/// The body of `timetz + date`, `interval + time` and similar operators, which call the same operator with swapped
+/// operands.
 const SUM_SWAPPED: &str = "SELECT $2 + $1";
 const PERIODS: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $3 + $4)";
 const POINTS_PERIOD: &str = "SELECT ($1, $2) OVERLAPS ($3, $3 + $4)";
 const PERIOD_POINTS: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $4)";
 
-/// In order of OID.
+/// The function bodies, sorted by function OID.
 pub(crate) static BODIES: &[(Oid, &str)] = &[
     (879, "SELECT lpad($1, $2, ' ')"),
     (880, "SELECT rpad($1, $2, ' ')"),
@@ -77,7 +77,8 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
     (5023, SUM_SWAPPED),
     (6183, TS_DEBUG),
     (6184, "SELECT * FROM ts_debug(get_current_ts_config(), $1)"),
-    // Aurora's, from `aurora_version` on. What is not measured is NULL (`docs/aurora.md`).
+    // Aurora compatibility functions, starting with `aurora_version`. Values that are not measured are NULL
+    // (`docs/aurora.md`).
     (8960, "SELECT split_part(current_setting('server_version'), ' ', 1) || '.0'"),
     (
         8961,
@@ -117,8 +118,8 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
         "SELECT CASE WHEN pg_is_in_recovery() AND $1 = aurora_db_instance_identifier() \
          THEN (pg_last_wal_receive_lsn() - '0/0'::pg_lsn)::int8 END",
     ),
-    // Those of information_schema: the elements of an array with their places, the place of a column in an index,
-    // and what the type and type modifier of a column mean in the standard's terms.
+    // Helper functions of `information_schema`: an array's elements with their positions, a column's position in an
+    // index, and a column's type and type modifier in the SQL standard's terms.
     (13208, "SELECT $1[at], at - array_lower($1, 1) + 1 FROM generate_subscripts($1, 1) at"),
     (13209, "SELECT array_position(CAST(indkey AS int2[]), $2) + 1 FROM pg_index WHERE indexrelid = $1"),
     (13210, "SELECT CASE ($2).typtype WHEN 'd' THEN ($2).typbasetype ELSE ($1).atttypid END"),
@@ -151,7 +152,7 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
     ),
 ];
 
-/// The columns are those of psql's `\df+`.
+/// The query that lists the Aurora compatibility functions, with the same columns as psql's `\df+`.
 const AURORA_BUILTINS: &str = "SELECT p.proname::text, pg_get_function_result(p.oid), pg_get_function_arguments(p.oid), 'func', \
      CASE p.provolatile WHEN 'i' THEN 'immutable' WHEN 's' THEN 'stable' ELSE 'volatile' END, \
      CASE p.proparallel WHEN 's' THEN 'safe' WHEN 'r' THEN 'restricted' ELSE 'unsafe' END, 'invoker', own.purpose \
@@ -164,8 +165,8 @@ const AURORA_BUILTINS: &str = "SELECT p.proname::text, pg_get_function_result(p.
          (8970, 'Names of wait events'), (8971, 'Names of the types of wait events'), (8972, 'This list') \
      ) own (number, purpose) ON p.oid = own.number::oid ORDER BY p.proname";
 
-/// Each token of the document, with the dictionaries its configuration consults and the first that
-/// knows it.
+/// The body of `ts_debug`: returns each token of the document, the dictionaries that the configuration consults for it,
+/// and the first one that recognizes it.
 const TS_DEBUG: &str = "SELECT kind.alias, kind.description, word.token, \
      ARRAY(SELECT CAST(m.mapdict AS regdictionary) FROM pg_ts_config_map m \
            WHERE m.mapcfg = $1 AND m.maptokentype = word.tokid ORDER BY m.mapseqno), \

@@ -1,4 +1,4 @@
-//! Where catalog rows are kept: the interface that lookups and DDL see.
+//! The storage interface for catalog rows, used by lookups and DDL.
 
 use crate::ddl::ObjectAddress;
 use crate::rows::CatalogRow;
@@ -9,10 +9,10 @@ use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, TidValue};
 
-/// Where a row is. Only its store can read it.
+/// The location of a row. It is meaningful only to the store that returned it.
 pub type RowId = TidValue;
 
-/// Called for each row.
+/// A callback that is invoked for each row.
 pub type Visit<'a> = dyn FnMut(RowId, &[Datum]) -> PgResult<()> + 'a;
 
 /// Catalog rows as one snapshot sees them.
@@ -20,43 +20,41 @@ pub trait Store {
     /// Visits every visible row of a catalog, in physical order.
     ///
     /// # Errors
-    /// Those of reading pages, and the visitor's.
+    /// Fails if a page cannot be read or the visitor fails.
     fn scan(&self, catalog: &'static SystemCatalog, visit: &mut Visit<'_>) -> PgResult<()>;
 
-    /// Visits every visible row whose first index columns equal `key`, which may be shorter than the
-    /// index's key.
+    /// Visits every visible row whose leading index columns equal `key`, which may be a prefix of the index key.
     ///
     /// # Errors
-    /// Those of reading pages, and the visitor's.
+    /// Fails if a page cannot be read or the visitor fails.
     fn probe(&self, index: &'static SystemIndex, key: &[Datum], visit: &mut Visit<'_>) -> PgResult<()>;
 }
 
-/// A store whose rows can be changed, and what else DDL needs of the engine. Each change is visible to
-/// the next call.
+/// A modifiable store, plus the other engine services that DDL needs. Each change is visible to the next call.
 pub trait WriteStore: Store {
-    /// The catalogs with all changes so far.
+    /// Returns a view of the catalogs that includes all changes so far.
     fn view(&self) -> CatalogView<'_>;
 
-    /// Where changes are noted for event triggers.
+    /// Returns the journal in which changes are recorded for event triggers.
     fn journal(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::Journal>>> {
         None
     }
 
-    /// Where new objects are noted for an extension's script.
+    /// Returns the state in which an extension's script records the objects it creates.
     fn extension_script(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::ExtensionScript>>> {
         None
     }
 
-    /// Adds a row.
+    /// Inserts a row.
     ///
     /// # Errors
-    /// `23505` when a unique index has the key; those of writing pages.
+    /// `23505` on a unique index violation. Also fails if a catalog page cannot be written.
     fn insert(&self, catalog: &'static SystemCatalog, row: &[Datum]) -> PgResult<RowId>;
 
     /// Replaces a row.
     ///
     /// # Errors
-    /// As for [`WriteStore::insert`]; `XX000` when another transaction changed the row.
+    /// Same as [`WriteStore::insert`], and `XX000` if another transaction changed the row.
     fn update(
         &self,
         catalog: &'static SystemCatalog,
@@ -65,12 +63,12 @@ pub trait WriteStore: Store {
         new: &[Datum],
     ) -> PgResult<RowId>;
 
-    /// Replaces a row where it lies, for everybody and for good, whatever becomes of the transaction: for statistics
-    /// and hints, which several transactions may change at once. A row that no longer fits its page is changed as by
-    /// [`WriteStore::update`].
+    /// Replaces a row in place. The change is visible to all transactions and is not rolled back. This is for
+    /// statistics and hints, which several transactions may change concurrently. A row that no longer fits on its page
+    /// is replaced as by [`WriteStore::update`].
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     fn overwrite(
         &self,
         catalog: &'static SystemCatalog,
@@ -81,79 +79,83 @@ pub trait WriteStore: Store {
         self.update(catalog, id, old, new).map(|_| ())
     }
 
-    /// Removes a row.
+    /// Deletes a row.
     ///
     /// # Errors
-    /// `XX000` when another transaction changed the row; those of writing pages.
+    /// `XX000` if another transaction changed the row. Also fails if a catalog page cannot be written.
     fn delete(&self, catalog: &'static SystemCatalog, id: RowId, old: &[Datum]) -> PgResult<()>;
 
-    /// An OID, and a relfilenode, that nothing has.
+    /// Allocates a number that is unused both as an OID and as a relfilenode.
     ///
     /// # Errors
-    /// Those of reading and writing pages.
+    /// Fails if a catalog page cannot be read or written.
     fn allocate_oid(&self) -> PgResult<Oid>;
 
-    /// As [`WriteStore::allocate_oid`], for a database: OIDs behind it are kept free for the numbers of its
-    /// system relations' storage.
+    /// Like [`WriteStore::allocate_oid`], for a database. Also reserves the following OIDs, as storage numbers for its
+    /// system relations.
     ///
     /// # Errors
-    /// As for [`WriteStore::allocate_oid`].
+    /// Same as [`WriteStore::allocate_oid`].
     fn allocate_database_oid(&self) -> PgResult<Oid>;
 
-    /// Makes the empty storage of a relation, which goes if the transaction aborts: an index of this kind, or a heap.
+    /// Creates empty storage for a relation: an index of the given kind, or else a heap. The storage is removed if the
+    /// transaction aborts.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a page cannot be written.
     fn create_storage(&self, node: RelNode, relation: Oid, kind: Option<IndexKind>) -> PgResult<()>;
 
-    /// Gives up a relation's storage, which stays if the transaction aborts.
+    /// Drops a relation's storage. The storage is retained if the transaction aborts.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a page cannot be written.
     fn drop_storage(&self, node: RelNode) -> PgResult<()>;
 
-    /// Lets new storage go on with the statistics of the old, where any are kept.
+    /// Copies the read statistics of a relation's old storage to its new storage, if the store keeps any.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     fn pass_on_statistics(&self, _old: RelNode, _new: RelNode) -> PgResult<()> {
         Ok(())
     }
 
-    /// Locks an object that is about to be dropped against everybody else.
+    /// Takes an exclusive lock on an object that is about to be dropped.
     ///
     /// # Errors
-    /// Those of waiting for locks.
+    /// Fails on a deadlock, `lock_timeout` or an interrupt while waiting.
     fn lock_for_drop(&self, object: ObjectAddress) -> PgResult<()>;
 
-    /// Keeps an object that is no relation from being dropped until the transaction ends; says whether the lock is new.
+    /// Locks a non-relation object so that it cannot be dropped until the transaction ends. Returns whether the lock
+    /// was newly acquired.
     ///
     /// # Errors
-    /// Deadlock, `lock_timeout` or an interrupt while waiting.
+    /// Fails on a deadlock, `lock_timeout` or an interrupt while waiting.
     fn lock_against_drop(&self, _object: ObjectAddress, _mode: redoubt_txn::LockMode) -> PgResult<bool> {
         Ok(false)
     }
 
-    /// The catalogs as they are now, if others have committed anything since this store's first snapshot.
+    /// Returns a store at the latest snapshot, if other transactions have committed since this store's initial
+    /// snapshot.
     ///
     /// # Errors
-    /// When this instance is fenced.
+    /// Fails if this instance is fenced.
     fn newer(&self) -> PgResult<Option<Box<dyn WriteStore + '_>>> {
         Ok(None)
     }
 
-    /// Of a store that follows locks: one that stays as it was at a moment.
+    /// For a store that refreshes its snapshot after locks, returns one that stays at the chosen snapshot. Returns
+    /// `None` for other stores.
     fn fixed(&self, _moment: Moment) -> Option<Box<dyn WriteStore + '_>> {
         None
     }
 }
 
-/// A moment in the life of a store.
+/// Selects one of the snapshots of a store that refreshes its snapshot after locks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Moment {
-    /// When it was made.
+    /// The snapshot that the store was created with.
     First,
-    /// After the locks so far.
+    /// The current snapshot, refreshed for the locks acquired so far.
     Now,
 }
 
@@ -172,7 +174,7 @@ pub(crate) fn scan_rows<R: CatalogRow>(store: &dyn Store) -> PgResult<Vec<(RowId
     Ok(rows)
 }
 
-/// The rows with these leading index columns.
+/// Returns the rows whose leading index columns equal `key`, with their row IDs.
 pub(crate) fn probe_rows<R: CatalogRow>(
     store: &dyn Store,
     index: u32,
@@ -186,7 +188,7 @@ pub(crate) fn probe_rows<R: CatalogRow>(
     Ok(rows)
 }
 
-/// The rows with these leading index columns, without their places.
+/// Returns the rows whose leading index columns equal `key`, without their row IDs.
 pub(crate) fn probe_list<R: CatalogRow>(store: &dyn Store, index: u32, key: &[Datum]) -> PgResult<Vec<R>> {
     Ok(probe_rows(store, index, key)?.into_iter().map(|(_, row)| row).collect())
 }

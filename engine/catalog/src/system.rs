@@ -1,6 +1,7 @@
-//! The system catalogs' own descriptors and indexes, known without reading a page.
+//! The tuple descriptors and indexes of the system catalogs, available without reading a page.
 //!
-//! Something must be known before the catalogs can be read; these are facts, the same in every database.
+//! They are needed to read the catalogs in the first place, so they come from the initial data, which is the same in
+//! every database.
 
 use crate::facts;
 use crate::rows::{CATALOGS, CatalogColumns, PgAttribute, PgClass, PgIndex};
@@ -10,32 +11,32 @@ use redoubt_version::PerVersion;
 /// A system catalog.
 #[derive(Debug)]
 pub struct SystemCatalog {
-    /// `pg_class.oid`, and its relfilenode.
+    /// The catalog's `pg_class.oid`, which is also its relfilenode.
     pub oid: Oid,
-    /// Its name, in schema `pg_catalog`.
+    /// The catalog's name, in schema `pg_catalog`.
     pub name: &'static str,
-    /// One for the whole cluster (`pg_class.relisshared`).
+    /// Whether the catalog is shared by all databases (`pg_class.relisshared`).
     pub shared: bool,
-    /// Its columns.
+    /// The catalog's tuple descriptor.
     pub desc: TupleDesc,
-    /// Names and types of the columns, and what to call the catalog in an error.
+    /// The column names and types, and the catalog's name for error messages.
     pub columns: CatalogColumns,
-    /// Its indexes, in order of OID.
+    /// The catalog's indexes, sorted by OID.
     pub indexes: Vec<SystemIndex>,
 }
 
 /// An index of a system catalog. All are btrees over plain columns, ascending, NULLs last.
 #[derive(Clone, Debug)]
 pub struct SystemIndex {
-    /// `pg_class.oid`, and its relfilenode.
+    /// The index's `pg_class.oid`, which is also its relfilenode.
     pub oid: Oid,
-    /// Its name.
+    /// The index name.
     pub name: std::sync::Arc<str>,
-    /// The catalog.
+    /// The OID of the indexed catalog.
     pub catalog: Oid,
     /// Positions of the key columns in the catalog's rows, from 0.
     pub key: Vec<usize>,
-    /// No two live rows have the same key.
+    /// Whether the index is unique.
     pub unique: bool,
 }
 
@@ -52,7 +53,7 @@ pub fn system_catalog(oid: Oid) -> Option<&'static SystemCatalog> {
     Some(&SYSTEM[at])
 }
 
-/// The system catalog with this name, which is a constant of this crate.
+/// Returns the system catalog with this name. Panics if there is none; callers pass constants.
 pub(crate) fn named(name: &str) -> &'static SystemCatalog {
     SYSTEM.iter().find(|catalog| catalog.name == name).expect("there is such a catalog")
 }
@@ -64,24 +65,24 @@ pub fn is_system_relation(oid: Oid) -> bool {
 }
 
 impl SystemCatalog {
-    /// The index of this catalog with this OID.
+    /// Returns this catalog's index with the given OID.
     ///
     /// # Panics
-    /// If there is none: the OID is a constant of this crate.
+    /// If there is no such index. Callers pass constants of this crate.
     pub fn index_of(&self, oid: Oid) -> &SystemIndex {
         self.indexes.iter().find(|index| index.oid == oid).expect("the catalog has the index")
     }
 
-    /// The index by `oid`, if the catalog's objects have one.
+    /// Returns the unique index on the `oid` column, if the catalog has one.
     pub fn oid_index(&self) -> Option<&SystemIndex> {
         let has_oid = self.columns.columns[0].0 == "oid";
         self.indexes.iter().find(|index| has_oid && index.unique && index.key == [0])
     }
 
-    /// Position of a column, from 0.
+    /// Returns the zero-based position of the named column.
     ///
     /// # Panics
-    /// If there is none of that name.
+    /// If there is no such column.
     pub fn column(&self, name: &str) -> usize {
         self.columns
             .columns
@@ -130,7 +131,7 @@ pub(crate) fn descriptor(relation: Oid, attributes: &[PgAttribute]) -> TupleDesc
     TupleDesc::new(own.into_iter().map(attribute).collect::<Vec<Attribute>>())
 }
 
-/// A column as functions and executors see it.
+/// Converts a `pg_attribute` row to the column descriptor used by functions and executors.
 pub(crate) fn attribute(row: &PgAttribute) -> Attribute {
     let flag = |c: char| u8::try_from(c).unwrap_or(0);
     Attribute {

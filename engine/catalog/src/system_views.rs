@@ -1,12 +1,13 @@
-//! What the system views compute: our SQL, by the views' names (views/*.sql).
+//! Redoubt's own SQL definitions of the system views, looked up by view name (views/*.sql).
 //!
-//! That the views exist, what their columns are called and which types these have are facts
-//! (facts/pg_class.tsv and others); the analyzer's tests hold the bodies against them.
+//! The views themselves, with their column names and types, are part of the initial data (facts/pg_class.tsv and
+//! others). The analyzer's tests check the definitions against that data.
 
 use redoubt_version::{PerVersion, PostgresVersion};
 use rustc_hash::FxHashMap;
 
-/// A view of a later version replaces the one of the same name.
+/// The SQL files, each with the version it applies from. A later version's view replaces an earlier one with the same
+/// name.
 static SOURCES: &[(PostgresVersion, &str)] = &[
     (PostgresVersion::V15, include_str!("../views/pg_catalog.sql")),
     (PostgresVersion::V15, include_str!("../views/information_schema.sql")),
@@ -17,7 +18,7 @@ static SOURCES: &[(PostgresVersion, &str)] = &[
 static BODIES: PerVersion<FxHashMap<&'static str, &'static str>> =
     PerVersion::new(|| sources().flat_map(statements).collect());
 
-/// The files that count for the current version, the oldest first.
+/// Returns the SQL files that apply to the current version, oldest first.
 pub(crate) fn sources() -> impl Iterator<Item = &'static str> {
     SOURCES.iter().filter(|(since, _)| *since <= PostgresVersion::current()).map(|(_, source)| *source)
 }
@@ -27,8 +28,8 @@ pub(crate) fn body(view: &str) -> Option<&'static str> {
     BODIES.get(view).copied()
 }
 
-/// Name and query of each `CREATE VIEW name AS query;`. Each begins a line, and no query has a semicolon
-/// at the end of a line.
+/// Returns the name and query of each `CREATE VIEW name AS query;` in `source`. Each statement must start a line, and a
+/// query must not contain a semicolon at the end of a line.
 fn statements(source: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
     source.split("\nCREATE VIEW ").skip(1).map(|statement| {
         let (name, rest) = statement.split_once(" AS\n").expect("a view has a query");

@@ -1,4 +1,4 @@
-//! What the bits of `pg_trigger.tgtype` say.
+//! Decodes the bits of `pg_trigger.tgtype`, and classifies triggers.
 
 use crate::rows::PgTrigger;
 use redoubt_functions::Oid;
@@ -6,10 +6,10 @@ use redoubt_functions::Oid;
 /// OIDs of `RI_FKey_check_ins` and `RI_FKey_check_upd`.
 pub(crate) const CHECK_INSERT: Oid = 1644;
 pub(crate) const CHECK_UPDATE: Oid = 1645;
-/// That of `unique_key_recheck`.
+/// The OID of `unique_key_recheck`.
 pub(crate) const RECHECK_KEY: Oid = 1250;
 
-/// What a trigger fires for.
+/// The event that fires a trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i16)]
 pub enum TriggerEvent {
@@ -24,7 +24,7 @@ pub enum TriggerEvent {
 }
 
 impl TriggerEvent {
-    /// The word in `TG_OP`.
+    /// Returns the event's name, as in `TG_OP`.
     pub fn as_str(self) -> &'static str {
         match self {
             TriggerEvent::Insert => "INSERT",
@@ -47,7 +47,7 @@ pub enum TriggerTiming {
 }
 
 impl TriggerTiming {
-    /// The words in `TG_WHEN`.
+    /// Returns the timing's name, as in `TG_WHEN`.
     pub fn as_str(self) -> &'static str {
         match self {
             TriggerTiming::Before => "BEFORE",
@@ -58,19 +58,19 @@ impl TriggerTiming {
 }
 
 impl PgTrigger {
-    /// The bit of FOR EACH ROW.
+    /// The `tgtype` bit for FOR EACH ROW.
     pub const ROW: i16 = 1;
-    /// The bit of BEFORE.
+    /// The `tgtype` bit for BEFORE.
     pub const BEFORE: i16 = 1 << 1;
-    /// The bit of INSTEAD OF.
+    /// The `tgtype` bit for INSTEAD OF.
     pub const INSTEAD: i16 = 1 << 6;
 
-    /// FOR EACH ROW, as opposed to once for each statement.
+    /// Whether the trigger is FOR EACH ROW rather than FOR EACH STATEMENT.
     pub fn is_row(&self) -> bool {
         self.tgtype & Self::ROW != 0
     }
 
-    /// When it fires.
+    /// Returns whether the trigger fires BEFORE, AFTER or INSTEAD OF the event.
     pub fn timing(&self) -> TriggerTiming {
         match self.tgtype & (Self::BEFORE | Self::INSTEAD) {
             Self::BEFORE => TriggerTiming::Before,
@@ -79,37 +79,38 @@ impl PgTrigger {
         }
     }
 
-    /// Whether it fires for an event.
+    /// Whether the trigger fires on `event`.
     pub fn is_for(&self, event: TriggerEvent) -> bool {
         self.tgtype & event as i16 != 0
     }
 
-    /// Whether it fires before each row of an event.
+    /// Whether this is a BEFORE ROW trigger for `event`.
     pub fn is_before_row(&self, event: TriggerEvent) -> bool {
         self.is_for(event) && self.is_row() && self.timing() == TriggerTiming::Before
     }
 
-    /// Whether it fires in some sessions, and is not one of those that constraints are made of.
+    /// Whether this is a user trigger that is not disabled. Internal triggers that implement constraints do not count.
     pub fn fires(&self) -> bool {
         !self.tgisinternal && self.tgenabled != 'D'
     }
 
-    /// Whether it is a foreign key's, on the referencing table.
+    /// Whether this is a foreign key's check trigger, on the referencing table.
     pub fn checks_foreign_key(&self) -> bool {
         self.tgisinternal && matches!(self.tgfoid, CHECK_INSERT | CHECK_UPDATE)
     }
 
-    /// Whether it is a foreign key's, on the referenced table.
+    /// Whether this is a foreign key's action trigger, on the referenced table.
     pub fn acts_for_foreign_key(&self) -> bool {
         self.tgisinternal && !self.checks_foreign_key() && !self.rechecks_key()
     }
 
-    /// Whether it is a deferrable unique or exclusion constraint's. It fires only for rows that have met a rival.
+    /// Whether this is the recheck trigger of a deferrable unique or exclusion constraint. It fires only for rows that
+    /// had a potential conflict.
     pub fn rechecks_key(&self) -> bool {
         self.tgisinternal && self.tgfoid == RECHECK_KEY
     }
 
-    /// `tgargs` as texts.
+    /// Returns the trigger's arguments (`tgargs`) as strings.
     pub fn arguments(&self) -> Vec<String> {
         let mut parts = self.tgargs.split(|byte| *byte == 0);
         let texts = (0..self.tgnargs).filter_map(|_| parts.next());

@@ -1,14 +1,15 @@
-//! Reading the names of types: SQL's own spellings, qualified names, modifiers and array brackets.
+//! Parses type names: SQL-standard names, qualified names, type modifiers and array brackets.
 
 use crate::regnames::split_name;
 use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types as t};
 
-/// The type that a text names and its modifier (-1 for none), or `None` when there is no such type.
+/// Parses a type name and returns the type's OID and modifier (-1 for none), or `None` if there is no such type.
 ///
 /// # Errors
-/// `42601` for texts that are no type's name, `22023` for modifiers out of range; those of reading pages.
+/// `42601` for an invalid type name, `22023` for a modifier that is out of range. Also fails if a catalog page cannot
+/// be read.
 pub fn parse_type_name(view: &CatalogView<'_>, text: &str, path: &[Oid]) -> PgResult<Option<(Oid, i32)>> {
     let (base, is_array) = strip_array(text.trim());
     if base.is_empty() || base.to_ascii_lowercase().starts_with("setof ") {
@@ -32,7 +33,7 @@ pub fn parse_type_name(view: &CatalogView<'_>, text: &str, path: &[Oid]) -> PgRe
     }
 }
 
-/// Takes `[]`, `[3]` and `ARRAY` off the end. How many dimensions were declared does not matter.
+/// Strips trailing `[]`, `[3]` and `ARRAY`, and returns whether there were any. The number of dimensions is ignored.
 fn strip_array(text: &str) -> (&str, bool) {
     let mut rest = text;
     let mut is_array = false;
@@ -51,7 +52,8 @@ fn strip_array(text: &str) -> (&str, bool) {
     (rest, is_array)
 }
 
-/// Takes the modifiers in parentheses out of the text, wherever in it they are (`timestamp(3) with time zone`).
+/// Removes the parenthesized modifiers from a type name and returns them. They may be in the middle, as in
+/// `timestamp(3) with time zone`.
 fn strip_modifiers(base: &str, whole: &str) -> PgResult<(String, Vec<i32>)> {
     let invalid = || PgError::new(code::SYNTAX_ERROR, format!("invalid type name \"{whole}\""));
     let mut quoted = false;
@@ -67,7 +69,7 @@ fn strip_modifiers(base: &str, whole: &str) -> PgResult<(String, Vec<i32>)> {
     Ok((name.trim_end().to_string(), modifiers.map_err(|_| invalid())?))
 }
 
-/// The types that SQL itself names. A modifier that they do not take is an error.
+/// Resolves the type names that are part of the SQL grammar. Fails if the type does not accept the given modifiers.
 fn sql_type(name: &str, modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
     let words: Vec<&str> = name.split_whitespace().collect();
     let plain = |oid| if modifiers.is_empty() { Ok(Some((oid, -1))) } else { Err(no_modifier(name)) };
@@ -160,7 +162,7 @@ fn numeric_typmod(modifiers: &[i32]) -> PgResult<i32> {
     Ok(((precision << 16) | (scale & 0x7ff)) + 4)
 }
 
-/// Times keep at most six digits of a second.
+/// The maximum number of fractional-second digits in time types.
 const MAX_PRECISION: i32 = 6;
 
 fn time(oid: Oid, name: &str, zone: &str, modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> {
@@ -211,7 +213,7 @@ fn interval(fields: &[&str], modifiers: &[i32]) -> PgResult<Option<(Oid, i32)>> 
     Ok(Some((t::INTERVAL, range << 16 | precision)))
 }
 
-/// A type by its name in the catalogs.
+/// Resolves a type name by looking it up in the catalogs.
 fn named_type(
     view: &CatalogView<'_>,
     name: &str,

@@ -1,7 +1,7 @@
-//! Bringing the catalogs that an earlier release made up to this program's facts.
+//! Updates catalogs created by an earlier release to match this binary's initial data.
 //!
-//! Built-in objects that a database lacks are added, and system views and functions get their present bodies. Nothing is
-//! removed, and what users may have changed (privileges, owners, comments, roles, schemas, databases) stays.
+//! Missing built-in objects are added, and system views and functions get their current bodies. Nothing is removed, and
+//! anything that users may have changed (privileges, owners, comments, roles, schemas, databases) is preserved.
 
 use crate::ddl::class;
 use crate::facts;
@@ -17,8 +17,8 @@ use redoubt_functions::{Datum, Oid, compare};
 use redoubt_txn::Txn;
 use rustc_hash::FxHashSet;
 
-/// The catalogs that are compared, objects before their parts, each with the columns that follow the facts in rows that
-/// are there already.
+/// The catalogs to compare, with objects listed before their parts. Each has the columns that are updated from the
+/// initial data in existing rows.
 const COMPARED: &[(&str, &[&str])] = &[
     ("pg_class", &["relnatts", "reltoastrelid"]),
     ("pg_type", &[]),
@@ -45,11 +45,12 @@ const COMPARED: &[(&str, &[&str])] = &[
     ("pg_ts_config_map", &[]),
 ];
 
-/// Catalogs whose rows come only with a new object, and the columns that name its catalog and its OID.
+/// The catalogs whose rows are added only for newly added objects, each with the columns that give the object's class
+/// and OID.
 const NOTES: &[(&str, [&str; 2])] =
     &[("pg_depend", ["classid", "objid"]), ("pg_init_privs", ["classoid", "objoid"])];
 
-/// Compares every database with the facts, in this transaction. Nobody else may be using the volume.
+/// Updates every database from the initial data, in transaction `txn`. Requires exclusive use of the volume.
 pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
     let (caches, snapshot) = (Catalog::new(), txn.latest_snapshot()?);
     let shared = caches.session(TEMPLATE1);
@@ -70,12 +71,12 @@ pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
     Ok(())
 }
 
-/// One database.
+/// The state of the update of one database.
 struct Upgrade<'a> {
     store: PageStore<'a>,
     /// New objects: catalog and OID.
     added: FxHashSet<(Oid, Oid)>,
-    /// Built-in objects that the database is left without; so it is without whatever refers to them.
+    /// The built-in objects that this database will not have. Objects that refer to them are not added either.
     absent: FxHashSet<Oid>,
 }
 
@@ -105,7 +106,7 @@ impl Upgrade<'_> {
         followed: &[&str],
         fact: &[Datum],
     ) -> PgResult<()> {
-        // The last unique index of `pg_attribute` is the one by number.
+        // For `pg_attribute`, this picks the index by attribute number, which is its last unique index.
         let key = catalog.oid_index().or_else(|| catalog.indexes.iter().rfind(|index| index.unique));
         if let Some((id, old)) = self.find(key.expect("a compared catalog has a key"), fact)? {
             let (mut new, mut differs) = (old.clone(), false);
@@ -122,13 +123,15 @@ impl Upgrade<'_> {
         } else if catalog.oid_index().is_some()
             && !matches!(catalog.oid, class::CAST | class::AMOP | class::AMPROC)
         {
-            // Nothing refers to those three by OID, and theirs may be other objects' too.
+            // Casts and operator family members are excluded: nothing refers to them by OID, and other objects may have
+            // the same OIDs.
             self.absent.insert(oid);
         }
         Ok(())
     }
 
-    /// A user's object keeps its name, a dropped schema stays empty, and a dropped table has no pages to come back to.
+    /// Whether an initial row can be added. It cannot if it conflicts with a user's object, refers to a dropped schema
+    /// or other absent object, or is a dropped table, whose storage no longer exists.
     fn can_add(&self, catalog: &'static SystemCatalog, fact: &[Datum]) -> PgResult<bool> {
         if fact.iter().any(|value| matches!(value, Datum::Oid(oid) if self.absent.contains(oid)))
             || catalog.oid == class::RELATION && PgClass::from_datums(fact)?.has_storage()
@@ -143,7 +146,7 @@ impl Upgrade<'_> {
         Ok(true)
     }
 
-    /// The row that has a fact's key in a unique index.
+    /// Finds the existing row that has the same key as an initial row in a unique index.
     fn find(&self, index: &'static SystemIndex, fact: &[Datum]) -> PgResult<Option<(RowId, Vec<Datum>)>> {
         let key: Vec<Datum> = index.key.iter().map(|at| fact[*at].clone()).collect();
         let mut found = None;

@@ -1,7 +1,8 @@
-//! The PostgreSQL version of a volume's catalogs, in [`Register::PostgresVersion`].
+//! The PostgreSQL version of a volume's catalogs, stored in [`Register::PostgresVersion`].
 //!
-//! The lowest byte is the major version, or 0 in volumes that are older than the register. During an upgrade the next
-//! byte is the new version and the rest is the upgrading transaction: its commit changes rows and version at once.
+//! The lowest byte is the major version, or 0 in volumes that predate the register. During an upgrade, the next byte is
+//! the new version and the remaining bytes are the upgrading transaction's ID, so its commit changes the rows and the
+//! version atomically.
 
 use crate::bootstrap::{CATALOG_VERSION, OLDEST_VERSION};
 use redoubt_access::Engine;
@@ -10,14 +11,16 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_txn::{Xid, XidState};
 use redoubt_version::PostgresVersion;
 
-/// Added to the lowest byte from format 5 on. A standby of release 0.3.0 ignores the catalog version, and would misread newer
-/// indexes. It does stop at a PostgreSQL version that it does not know.
+/// A flag set in the lowest byte from format 5 on. A standby of release 0.3.0 ignores the catalog version and would
+/// misread newer indexes, but it does stop at an unknown PostgreSQL version.
 const SINCE_FORMAT_5: u8 = 0x80;
 
-/// The version of a volume, or nothing while it has no catalogs. Every instance asks at its start, and a standby after each replay.
+/// Returns a volume's PostgreSQL version, or `None` if it has no catalogs yet. Every instance calls this at startup,
+/// and a standby after each replay.
 ///
 /// # Errors
-/// `0A000` for a version that this program does not know, `XX001` for such a catalog version; those of reading pages.
+/// `0A000` for an unsupported PostgreSQL version, `XX001` for an unsupported catalog version. Also fails if a page
+/// cannot be read.
 pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
     let catalogs = engine.space().register(Register::CatalogVersion);
     if catalogs != 0 && !(OLDEST_VERSION..=CATALOG_VERSION).contains(&catalogs) {
@@ -37,13 +40,14 @@ pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
     })
 }
 
-/// Notes that the volume is of version `to` once this transaction has committed.
+/// Records that the volume will have version `to` once transaction `xid` commits.
 pub(crate) fn announce_upgrade(engine: &Engine, to: PostgresVersion, xid: Xid) -> PgResult<()> {
     let versions = PostgresVersion::current().major() | u32::from(SINCE_FORMAT_5) | to.major() << 8;
     engine.space().set_register(Register::PostgresVersion, xid.get() << 16 | u64::from(versions))
 }
 
-/// Makes the volume's version the process's, or the reverse for a new volume, and forgets an upgrade that has ended.
+/// Sets the process's version from the volume, or the volume's from the process if the volume is new. Also clears the
+/// record of a finished upgrade.
 pub(crate) fn settle(engine: &Engine) -> PgResult<()> {
     let version = postgres_version(engine)?.unwrap_or_else(PostgresVersion::current);
     version.make_current();

@@ -1,4 +1,4 @@
-//! The catalogs as one statement sees them.
+//! Cached catalog lookups: the instance-wide caches, the per-session state, and a statement's view of the catalogs.
 
 mod access;
 mod class_order;
@@ -35,23 +35,23 @@ use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// What the whole instance has read from the catalogs: one per server, shared by its sessions.
+/// The instance-wide catalog caches and OID allocator. There is one per server, shared by all sessions.
 #[derive(Debug, Default)]
 pub struct Catalog {
     shared: Arc<DatabaseCache>,
     databases: RwLock<FxHashMap<Oid, Arc<DatabaseCache>>>,
     oids: OidAllocator,
-    /// The last [`Catalog::invalidate`], which holds for databases without a cache too.
+    /// The LSN of the last [`Catalog::invalidate`]. It also applies to database caches that are created later.
     invalidated: AtomicU64,
 }
 
 impl Catalog {
-    /// Nothing read yet.
+    /// Creates an instance with empty caches.
     pub fn new() -> Arc<Catalog> {
         Arc::default()
     }
 
-    /// A session's part, for sessions of this database.
+    /// Creates the catalog state for a new session of this database.
     pub fn session(&self, database: Oid) -> SessionCatalog {
         let known = self.databases.read().get(&database).cloned();
         let new = || {
@@ -69,7 +69,8 @@ impl Catalog {
         }
     }
 
-    /// On a reader: the writer has changed catalogs at or before `lsn`. Called before a snapshot can be taken there.
+    /// On a reader, invalidates all caches because the writer changed the catalogs at or before `lsn`. Must be called
+    /// before a snapshot can be taken at `lsn`.
     pub fn invalidate(&self, lsn: Lsn) {
         self.invalidated.store(lsn.get(), Ordering::Release);
         self.databases.read().values().chain([&self.shared]).for_each(|cache| cache.invalidate(lsn));
@@ -79,13 +80,13 @@ impl Catalog {
         &self.oids
     }
 
-    /// Forgets a database that has been dropped.
+    /// Discards the cache of a dropped database.
     pub fn forget_database(&self, database: Oid) {
         self.databases.write().remove(&database);
     }
 }
 
-/// One session's way to the catalogs: the shared caches, and what its own transaction changed.
+/// A session's catalog state: the shared caches, and the changes made by its current transaction.
 #[derive(Debug)]
 pub struct SessionCatalog {
     database: Oid,
@@ -100,12 +101,13 @@ impl SessionCatalog {
         if lookup.is_shared() { &self.shared } else { &self.own }
     }
 
-    /// What the statement under way has done, while somebody has put a journal here.
+    /// Returns the journal of the running statement's catalog changes. Changes are recorded only while a journal is
+    /// installed.
     pub fn journal(&self) -> &parking_lot::Mutex<Option<crate::ddl::Journal>> {
         &self.local.journal
     }
 
-    /// The statement of an extension's script that is running.
+    /// Returns the state of the running extension script statement, if any.
     pub fn extension_script(&self) -> &parking_lot::Mutex<Option<crate::ddl::ExtensionScript>> {
         &self.local.extension_script
     }
@@ -115,14 +117,14 @@ impl SessionCatalog {
         self.database
     }
 
-    /// The catalogs as `store` has them; `snapshot` is the LSN of the store's snapshot.
+    /// Returns a view that reads from `store` through the caches. `snapshot` is the LSN of the store's snapshot.
     #[inline]
     pub fn view_of<'a>(&'a self, store: &'a dyn Store, snapshot: Lsn) -> CatalogView<'a> {
         CatalogView { session: self, store, snapshot }
     }
 
-    /// Notes that the transaction changed rows that these questions depend on, or that what it sees
-    /// of its own changes is another set than before (rule 1 in `cache.rs`).
+    /// Records that the transaction changed rows that affect `keys`, and clears its private cache. With no keys,
+    /// records only that its view of its own changes is different (rule 1 in `cache.rs`).
     pub fn note_change(&self, keys: impl IntoIterator<Item = Key>) {
         let mut local = self.local.state.lock();
         self.local.generation.fetch_add(1, Ordering::Relaxed);
@@ -131,27 +133,29 @@ impl SessionCatalog {
         self.local.touched.store(!local.keys.is_empty(), Ordering::Release);
     }
 
-    /// Notes an enumeration that the transaction has created outside all subtransactions.
+    /// Records an enum type that the transaction created outside any subtransaction.
     pub fn note_new_enum(&self, type_oid: Oid) {
         self.local.state.lock().new_enums.push(type_oid);
     }
 
-    /// Whether an enumeration ends with the transaction if that is rolled back.
+    /// Whether the enum type was created by the current transaction, so that a rollback would remove it.
     pub fn is_new_enum(&self, type_oid: Oid) -> bool {
         self.local.state.lock().new_enums.contains(&type_oid)
     }
 
-    /// Notes a label that the transaction has added to an enumeration.
+    /// Records a label that the transaction added to an enum type.
     pub fn note_new_label(&self, label: Oid) {
         self.local.state.lock().new_labels.push(label);
     }
 
-    /// Whether a label may still be taken back, so that nothing may use it yet.
+    /// Whether the label was added by the current transaction. It could still be rolled back, so it must not be used
+    /// yet.
     pub fn is_new_label(&self, label: Oid) -> bool {
         self.has_changes() && self.local.state.lock().new_labels.contains(&label)
     }
 
-    /// Part of the transaction was rolled back: what it sees of itself is no longer what it saw.
+    /// Clears the transaction's private cache after a rollback to a savepoint, which may have undone some of its
+    /// changes.
     pub fn rolled_back_to_savepoint(&self) {
         self.note_change([]);
     }
@@ -162,9 +166,9 @@ impl SessionCatalog {
         self.local.is_touched()
     }
 
-    /// The first half of committing: call it before the commit record is appended, tell the result
-    /// [`Pending::committed`] when the LSN is known, and then call [`SessionCatalog::transaction_ended`].
-    /// `None` when the transaction changed no catalog.
+    /// Starts a commit. Call this before the commit record is appended, call [`PendingInvalidations::committed`] on the
+    /// result once the LSN is known, and then call [`SessionCatalog::transaction_ended`]. Returns `None` if the
+    /// transaction changed no catalog.
     pub fn begin_commit(&self) -> Option<Pending> {
         if !self.local.is_touched() {
             return None;
@@ -173,12 +177,12 @@ impl SessionCatalog {
         Some(Pending::begin(keys, self.own.clone(), self.shared.clone()))
     }
 
-    /// As [`SessionCatalog::begin_commit`], for a change that no transaction owns.
+    /// Like [`SessionCatalog::begin_commit`], for a non-transactional, in-place change.
     pub(crate) fn begin_overwrite(&self, keys: Vec<Key>) -> Pending {
         Pending::begin(keys, self.own.clone(), self.shared.clone())
     }
 
-    /// The transaction is over, one way or the other.
+    /// Resets the per-transaction state after a commit or abort.
     pub fn transaction_ended(&self) {
         if self.local.is_touched() {
             let mut local = self.local.state.lock();
@@ -192,22 +196,22 @@ impl SessionCatalog {
     }
 }
 
-/// A state of the catalogs as one session sees them.
+/// Identifies a state of the catalogs as seen by one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatalogState {
-    /// What has been committed.
+    /// The LSN of the last committed catalog change.
     pub version: Lsn,
-    /// What the session's own transaction has changed; 0 for nothing.
+    /// A generation number for the changes made by the session's current transaction; 0 if there are none.
     own_changes: u64,
 }
 
-/// Which questions the current transaction must answer itself, and the answers it found.
+/// Transaction-local catalog state: the keys that must bypass the shared caches, and the results read for them.
 #[derive(Debug, Default)]
 struct LocalCatalog {
     journal: parking_lot::Mutex<Option<crate::ddl::Journal>>,
     extension_script: parking_lot::Mutex<Option<crate::ddl::ExtensionScript>>,
     touched: AtomicBool,
-    /// Counts changes of what the session's transactions see of themselves.
+    /// Incremented whenever a transaction of this session sees a different set of its own changes.
     generation: AtomicU64,
     state: Mutex<LocalState>,
 }
@@ -215,9 +219,10 @@ struct LocalCatalog {
 #[derive(Debug, Default)]
 struct LocalState {
     keys: HashSet<Key, FxBuildHasher>,
-    /// Each with the snapshot that it was read by. Others may change the same object: two can index a table at once.
+    /// The privately cached results, each with the LSN of the snapshot it was read with. Other transactions may change
+    /// the same object; for example, two can create indexes on a table concurrently.
     answers: HashMap<Key, (Lsn, Answer), FxBuildHasher>,
-    /// Labels that the transaction has added to enumerations.
+    /// The labels that the transaction has added to enum types.
     new_labels: Vec<Oid>,
     new_enums: Vec<Oid>,
 }
@@ -238,10 +243,10 @@ impl LocalCatalog {
     }
 }
 
-/// The catalogs at one snapshot, through the caches. Make one for each statement.
+/// The catalogs at one snapshot, read through the caches. Create one for each statement.
 ///
-/// A lookup that has been answered before reads no page and allocates nothing. All lookups fail
-/// only as reading pages fails; "no such object" is `None`, and the error is the caller's.
+/// A cached lookup reads no pages and does not allocate. Lookups fail only if a page cannot be read. A missing object
+/// is returned as `None`, and the caller raises the error.
 #[derive(Clone, Copy)]
 pub struct CatalogView<'a> {
     session: &'a SessionCatalog,
@@ -250,14 +255,14 @@ pub struct CatalogView<'a> {
 }
 
 impl<'a> CatalogView<'a> {
-    /// The database whose catalogs these are.
+    /// Returns the OID of the database that these catalogs belong to.
     pub fn database(&self) -> Oid {
         self.session.database
     }
 
-    /// Names the state of the catalogs: plans made under equal versions are good for each other.
-    /// `None` when this transaction or a commit under way has changes of its own, so that nothing may
-    /// be kept for others or taken from them.
+    /// Returns the catalog version. Plans built under equal versions are interchangeable. Returns `None` if this
+    /// transaction has catalog changes or a catalog commit is in progress; plans must then not be shared with other
+    /// sessions.
     pub fn version(&self) -> Option<Lsn> {
         if self.session.local.is_touched() {
             return None;
@@ -266,8 +271,8 @@ impl<'a> CatalogView<'a> {
         Some(own.max(self.session.shared.version(self.snapshot)?))
     }
 
-    /// As [`CatalogView::version`], for what the session keeps for itself: its transaction's changes are part of the
-    /// state. `None` while others' changes are on their way.
+    /// Like [`CatalogView::version`], for session-private caches: the state includes the current transaction's changes.
+    /// Returns `None` while another transaction's catalog changes are committing.
     #[inline]
     pub fn state(&self) -> Option<CatalogState> {
         let local = &self.session.local;
@@ -276,32 +281,32 @@ impl<'a> CatalogView<'a> {
         Some(CatalogState { version: version.max(self.session.shared.version(self.snapshot)?), own_changes })
     }
 
-    /// Whether an index's definition may have changed after `lsn`, or in the own transaction.
+    /// Whether an index's definition may have changed after `lsn`, or in the current transaction.
     pub(crate) fn has_index_changed(&self, index: Oid, lsn: Lsn) -> bool {
         let (key, local) = (KeyRef::oid(Lookup::IndexByOid, index), &self.session.local);
         local.is_touched() && local.state.lock().keys.contains(&key)
             || !self.session.own.is_unchanged(&key, lsn)
     }
 
-    /// The rows below the caches.
+    /// Returns the underlying store, bypassing the caches. Any plan being built then depends on all catalog changes.
     pub fn store(&self) -> &'a dyn Store {
         self.depend_on_all();
         self.store
     }
 
-    /// All rows of a catalog, read from its pages.
+    /// Returns all rows of a catalog, bypassing the caches.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn scan<R: CatalogRow>(&self) -> PgResult<Vec<R>> {
         Ok(scan_rows(self.store())?.into_iter().map(|(_, row)| row).collect())
     }
 
-    /// The rows whose leading columns in a system index equal `key`, read from pages: for catalogs
-    /// that no lookup below covers.
+    /// Returns the rows whose leading columns in a system index equal `key`, bypassing the caches. For catalogs that
+    /// have no cached lookup.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     ///
     /// # Panics
     /// If the catalog has no index with that OID.
@@ -334,7 +339,7 @@ impl<'a> CatalogView<'a> {
         Ok(answer)
     }
 
-    /// The object that a question is about.
+    /// Looks up the object for `key`, calling `load` on a cache miss.
     fn object<T: Any + Send + Sync>(
         &self,
         key: KeyRef<'_>,
@@ -353,7 +358,7 @@ impl<'a> CatalogView<'a> {
         }
     }
 
-    /// All rows that a question is about.
+    /// Looks up the list of rows for `key`, searching `index` on a cache miss.
     fn list<R: CatalogRow + Any + Send + Sync>(
         &self,
         key: KeyRef<'_>,
@@ -367,7 +372,7 @@ impl<'a> CatalogView<'a> {
         Ok(found.expect("a list is never absent"))
     }
 
-    /// The one row that a question is about.
+    /// Looks up the single row for `key`, searching `index` on a cache miss.
     fn row<R: CatalogRow + Any + Send + Sync>(
         &self,
         key: KeyRef<'_>,
@@ -377,7 +382,7 @@ impl<'a> CatalogView<'a> {
         self.object(key, |store| crate::store::probe_one(store, index, columns))
     }
 
-    /// The OID that a name stands for.
+    /// Looks up the OID for a by-name `key`, calling `load` on a cache miss.
     fn oid(
         &self,
         key: KeyRef<'_>,

@@ -1,10 +1,11 @@
-//! A prepared statement's query tree, which outlives its plans.
+//! The cached query tree of a prepared statement, which outlives its plans.
 //!
-//! Analysis reads constants: `'now'`, a time by `TimeZone`, a date by `DateStyle`. They keep their values when the
-//! statement is planned again for other values or settings.
+//! Analysis evaluates constants: `'now'`, times according to `TimeZone`, and dates according to `DateStyle`. They keep
+//! their values when the statement is replanned for other parameter values or settings.
 //!
-//! An evicted tree is made again as it first was: under the formats of then, and without asking for USAGE on its schemas. A
-//! tree stays if that would not give the same one, because analysis has read the time or another setting, or checked a domain.
+//! An evicted tree is rebuilt exactly as it was: with the original format settings, and without checking USAGE on its
+//! schemas. A tree is not evicted if rebuilding could give a different result, because its analysis read the current
+//! time or another setting, or checked a domain constraint.
 
 use crate::env::StatementEnv;
 use crate::run::Planned;
@@ -24,35 +25,37 @@ use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The last analysis of one statement.
+/// The most recent analysis of a prepared statement.
 #[derive(Default)]
 pub struct KeptAnalysis {
     last: Mutex<Option<Arc<Analyzed>>>,
-    /// The formats for the first analysis of a statement that has moved here. The session's may have changed by then.
+    /// The format settings for the first analysis of a statement whose session moved here from another instance. The
+    /// session's own settings may have changed by then.
     moved_formats: Option<Arc<FormatSettings>>,
 }
 
 struct Analyzed {
     catalogs: Option<Dependencies>,
     path: Vec<Oid>,
-    /// It decides which rules apply.
+    /// Whether `session_replication_role` was `replica`, which determines the rules that apply.
     is_replica: bool,
     is_strict: bool,
-    /// Who had USAGE on the schemas that it names.
+    /// The role whose USAGE privilege on the referenced schemas was checked.
     role: Oid,
-    /// Under row security it serves no other role. Planning finds that out.
+    /// Whether the tree is valid only for `role`, because of row security. This is determined during planning.
     is_for_one_role: AtomicBool,
-    /// Empty after an eviction.
+    /// The query tree. Empty after an eviction.
     query: OnceLock<Box<Query>>,
     param_types: Vec<Oid>,
-    /// What analysis was given. Nothing if it cannot be repeated.
+    /// The parameters that were passed to analysis, or `None` if the analysis cannot be repeated.
     params: Option<Params>,
     formats: Arc<FormatSettings>,
-    /// The time that a constant such as `'now'` was read at, if there is one.
+    /// The time at which a relative constant such as `'now'` was evaluated, if the statement has one.
     dated_us: Option<i64>,
 }
 
-/// What a statement's constants were read under. Another instance needs it to give them the same values.
+/// The time and settings under which a statement's constants were evaluated. When the session moves, the other instance
+/// needs them to reproduce the same values.
 #[derive(PartialEq, Serialize, Deserialize)]
 pub struct ConstantContext {
     dated_us: Option<i64>,
@@ -62,7 +65,7 @@ pub struct ConstantContext {
     array_nulls: bool,
     #[serde(default)]
     monetary: Locale,
-    /// Whether it stays good after SET ROLE.
+    /// Whether the analysis stays valid after SET ROLE.
     serves_all_roles: bool,
 }
 
@@ -84,7 +87,7 @@ impl ConstantContext {
 }
 
 impl KeptAnalysis {
-    /// Plans the statement, for the parameters' values if they are given. Locks nothing.
+    /// Plans the statement, using the parameter values if they are given. Takes no locks.
     pub fn plan(
         &self,
         scope: &StatementScope<'_>,
@@ -107,12 +110,12 @@ impl KeptAnalysis {
         Ok(planned)
     }
 
-    /// Whether the next plan would be made from the last analysis.
+    /// Whether the cached analysis is still valid, so that the next plan would use it.
     pub fn is_good(&self, scope: &StatementScope<'_>) -> bool {
         self.last.lock().as_ref().is_some_and(|kept| kept.is_good(scope))
     }
 
-    /// Drops the query tree, if it can be made again.
+    /// Drops the query tree, if it can be rebuilt identically.
     pub fn evict(&mut self) {
         let Some(kept) = self.last.get_mut().as_mut().and_then(Arc::get_mut) else { return };
         if kept.params.is_some() && kept.query.take().is_some() {
@@ -120,7 +123,8 @@ impl KeptAnalysis {
         }
     }
 
-    /// The context of the last analysis, unless a new one under these formats would read the constants alike.
+    /// Returns the context of the last analysis, for moving the session. Returns `None` if a new analysis under the
+    /// `current` formats would give the constants the same values.
     pub fn describe_for_move(&self, current: &FormatSettings) -> Option<ConstantContext> {
         let KeptAnalysis { last, moved_formats } = self;
         let last = last.lock().clone();
@@ -133,20 +137,21 @@ impl KeptAnalysis {
             .then_some(ConstantContext { serves_all_roles, ..context })
     }
 
-    /// Whether there is an analysis that the next plan would not use.
+    /// Whether there is a cached analysis that is no longer valid.
     pub fn is_outdated(&self, scope: &StatementScope<'_>) -> bool {
         self.last.lock().as_ref().is_some_and(|kept| !kept.is_good(scope))
     }
 
-    /// For a statement that has moved here. It is analyzed when it is first used, under these formats.
+    /// Creates the cache for a statement whose session moved here from another instance. The statement is analyzed on
+    /// first use, with these format settings.
     pub fn moved(formats: Arc<FormatSettings>) -> Self {
         Self { last: Mutex::default(), moved_formats: Some(formats) }
     }
 
-    /// Analyzes a statement that has moved here, as it was analyzed before.
+    /// Analyzes a statement whose session moved here, reproducing the `context` of its original analysis.
     ///
     /// # Errors
-    /// Those of analysis.
+    /// Returns any error from analysis.
     pub fn restore_moved(
         &self,
         scope: &StatementScope<'_>,
@@ -201,7 +206,7 @@ impl KeptAnalysis {
         self.analyze_in(scope, &scope.env(), scope.tx.settings.formats(), statement, params)
     }
 
-    /// `formats` are those that `env` has.
+    /// Analyzes the statement in `env` and caches the result. `formats` must be the format settings of `env`.
     fn analyze_in(
         &self,
         scope: &StatementScope<'_>,
@@ -243,14 +248,15 @@ impl Analyzed {
             && self.catalogs.as_ref().is_some_and(|catalogs| scope.catalog().reuses(catalogs))
     }
 
-    /// The tree of an analysis that is still good.
+    /// Returns the query tree, rebuilding it if it was evicted. The analysis must still be valid.
     fn query(&self, scope: &StatementScope<'_>, statement: &DmlStatement) -> PgResult<&Query> {
         if let Some(query) = self.query.get() {
             return Ok(query);
         }
         let params = self.params.clone().expect("only what can be repeated is evicted");
         let env = StatementEnv { formats: Some(self.formats.clone()), ..scope.env() };
-        // Only names that are looked up under the scope's own path need USAGE, and this is a copy.
+        // USAGE is checked only for lookups that use the scope's own search path object. This is a copy, so the check
+        // is skipped.
         let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &self.path, params };
         let (query, _) = scope.tx.without_notices(|| analyze_statement(statement, context))?;
         Ok(self.query.get_or_init(|| Box::new(query)))

@@ -1,7 +1,8 @@
 //! `pgaudit`: session and object audit logging (`docs/audit.md`).
 //!
-//! Each running statement has a frame on a stack. The stack as a whole gets a statement ID when it first logs something,
-//! and each frame a substatement ID. Unless the library is preloaded, every entry point tests one flag and returns.
+//! Each running statement has a frame on a stack. The whole stack gets a statement ID when it first logs something, and
+//! each frame gets a substatement ID. Unless the library is preloaded, every entry point only tests one flag and
+//! returns.
 
 mod class;
 mod relations;
@@ -23,18 +24,18 @@ use std::borrow::Cow;
 use std::cell::RefMut;
 use std::sync::Arc;
 
-/// A session's running statements and its counters.
+/// A session's audit state: the stack of running statements, and the ID counters.
 #[derive(Default)]
 pub(crate) struct AuditState {
     stack: Vec<Frame>,
     frames: u64,
     statement_id: u64,
-    /// How many substatement IDs the stack has given out.
+    /// The number of substatement IDs assigned for the current stack.
     substatements: u64,
 }
 
 impl AuditState {
-    /// The last statement ID. The rest ends with a statement.
+    /// Returns the last statement ID, for moving the session. The other state does not outlive a statement.
     pub(crate) fn describe_for_move(&self) -> u64 {
         let AuditState { statement_id, stack: _, frames: _, substatements: _ } = self;
         *statement_id
@@ -45,7 +46,7 @@ impl AuditState {
     }
 }
 
-/// Names a running statement.
+/// Identifies a running statement on the audit stack.
 #[derive(Clone, Copy, PartialEq)]
 #[must_use]
 pub struct FrameId(u64);
@@ -57,9 +58,9 @@ struct Frame {
     substatement_id: Option<u64>,
     /// The class of a utility statement.
     class: Option<Class>,
-    /// It is a COPY of a table, which is logged by its plan.
+    /// Whether the statement is a COPY of a table, which is logged through its plan.
     copies_table: bool,
-    /// What is logged at its end.
+    /// The entries to log when the statement ends.
     pending: Vec<Entry>,
     /// The functions whose calls have been logged.
     called: Vec<Oid>,
@@ -67,7 +68,7 @@ struct Frame {
 
 #[derive(Clone)]
 struct Entry {
-    /// `pgaudit.role` asks for it, whatever its class.
+    /// Whether this is an object audit entry, which `pgaudit.role` selects regardless of its class.
     is_object: bool,
     class: Class,
     command: String,
@@ -87,13 +88,14 @@ impl Entry {
     }
 }
 
-/// A plan that runs. If it is dropped unfinished, entries that wait for the number of rows are logged with 0.
+/// The audit guard of a running plan. If it is dropped before it is finished, pending entries are logged with a row
+/// count of 0.
 #[derive(Default)]
 #[must_use]
 pub struct AuditedPlan<'s>(Option<Box<(Transaction<'s>, FrameId)>>);
 
 impl AuditedPlan<'_> {
-    /// The plan has returned or changed so many rows.
+    /// Logs the pending entries, with the number of rows that the plan returned or changed.
     #[inline]
     pub fn finish(&mut self, rows: u64) {
         if let Some(running) = self.0.take() {
@@ -101,7 +103,7 @@ impl AuditedPlan<'_> {
         }
     }
 
-    /// The same by its command tag.
+    /// Like [`AuditedPlan::finish`], but takes the row count from the command tag.
     #[inline]
     pub fn finish_with_tag(&mut self, tag: &str) {
         if self.0.is_some() {
@@ -124,13 +126,14 @@ impl<'s> Transaction<'s> {
         self.state.audit.is_some()
     }
 
-    /// A plan is about to run. Without a text it is a part of the statement that runs.
+    /// Starts auditing a plan that is about to run. If `text` is `None`, the plan is part of the running statement.
     #[inline]
     pub fn audit_plan(self, plan: &Plan, text: Option<&str>, bound: Bound<'_>) -> PgResult<AuditedPlan<'s>> {
         if self.is_audited() { self.begin_plan(plan, text, bound) } else { Ok(AuditedPlan(None)) }
     }
 
-    /// A foreign key is about to run a plan. Checks are left out, since most of them need no plan.
+    /// Audits a plan that a foreign key action is about to run. Foreign key checks are not audited, since most of them
+    /// need no plan.
     #[inline]
     pub(crate) fn audit_key_action(self, plan: &Plan, text: &str, types: &[Oid]) -> PgResult<()> {
         if self.is_audited() && plan.command != CommandType::Select {
@@ -139,7 +142,7 @@ impl<'s> Transaction<'s> {
         Ok(())
     }
 
-    /// A utility statement is about to run. [`Transaction::end_utility_audit`] must follow.
+    /// Starts auditing a utility statement. The caller must then call [`Transaction::end_utility_audit`].
     #[inline]
     pub fn begin_utility_audit(
         self,
@@ -150,7 +153,7 @@ impl<'s> Transaction<'s> {
         (self.is_audited() && self.block.status() != b'E').then(|| self.begin_utility(utility, text, bound))
     }
 
-    /// Logs the statement if it has succeeded, unless it was logged with its objects.
+    /// Logs a utility statement if it succeeded, unless it was already logged per object.
     #[inline]
     pub fn end_utility_audit<T>(self, frame: Option<FrameId>, result: &PgResult<T>) {
         if let Some(id) = frame {
@@ -158,7 +161,7 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    /// The running utility statement has made, changed or dropped an object.
+    /// Logs an object that the running utility statement created, altered or dropped.
     pub fn audit_object(self, command: &str, object_type: &str, object_name: &str) {
         let Some(state) = &self.state.audit else { return };
         let running = state.borrow_mut().stack.last_mut().and_then(|frame| {
@@ -172,7 +175,7 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    /// A function is called. It is logged once for each statement that calls it.
+    /// Audits a function call. Each function is logged once per calling statement.
     #[inline]
     pub fn audit_call(self, function: &PgProc) -> PgResult<()> {
         if self.is_audited() { self.log_call(function) } else { Ok(()) }
@@ -258,7 +261,7 @@ impl<'s> Transaction<'s> {
             [] if bound.types.is_empty() => "<none>".into(),
             [] => NOT_LOGGED.into(),
             _ if !self.settings.bool(Parameter::PgauditLogParameter) => NOT_LOGGED.into(),
-            // A value that cannot be printed is no reason to fail its statement.
+            // A parameter that cannot be formatted must not make the statement fail.
             _ => self.parameter_list(bound).map_or(NOT_LOGGED.into(), Cow::from),
         };
         let mut state = self.audit();
@@ -295,7 +298,7 @@ impl<'s> Transaction<'s> {
         Ok(fields.join(","))
     }
 
-    /// Without a number of rows, the pending entries are dropped.
+    /// Removes a frame and logs its pending entries. If `rows` is `None`, they are discarded instead.
     #[cold]
     fn pop_frame(self, id: FrameId, rows: Option<u64>) {
         rows.into_iter().for_each(|rows| self.write_pending(id, rows));
@@ -352,7 +355,7 @@ impl<'s> Transaction<'s> {
 
 const NOT_LOGGED: &str = "<not logged>";
 
-/// A statement that can set a password ends at that word.
+/// Redacts a statement that can set a password or other secret, by cutting its text after the keyword.
 fn without_password<'t>(tag: &str, text: &'t str) -> Cow<'t, str> {
     const WORD: &str = "password";
     let object = tag.strip_prefix("CREATE ").or(tag.strip_prefix("ALTER "));

@@ -1,4 +1,4 @@
-//! `auto_explain`: the plans of slow statements, in the log.
+//! `auto_explain`: logs the plans of slow statements.
 
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
@@ -10,7 +10,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 impl Transaction<'_> {
-    /// Has a new execution timed, if its plan may have to be logged.
+    /// Starts timing a new execution, if its plan may need to be logged.
     #[inline]
     pub(crate) fn begin_auto_explain(self, execution: &mut Execution) {
         if self.settings.int(Parameter::AutoExplainLogMinDuration) >= 0 {
@@ -21,7 +21,7 @@ impl Transaction<'_> {
     #[cold]
     fn time_if_sampled(self, execution: &mut Execution) {
         let settings = self.settings.borrow();
-        // The session's own generator must go on as `setseed` has left it.
+        // Do not use the session's random generator, whose sequence after `setseed` must not be disturbed.
         let chance = f64::from(RandomState::new().hash_one(0) as u32) / (f64::from(u32::MAX) + 1.0);
         if (self.state.has_loaded_auto_explain.get() || settings.preloads("auto_explain"))
             && (self.state.call_depth.get() == 0 || settings.bool(Parameter::AutoExplainLogNestedStatements))
@@ -36,7 +36,8 @@ impl Transaction<'_> {
 }
 
 impl StatementScope<'_> {
-    /// Logs the plan of an execution that has ended, if it was timed and slow. Without a text it is the client's statement.
+    /// Logs the plan of a finished execution, if it was timed and slow. If `text` is `None`, the client's statement
+    /// text is used.
     #[inline]
     pub(crate) fn end_auto_explain(&self, execution: &mut Execution, text: Option<&str>) {
         if let Some(spent) = execution.stop_clock() {
@@ -52,7 +53,7 @@ impl StatementScope<'_> {
         }
         let severity = tx.log_level(Parameter::AutoExplainLogLevel);
         let text = text.map_or_else(|| tx.host.sent_text(), String::from);
-        // A plan that cannot be shown is no reason to fail its statement.
+        // A failure to explain the plan must not make the statement fail.
         let plan =
             self.plan_text(execution, &text).unwrap_or_else(|error| format!("{text}\n{}", error.message()));
         let message = format!("duration: {spent_ms:.3} ms  plan:\n{plan}");

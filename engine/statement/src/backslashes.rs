@@ -1,4 +1,5 @@
-//! `standard_conforming_strings` and `backslash_quote`. The parser knows neither: text is rewritten before it is read.
+//! Implements `standard_conforming_strings` and `backslash_quote`. The parser ignores both settings, so the SQL text is
+//! rewritten before parsing.
 
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
@@ -7,7 +8,7 @@ use redoubt_sql::lexer::Backslashes;
 use std::borrow::Cow;
 
 impl Transaction<'_> {
-    /// What a backslash means in string constants now.
+    /// Returns the current rules for backslashes in string constants.
     pub fn backslashes(self) -> Backslashes {
         Backslashes {
             escape_everywhere: !self.settings.bool(Parameter::StandardConformingStrings),
@@ -18,7 +19,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// The standard form of SQL that a routine contains or makes.
+    /// Rewrites SQL that a routine contains or generates to use standard-conforming strings.
     pub fn standard_source(self, text: &str, escape_everywhere: bool) -> PgResult<Cow<'_, str>> {
         Backslashes { escape_everywhere, may_quote: true }.standardize(text, |warning, _| {
             if self.settings.bool(Parameter::EscapeStringWarning) {

@@ -1,12 +1,12 @@
-//! The transaction block: what BEGIN, COMMIT, SAVEPOINT and their kin do in which state.
+//! The transaction block state machine: the effect of BEGIN, COMMIT, SAVEPOINT and related commands in each state.
 //!
-//! PostgreSQL's rules (src/backend/access/transam/xact.c) as a table without side effects: a
-//! command goes in, what to do to the transaction, a warning and the command tag come out.
+//! These are PostgreSQL's rules (src/backend/access/transam/xact.c), without side effects. The input is a command, and
+//! the output is an action on the transaction, an optional warning and the command tag.
 
 use redoubt_error::{PgError, PgResult, Severity, code};
 use std::cell::Cell;
 
-/// Where the session stands.
+/// The session's transaction block state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum State {
     /// No transaction.
@@ -16,7 +16,7 @@ pub enum State {
     Implicit,
     /// Inside BEGIN ... COMMIT.
     Block,
-    /// Inside BEGIN ... COMMIT after an error: only the end, or a savepoint, is left.
+    /// Inside BEGIN ... COMMIT after an error. Only ending the block or rolling back to a savepoint is allowed.
     Failed,
 }
 
@@ -25,7 +25,7 @@ pub enum State {
 pub enum Control<'a> {
     /// BEGIN, START TRANSACTION.
     Begin {
-        /// Spelt START TRANSACTION.
+        /// Whether the command was written as START TRANSACTION.
         start: bool,
     },
     /// COMMIT, END.
@@ -46,55 +46,56 @@ pub enum Control<'a> {
     RollbackTo(&'a str),
 }
 
-/// What to do to the transaction.
+/// The action that the caller must perform on the transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Nothing.
+    /// No action.
     Nothing,
-    /// Start a transaction if none runs yet.
+    /// Start a transaction if none is running.
     Start,
-    /// Commit it; with AND CHAIN a new one of the same kind starts.
+    /// Commit the transaction. With AND CHAIN, start a new one with the same characteristics.
     Commit {
-        /// Start the next.
+        /// Whether to start a new transaction (AND CHAIN).
         chain: bool,
     },
-    /// Abort it; with AND CHAIN a new one of the same kind starts.
+    /// Abort the transaction. With AND CHAIN, start a new one with the same characteristics.
     Abort {
-        /// Start the next.
+        /// Whether to start a new transaction (AND CHAIN).
         chain: bool,
     },
-    /// Start a subtransaction, which becomes this level (1 is the first).
+    /// Start a subtransaction at this nesting level (1 is the outermost).
     Push(usize),
-    /// Commit the subtransactions from this level up.
+    /// Commit the subtransactions at this level and deeper.
     Release(usize),
-    /// Abort the subtransactions from this level up and start this level anew.
+    /// Abort the subtransactions at this level and deeper, then restart this level.
     RollbackTo(usize),
 }
 
 /// The result of a control statement.
 #[derive(Debug)]
 pub struct Outcome {
-    /// What to do.
+    /// The action to perform on the transaction.
     pub action: Action,
-    /// What to tell the client besides.
+    /// A warning to send to the client.
     pub warning: Option<PgError>,
     /// The command tag.
     pub tag: &'static str,
 }
 
-/// The state and the names of the savepoints that are open.
+/// A transaction block's state, and the names of its open savepoints.
 #[derive(Debug, Default)]
 pub struct Block {
     state: State,
     savepoints: Vec<String>,
-    /// The implicit transaction is that of the messages up to a Sync, not that of one message's statements.
+    /// Whether the implicit transaction spans extended-protocol messages up to a Sync, rather than the statements of
+    /// one query message.
     is_pipeline: bool,
-    /// The running statement has passed [`Block::check_outside`].
+    /// Whether the running statement passed [`Block::check_outside_block`], and so must be committed on its own.
     needs_commit: Cell<bool>,
 }
 
 impl Block {
-    /// Where the session stands.
+    /// Returns the current block state.
     pub fn state(&self) -> State {
         self.state
     }
@@ -113,7 +114,7 @@ impl Block {
         }
     }
 
-    /// A statement outside a block starts a transaction that ends with its message.
+    /// Starts the implicit transaction of a statement outside a block. It ends with the query message.
     pub fn begin_implicit(&mut self) {
         if self.state == State::Idle {
             self.state = State::Implicit;
@@ -121,31 +122,33 @@ impl Block {
         self.is_pipeline = false;
     }
 
-    /// An Execute outside a block starts a transaction that ends at Sync.
+    /// Starts the implicit transaction of an Execute message outside a block. It ends at Sync.
     pub fn begin_pipeline(&mut self) {
         self.begin_implicit();
         self.is_pipeline = true;
     }
 
-    /// Whether the client has bound statements together, by BEGIN or by sending them in one message.
+    /// Whether the client grouped statements into one transaction, with BEGIN or by sending them in one message.
     pub fn is_atomic(&self) -> bool {
         self.state != State::Idle && !(self.state == State::Implicit && self.is_pipeline)
     }
 
-    /// Whether a statement since the last call was one that cannot be part of a longer transaction.
+    /// Returns whether a statement that cannot be part of a longer transaction has run since the last call, and clears
+    /// the flag.
     pub fn take_needs_commit(&self) -> bool {
         self.needs_commit.take()
     }
 
-    /// The implicit transaction has ended.
+    /// Records the end of the implicit transaction.
     pub fn end_implicit(&mut self) {
         if self.state == State::Implicit {
             self.state = State::Idle;
         }
     }
 
-    /// A statement failed. Returns what is to be aborted: the whole transaction outside a block,
-    /// the innermost subtransaction, or the transaction, inside one.
+    /// Records that a statement failed, and returns the previous state, which determines what to abort. Outside a block
+    /// that is the whole transaction. Inside one it is the innermost subtransaction, or the transaction if there is
+    /// none.
     pub fn fail(&mut self) -> State {
         let before = self.state;
         self.state = match before {
@@ -155,12 +158,12 @@ impl Block {
         before
     }
 
-    /// The whole transaction is gone, whatever the block was.
+    /// Returns to the idle state after the whole transaction has ended, whatever the block's state was.
     pub fn reset(&mut self) {
         *self = Block::default();
     }
 
-    /// Fails for what may not run in a failed block.
+    /// Fails if the block is in the aborted state.
     #[inline]
     pub fn check_not_failed(&self) -> PgResult<()> {
         if self.state != State::Failed {
@@ -172,7 +175,7 @@ impl Block {
         ))
     }
 
-    /// Fails for what must not run inside a block (`VACUUM`, `CREATE DATABASE`).
+    /// Fails inside a transaction block. Called for statements that cannot run in one (`VACUUM`, `CREATE DATABASE`).
     pub fn check_outside(&self, statement: &str) -> PgResult<()> {
         if self.state == State::Idle {
             self.needs_commit.set(true);
@@ -184,7 +187,7 @@ impl Block {
         ))
     }
 
-    /// Carries out a control statement on the state, and says what it means for the transaction.
+    /// Applies a transaction control statement to the state, and returns the resulting action.
     pub fn control(&mut self, control: Control<'_>) -> PgResult<Outcome> {
         match control {
             Control::Begin { start } => self.begin(if start { "START TRANSACTION" } else { "BEGIN" }),
@@ -233,7 +236,7 @@ impl Block {
             ));
         }
         let commits = commit && self.state != State::Failed;
-        // Also outside a block: a pipeline's earlier statements have begun a transaction.
+        // This applies outside a block too, since a pipeline's earlier statements may have started a transaction.
         let action = if commits { Action::Commit { chain } } else { Action::Abort { chain } };
         self.savepoints.clear();
         self.state = if chain { State::Block } else { State::Idle };
@@ -253,7 +256,7 @@ impl Block {
         }
     }
 
-    /// The innermost savepoint of this name.
+    /// Returns the index of the innermost savepoint with this name.
     fn find(&self, name: &str) -> PgResult<usize> {
         self.savepoints.iter().rposition(|savepoint| savepoint == name).ok_or_else(|| {
             PgError::new(code::S_E_INVALID_SPECIFICATION, format!("savepoint \"{name}\" does not exist"))
@@ -273,7 +276,7 @@ fn warning(code: redoubt_error::SqlState, message: &str) -> PgError {
 mod tests {
     use super::*;
 
-    /// Runs commands and prints, for each, its tag, action, warning or error, and the state after.
+    /// Runs commands and describes, for each, its tag, action, warning or error, and the resulting state.
     fn run(commands: &[&str]) -> Vec<String> {
         let mut block = Block::default();
         let mut lines = Vec::new();
@@ -311,7 +314,7 @@ mod tests {
         assert_eq!(run(commands), expect, "{commands:?}");
     }
 
-    /// Tags, warnings and errors as PostgreSQL 15.18 gives them.
+    /// The expected tags, warnings and errors are those of PostgreSQL 15.18.
     #[test]
     fn blocks() {
         check(

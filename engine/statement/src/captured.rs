@@ -1,36 +1,36 @@
-//! A client that keeps what utility statements tell, for the function or portal that runs them.
+//! An in-process [`Client`] that captures the output of utility statements for the function or portal that runs them.
 
 use crate::client::{Client, CopyData, Format, OutputColumn};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{StoreWriter, TupleStore, Work};
 use redoubt_functions::{Datum, Env, Oid};
 
-/// The output of a statement. The default one discards rows.
+/// The captured output of a statement. The default value discards rows.
 #[derive(Default)]
 pub struct Captured {
-    /// Its columns.
+    /// The result columns.
     pub columns: Vec<OutputColumn>,
-    /// Its rows, if they are kept.
+    /// The result rows, if they are being stored.
     pub rows: Option<StoreWriter>,
-    /// What COPY FROM STDIN reads.
+    /// The data source for COPY FROM STDIN.
     pub copy_source: Option<CopySource>,
-    /// Where COPY TO STDOUT writes.
+    /// The destination for COPY TO STDOUT.
     pub copy_sink: Option<CopySink>,
 }
 
-/// Gives piece after piece, and nothing at the end.
+/// Returns the next chunk of COPY data, or `None` at the end.
 pub type CopySource = Box<dyn FnMut() -> PgResult<Option<Vec<u8>>>>;
 
-/// Takes piece after piece.
+/// Receives each chunk of COPY data.
 pub type CopySink = Box<dyn FnMut(&[u8]) -> PgResult<()>>;
 
 impl Captured {
-    /// One that keeps rows.
+    /// Creates a capture that stores the result rows.
     pub fn keeping_rows(work: Work) -> Captured {
         Captured { rows: Some(StoreWriter::new(work)), ..Captured::default() }
     }
 
-    /// Takes the rows out.
+    /// Removes and returns the stored rows.
     pub fn take_rows(&mut self) -> TupleStore {
         self.rows.take().map(|rows| rows.store).unwrap_or_default()
     }
@@ -67,7 +67,7 @@ impl Client for Captured {
         self.copy_sink.as_mut().ok_or_else(|| PgError::internal("a function has no client to copy to"))?(data)
     }
 
-    // The rest is the protocol's, which functions do not speak.
+    // The remaining methods are wire protocol messages, which do not apply to functions.
     fn command_complete(&mut self, _: &str) {}
     fn empty_query(&mut self) {}
     fn report(&mut self, _: &PgError, _: &str) {}

@@ -1,5 +1,5 @@
-//! A superuser's UPDATE and DELETE on system catalogs. The engine trusts its catalogs to describe what is stored, so
-//! only columns that no stored value depends on can be changed.
+//! Direct UPDATE and DELETE of system catalogs by a superuser. The engine relies on the catalogs to describe stored
+//! data, so only columns that no stored value depends on may be changed.
 
 use crate::scope::StatementScope;
 use redoubt_catalog::acl::Privileges;
@@ -24,7 +24,7 @@ const UPDATABLE: &[(&str, &[&str])] = &[
     ("pg_trigger", &["tgenabled"]),
 ];
 
-/// Whether a statement changes no more of a catalog than it may.
+/// Whether a statement makes only permitted changes to a catalog.
 pub(crate) fn is_allowed(catalog: &Relation, permission: &Permission) -> bool {
     let wanted = Privileges(permission.perms.0);
     let Some((name, columns)) = UPDATABLE.iter().find(|(name, _)| *name == &*catalog.name) else {
@@ -40,7 +40,7 @@ pub(crate) fn is_allowed(catalog: &Relation, permission: &Permission) -> bool {
 }
 
 impl StatementScope<'_> {
-    /// Checks a catalog row that the executor has changed, and invalidates what is cached of it.
+    /// Validates a catalog row that the executor changed, and invalidates the affected cache entries.
     pub(crate) fn catalog_row_changed(
         &self,
         catalog: &SystemCatalog,
@@ -63,14 +63,16 @@ impl StatementScope<'_> {
             "pg_trigger" => "ODRA".contains(PgTrigger::from_datums(new)?.tgenabled),
             "pg_class" => {
                 let (old, new) = (PgClass::from_datums(old)?, PgClass::from_datums(new)?);
-                // A table's parameters only tune it. An index's pages depend on its own.
+                // A table's storage parameters only affect tuning. An index's parameters affect its pages, so they must
+                // not change.
                 (old.reloptions == new.reloptions || new.relkind == 'r' && !is_built_in(new.oid))
                     && new.reltuples.is_finite()
                     && new.relpages >= -1
                     && new.relallvisible >= 0
             }
             "pg_index" => {
-                // A migration may pause an index and then REINDEX it. The engine needs those of the catalogs.
+                // A schema migration may disable an index and later REINDEX it. The catalogs' own indexes must stay
+                // enabled.
                 let (old, new) = (PgIndex::from_datums(old)?, PgIndex::from_datums(new)?);
                 if old.indisready != new.indisready {
                     self.tx.lock_relation(self, new.indrelid, redoubt_txn::LockMode::ShareRowExclusive)?;
@@ -92,7 +94,8 @@ impl StatementScope<'_> {
         })
     }
 
-    /// A stored enum value has its position in it, in rows and in definitions.
+    /// Fails if anything uses the enum type. Enum values stored in rows and definitions contain their sort position, so
+    /// the labels of a type in use cannot be reordered.
     fn check_unused(&self, enum_type: ObjectAddress) -> PgResult<()> {
         self.store().lock_for_drop(enum_type)?;
         let scope = StatementScope::latest(self.tx)?;

@@ -1,4 +1,4 @@
-//! Writing changed rows to the change log, while their database has a replication slot.
+//! Writes row changes to the logical replication change log, if their database has a replication slot.
 
 mod details;
 pub mod format;
@@ -18,24 +18,25 @@ use rustc_hash::FxHashMap;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// The tables that a session has described.
+/// A session's cache of table descriptions for the change log.
 #[derive(Default)]
 pub(crate) struct DescribedTables {
-    /// The command for which the rest has been checked.
+    /// The command for which the other fields were last validated.
     checked: Option<(Xid, SubId, CommandId)>,
     has_slot: bool,
     needs_details: bool,
-    /// Whether a slot's plugin shows materialized views. `pgoutput` does not, so a large refresh must not cost its slots.
+    /// Whether any slot's plugin outputs materialized views. `pgoutput` does not, and a large refresh must not put its
+    /// slots at risk.
     needs_views: bool,
     catalogs: Option<CatalogState>,
-    /// With the transaction that has logged the description. Nothing for a table that is not replicated.
+    /// Each table's description, with the transaction that last logged it. `None` for a table that is not replicated.
     tables: FxHashMap<Oid, Option<(Arc<Described>, Xid)>>,
 }
 
 struct Described {
     bytes: Vec<u8>,
     table: Table,
-    /// Where each column is in a row.
+    /// The position of each described column in a row.
     places: Vec<usize>,
 }
 
@@ -68,7 +69,8 @@ impl StatementScope<'_> {
         self.tx.log(&encoded(kind::ROW, &RowChange { table, old, new, action })?).map(drop)
     }
 
-    /// Whether [`Self::log_row`] wants the rows of a table. The transaction must have written already.
+    /// Whether a table's changed rows must be passed to [`Self::log_row`]. The transaction must already have written
+    /// something.
     pub fn logs_rows_of(&self, table: Oid) -> PgResult<bool> {
         Ok(self.tx.log_description(table)?.is_some())
     }
@@ -99,7 +101,8 @@ impl StatementScope<'_> {
                     .collect::<String>()
                     .into(),
                 shown_as: shown.oid,
-                // The log is decoded without the table, and a filter uses only what is built in.
+                // Store the filter as SQL: the log is decoded without access to the table, and a filter uses only
+                // built-in objects.
                 filter: filter.map(|text| crate::stored_text::as_sql(self, &text, &shown)).transpose()?,
                 columns: columns.map(|attnums| attnums.into_iter().map(name).collect()),
             });
@@ -107,7 +110,7 @@ impl StatementScope<'_> {
                 description.tables.push(self.describe_table(&shown)?);
             }
         }
-        // The topmost comes last: it wins when a client asks for several publications.
+        // The topmost ancestor comes last, because it takes precedence when a client requests several publications.
         let (mut above, mut level) = (Vec::new(), relation.clone());
         while let Some(parent) = level.parents.first().filter(|_| level.class.relispartition) {
             above.push(*parent);
@@ -159,7 +162,7 @@ impl StatementScope<'_> {
 }
 
 impl Transaction<'_> {
-    /// Logs that tables have just been emptied.
+    /// Logs that tables have just been truncated.
     pub fn log_truncation(self, emptied: &[Arc<Relation>], cascades: bool, restarts: bool) -> PgResult<()> {
         let mut tables = Vec::new();
         for table in emptied {
@@ -171,7 +174,7 @@ impl Transaction<'_> {
         self.log(&encoded(kind::TRUNCATION, &Truncation { tables, cascades, restarts })?).map(drop)
     }
 
-    /// `pg_logical_emit_message`.
+    /// Logs a message for `pg_logical_emit_message`.
     pub fn log_message(self, message: &Message, is_transactional: bool) -> PgResult<Lsn> {
         let (txn, database, bytes) = (self.txn(), self.facts.database, encoded(kind::MESSAGE, message)?);
         let is_unlogged = is_transactional && txn.xid().map(|_| !txn.logs_changes())?;
@@ -204,7 +207,8 @@ impl Transaction<'_> {
         Ok(bytes.into())
     }
 
-    /// Makes sure that the transaction has logged a table's description, if its changes are logged at all.
+    /// Ensures that the transaction has logged the table's description, and returns it. Returns `None` if the table's
+    /// changes are not logged.
     fn log_description(self, table: Oid) -> PgResult<Option<Arc<Described>>> {
         let txn = self.txn();
         let Some(top) = txn.top_xid().filter(|_| txn.logs_changes()) else { return Ok(None) };
@@ -222,7 +226,8 @@ impl Transaction<'_> {
                     known.tables.clear();
                 }
             }
-            // The statement's own view may be older than a slot that did not wait for it, and than that slot's publication.
+            // Use the latest catalogs. The statement's own view may predate a slot that did not wait for it, and that
+            // slot's publication.
             let catalogs =
                 if known.has_slot { StatementScope::latest(self)?.catalog().state() } else { None };
             if catalogs.is_none() || catalogs != known.catalogs {

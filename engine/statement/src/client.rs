@@ -1,4 +1,5 @@
-//! What a session says to its client, as calls: the wire front end turns them into messages.
+//! The interface through which a session sends output to its client. The wire front end turns the calls into protocol
+//! messages.
 
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ExecContext, Execution};
@@ -8,14 +9,14 @@ use std::time::Duration;
 /// Text (0) or binary (1) representation of a value on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Format {
-    /// The type's output function.
+    /// Text format, produced by the type's output function.
     #[default]
     Text,
-    /// The type's send function.
+    /// Binary format, produced by the type's send function.
     Binary,
 }
 
-/// One column of a result, as `RowDescription` tells it.
+/// One column of a result, as described in a `RowDescription` message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OutputColumn {
     /// Column name.
@@ -34,34 +35,35 @@ pub struct OutputColumn {
     pub format: Format,
 }
 
-/// What the client said next while it was to send COPY's data.
+/// The result of waiting for COPY data from the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyData {
-    /// Some bytes, which have been appended.
+    /// Data was received and appended to the buffer.
     Some,
-    /// There are no more.
+    /// The client has sent all of the data.
     Done,
-    /// The client gives up, and says why.
+    /// The client aborted the COPY, with this reason.
     Failed(String),
-    /// The session has been interrupted while it waited.
+    /// The session was interrupted while waiting.
     Interrupted,
 }
 
-/// The receiving end of a session's answers.
+/// The recipient of a session's responses.
 ///
-/// Calls append to one buffer, which the front end writes when the commits that it may tell of are durable.
+/// Calls append to a single buffer. The front end sends it once any commits that it could reveal are durable.
 pub trait Client {
-    /// The encoding of the text that follows. Those inside the server take text as it is.
+    /// Sets the encoding of subsequent text. In-process clients ignore this and take text unconverted.
     fn set_encoding(&mut self, _encoding: Encoding) {}
-    /// Columns of the rows to follow.
+    /// Sends the description of the rows that follow.
     fn row_description(&mut self, columns: &[OutputColumn]);
-    /// The same for those of a plan or a prepared statement, which are likely to come again.
+    /// Like [`Client::row_description`], for the columns of a plan or prepared statement, which are likely to be sent
+    /// again.
     fn repeated_row_description(&mut self, columns: &std::sync::Arc<[OutputColumn]>) {
         self.row_description(columns);
     }
-    /// One row. Errors come from the types' output functions, or from a connection that is gone.
+    /// Sends one row. Fails if a type's output function fails or the connection is lost.
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()>;
-    /// Up to `limit` rows of an execution. Says how many there were.
+    /// Sends up to `limit` rows of an execution, and returns the number sent.
     fn data_rows(
         &mut self,
         columns: &[OutputColumn],
@@ -71,47 +73,49 @@ pub trait Client {
     ) -> PgResult<u64> {
         execution.fetch(context, limit, &mut |row| self.data_row(columns, row, context.env))
     }
-    /// A statement is done; `tag` is its command tag.
+    /// Reports that a statement has completed. `tag` is its command tag.
     fn command_complete(&mut self, tag: &str);
-    /// The statement text was empty.
+    /// Reports that the statement text was empty.
     fn empty_query(&mut self);
-    /// A notice, warning or error.
+    /// Sends a notice, warning or error.
     fn report(&mut self, report: &PgError, statement: &str);
-    /// A reported setting has a new value.
+    /// Reports the new value of a setting (ParameterStatus).
     fn parameter_status(&mut self, name: &str, value: &str);
-    /// The answer to Parse.
+    /// Sends the response to Parse.
     fn parse_complete(&mut self);
-    /// The answer to Bind.
+    /// Sends the response to Bind.
     fn bind_complete(&mut self);
-    /// The answer to Close.
+    /// Sends the response to Close.
     fn close_complete(&mut self);
-    /// The described statement or portal returns no rows.
+    /// Reports that the described statement or portal returns no rows.
     fn no_data(&mut self);
-    /// Parameter types of a described statement.
+    /// Sends the parameter types of a described statement.
     fn parameter_description(&mut self, types: &[Oid]);
-    /// Execute stopped at its row limit.
+    /// Reports that Execute stopped at its row limit.
     fn portal_suspended(&mut self);
-    /// Asks for COPY's data, of this many columns; the client is told at once.
+    /// Requests COPY data with this many columns from the client. The request is sent immediately.
     fn copy_in(&mut self, format: Format, columns: usize) -> PgResult<()>;
-    /// Waits (announced as blocking) for COPY's data and appends what there is to `data`. Errors mean that the
-    /// connection is over.
+    /// Waits for COPY data, marking the session as blocked, and appends what has arrived to `data`. An error means that
+    /// the connection is lost.
     fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyData>;
-    /// COPY's data follow, of this many columns.
+    /// Announces that COPY data with this many columns follows.
     fn copy_out(&mut self, format: Format, columns: usize);
-    /// Data go both ways from now on. A client that takes none for `timeout` has lost its connection.
+    /// Switches to bidirectional COPY. A client that accepts no data for `timeout` is treated as disconnected.
     fn copy_both(&mut self, _timeout: Option<Duration>) -> PgResult<()> {
         Err(PgError::unsupported("replication without a connection"))
     }
-    /// Sends what has gathered; then as [`Client::read_copy`], but interrupted after `patience`.
+    /// Sends the buffered output, then behaves like [`Client::read_copy`], but returns as interrupted after the
+    /// timeout.
     fn exchange_copy(&mut self, data: &mut Vec<u8>, _patience: Duration) -> PgResult<CopyData> {
         self.read_copy(data)
     }
-    /// Appends the COPY data that have already arrived to `data`. It neither sends nor waits, so it also works once sending has failed.
+    /// Appends any COPY data that has already arrived to `data`. This neither sends nor waits, so it also works after a
+    /// send has failed.
     fn read_arrived_copy(&mut self, _data: &mut Vec<u8>) {}
-    /// A piece of COPY's data.
+    /// Sends a chunk of COPY data.
     fn copy_data(&mut self, data: &[u8]) -> PgResult<()>;
-    /// COPY's data are complete.
+    /// Reports the end of the COPY data.
     fn copy_done(&mut self);
-    /// Another session, with this process id, has sent a notification.
+    /// Delivers a notification from the session with this process ID.
     fn notification(&mut self, process_id: i32, channel: &str, payload: &str);
 }

@@ -1,8 +1,8 @@
-//! Who the current user is: SET ROLE and SET SESSION AUTHORIZATION.
+//! Tracks the current user: SET ROLE and SET SESSION AUTHORIZATION.
 //!
-//! Both are settings (`role`, `session_authorization`), so that savepoints and rollback bring back the old
-//! ones. The settings hold names; what each name stood for when it was chosen is remembered here, as a role
-//! may have been renamed when a rollback returns to it.
+//! Both are settings (`role`, `session_authorization`), so savepoints and rollback restore their earlier values. The
+//! settings contain role names. The role that each name referred to when it was set is stored here, because the role
+//! may have been renamed by the time a rollback restores the name.
 
 use crate::facts::Users;
 use crate::scope::StatementScope;
@@ -15,28 +15,28 @@ use redoubt_version::Behavior;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// What SET ROLE calls no role.
+/// The value of the `role` setting that means no role.
 pub(crate) const NONE: &str = "none";
 
-/// A role as it was when it was chosen.
+/// A role's OID and superuser status at the time it was set.
 #[derive(Clone, Copy, Debug)]
 struct Chosen {
     oid: Oid,
     superuser: bool,
 }
 
-/// The roles that the session has been, by name.
+/// The roles that the session has switched to, by name.
 #[derive(Debug, Default)]
 pub(crate) struct ChosenRoles {
     by_name: FxHashMap<Arc<str>, Chosen>,
-    /// The settings that the session's facts come from.
+    /// The values of `session_authorization` and `role` that were last applied to the session's users.
     applied: Option<(String, String)>,
-    /// The current user according to those.
+    /// The current user that results from the applied settings.
     current: Option<Oid>,
 }
 
 impl Transaction<'_> {
-    /// SET ROLE, or RESET ROLE without a name.
+    /// Implements SET ROLE, or RESET ROLE if `name` is `None`.
     pub fn set_role(self, name: Option<&str>, local: bool) -> PgResult<()> {
         self.admit_role(Parameter::Role, name)?;
         self.settings.set("role", name, local, self.setting_level(), true)?;
@@ -44,7 +44,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// SET SESSION AUTHORIZATION, or DEFAULT without a name. It ends what SET ROLE began.
+    /// Implements SET SESSION AUTHORIZATION, or its DEFAULT form if `name` is `None`. Also resets any SET ROLE.
     pub fn set_session_authorization(self, name: Option<&str>, local: bool) -> PgResult<()> {
         self.admit_role(Parameter::SessionAuthorization, name)?;
         let level = self.setting_level();
@@ -54,7 +54,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Checks that one of the two settings may take a value now, and remembers whom that names.
+    /// Checks that `role` or `session_authorization` may be set to `name` now, and stores the role that the name
+    /// resolves to.
     pub fn admit_role(self, parameter: Parameter, name: Option<&str>) -> PgResult<()> {
         if self.state.definers.get() > 0 {
             return Err(self.role_is_fixed(parameter));
@@ -67,7 +68,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// The same for a function's SET clause. The call's end returns to the user of the settings, so that must be the caller.
+    /// Like [`Transaction::authorize_role_change`], for a function's SET clause. The end of the call restores the user
+    /// given by the settings, so the caller must be that user.
     pub(crate) fn admit_role_for_call(self, parameter: Parameter, name: &str) -> PgResult<()> {
         if self.state.roles.borrow().current.unwrap_or(self.facts.login_oid) != self.facts.user_oid() {
             return Err(self.role_is_fixed(parameter));
@@ -75,7 +77,8 @@ impl Transaction<'_> {
         self.admit_role(parameter, Some(name))
     }
 
-    /// A value that is stored for later is checked when it is used. A notice says if it would fail now.
+    /// Sends a notice if a role setting that is being stored for later use would fail now. The real check happens when
+    /// it is used.
     pub(crate) fn note_unusable_role(self, parameter: Parameter, name: &str) -> PgResult<()> {
         match self.choose(parameter, name, "will be denied") {
             Err(error) if error.code() == code::INSUFFICIENT_PRIVILEGE => {
@@ -98,7 +101,7 @@ impl Transaction<'_> {
         let (what, is_allowed) = if parameter == Parameter::Role {
             ("role", scope.catalog().may_set_role(facts.session_user_oid(), chosen.oid)?)
         } else {
-            // PostgreSQL 15 asks what the login's role was when it connected.
+            // PostgreSQL 15 checks whether the login role was a superuser at connection time.
             let is_superuser = Behavior::SessionAuthorizationRechecksRole
                 .choose(scope.catalog().is_superuser(facts.login_oid)?, facts.login_superuser);
             ("session authorization", is_superuser || chosen.oid == facts.login_oid)
@@ -110,7 +113,7 @@ impl Transaction<'_> {
         Ok(Some(chosen))
     }
 
-    /// What runs as an owner does not choose to be somebody else.
+    /// Builds the error for changing roles inside a security-definer function or a security-restricted operation.
     fn role_is_fixed(self, parameter: Parameter) -> PgError {
         let place = match self.state.maintained.borrow().len() < self.state.definers.get().max(1) as usize {
             true => "security-definer function",
@@ -129,7 +132,7 @@ impl Transaction<'_> {
         Ok(Chosen { oid: row.oid, superuser: row.rolsuper })
     }
 
-    /// Makes the facts follow the settings, after a change of them or its undoing.
+    /// Updates the session's users to match the role settings, after those were changed or rolled back.
     pub fn apply_role(self) {
         let mut roles = self.state.roles.borrow_mut();
         let (session_user, role) = {
@@ -138,7 +141,7 @@ impl Transaction<'_> {
             let role = settings.text(Parameter::Role);
             let known = match &roles.applied {
                 Some((known_user, known_role)) => known_user == session_user && known_role == role,
-                // Nothing was ever chosen.
+                // No role has ever been set.
                 None => roles.by_name.is_empty(),
             };
             if known {
@@ -164,7 +167,7 @@ impl Transaction<'_> {
         roles.current = Some(current.oid);
     }
 
-    /// Does something as another user: what it calls is called with that one's privileges.
+    /// Runs `f` with `user` as the current user, so that everything it calls has that user's privileges.
     pub fn as_user<T>(self, user: Oid, f: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         if user == self.facts.user_oid() {
             return f();
@@ -181,7 +184,7 @@ impl Transaction<'_> {
         result
     }
 
-    /// Runs code that an object's owner has chosen as that role, which cannot become another meanwhile.
+    /// Runs code supplied by an object's owner as that owner. The code cannot switch to another role.
     pub fn as_owner<T>(self, owner: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         let definers = &self.state.definers;
         definers.set(definers.get() + 1);
@@ -195,7 +198,7 @@ impl Transaction<'_> {
         self.state.definers.get()
     }
 
-    /// Looks again whether the current user is a superuser: a statement may have changed that.
+    /// Rechecks whether the current user is a superuser, which a statement may have changed.
     pub fn refresh_role(self) -> PgResult<()> {
         let scope = StatementScope::current(self)?;
         let superuser = scope.catalog().is_superuser(self.facts.user_oid())?;

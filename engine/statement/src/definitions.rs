@@ -1,5 +1,6 @@
-//! What a plan has built in of its tables, for a plan that waits to be started while other statements run: that of a bound
-//! portal, or of a cursor that changes rows. Its tables are not in use yet, so the session's own DDL may change them.
+//! Detects changes to the table definitions that a plan relies on, for a plan that waits to start while other
+//! statements run: that of a bound portal, or of a cursor that changes rows. Its tables are not yet in use, so the
+//! session's own DDL may change them.
 
 use crate::in_use::{named_tables, plans_of, written_tables};
 use crate::run::Planned;
@@ -16,38 +17,39 @@ use redoubt_plan::{NodeKind, Plan};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The definitions of a plan's tables at one time.
+/// A snapshot of the definitions of a plan's tables.
 pub struct TableDefinitions {
     tables: BTreeMap<Oid, Option<Definition>>,
-    /// The names of the columns of those tables and of the plan's row types. The plan does not depend on them, but the meaning
-    /// of its text does.
+    /// The column names of those tables and of the plan's row types. The plan does not depend on them, but the meaning
+    /// of the statement's text does.
     column_names: BTreeMap<Oid, Vec<Arc<str>>>,
 }
 
 struct Definition {
     storage: RelNode,
-    /// Nothing stands for a dropped one.
+    /// The table's columns, with `None` for a dropped column.
     columns: Vec<Option<Column>>,
     rest: Attachments,
 }
 
-/// What a table has besides its columns.
+/// A table's indexes, constraints, triggers and related partitions.
 #[derive(PartialEq)]
 struct Attachments {
-    /// Each with its storage.
+    /// The indexes, each with its storage number.
     indexes: Vec<(Oid, Option<RelNode>)>,
-    /// Sorted by OID.
+    /// The constraint OIDs, sorted.
     constraints: Vec<Oid>,
-    /// In the order of firing.
+    /// The triggers, in firing order.
     triggers: Vec<Trigger>,
-    /// The table's children and its ancestors, with their bounds. A default partition's siblings make its bound, so they count too.
+    /// The table's children and ancestors, with their partition bounds. A default partition's siblings determine its
+    /// bound, so they are included too.
     family: Vec<(Oid, Option<Arc<str>>)>,
 }
 
-/// The type, its modifier and collation, whether the column is NOT NULL, and the expression that generates it.
+/// A column's type, type modifier, collation, NOT NULL flag and generation expression.
 type Column = (Oid, i32, Oid, bool, Option<Arc<str>>);
 
-/// The OID, the function, the events, whether it is enabled, and whether it is deferrable and deferred.
+/// A trigger's OID, function, event bits, enabled state, and deferrable and initially deferred flags.
 type Trigger = (Oid, Oid, i16, char, bool, bool);
 
 fn column(table: &Relation, row: &PgAttribute) -> Option<Column> {
@@ -106,8 +108,9 @@ impl Definition {
         })
     }
 
-    /// Whether a plan for this definition is right for a later one. Dropped columns do no harm, nor do new ones unless the plan
-    /// stores rows. A plan finds new storage when it runs, but a query's snapshot may see no rows there.
+    /// Whether a plan built for this definition is still correct for `now`. Dropped columns are harmless, and so are
+    /// new ones unless the plan stores rows. A plan finds new storage when it runs, but a query's snapshot may see no
+    /// rows there.
     fn serves(&self, now: &Definition, stores_rows: bool, is_query: bool) -> bool {
         self.rest == now.rest
             && (!is_query || self.storage == now.storage)
@@ -117,14 +120,15 @@ impl Definition {
 }
 
 impl TableDefinitions {
-    /// Reads the definitions as they are now.
+    /// Reads the current definitions of the plan's tables.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog page cannot be read.
     pub fn of(tx: Transaction<'_>, plan: &Plan) -> PgResult<TableDefinitions> {
         let scope = StatementScope::latest(tx)?;
         let (catalog, mut definitions) = (scope.catalog(), BTreeMap::new());
-        // The ancestors of a partition matter only if the statement names it. Otherwise its root is among the tables.
+        // A partition's ancestors matter only if the statement names the partition directly. Otherwise its root is
+        // among the tables.
         let named = Vec::from_iter(plans_of(plan).flat_map(|plan| &plan.permissions).map(|used| used.relid));
         for oid in plans_of(plan).flat_map(|plan| named_tables(plan).chain(written_tables(plan))) {
             let table = catalog.relation_by_oid(oid)?;
@@ -132,7 +136,7 @@ impl TableDefinitions {
             definitions.insert(oid, definition.transpose()?);
         }
         if !changes_rows(plan) {
-            // A new plan would cost a query its snapshot, so only what the query reads counts.
+            // Replanning would lose a query's snapshot, so compare only what the query reads.
             let scanned = scanned_indexes(plan);
             for Definition { rest, .. } in definitions.values_mut().flatten() {
                 rest.indexes.retain(|(index, _)| scanned.contains(index));
@@ -148,10 +152,11 @@ impl TableDefinitions {
         Ok(TableDefinitions { tables: definitions, column_names })
     }
 
-    /// Calls `plan_again` and returns the new plan, if `old` no longer fits its tables, which had these definitions.
+    /// If the tables have changed so that `old` is no longer correct, calls `plan_again` and returns the new plan.
     ///
     /// # Errors
-    /// Those of planning; `55000` or `42804` if the statement's text may mean other tables or columns by now.
+    /// Any error from planning. `55000` or `42804` if the statement's text may now refer to different tables or
+    /// columns.
     pub fn replace_if_outdated(
         &self,
         tx: Transaction<'_>,

@@ -1,4 +1,4 @@
-//! The constraints of domains, checked where a value becomes a domain's (`domain_check_input` in PostgreSQL's
+//! Checks domain constraints when a value is converted to a domain (`domain_check_input` in PostgreSQL's
 //! src/backend/utils/adt/domains.c).
 
 use crate::env::StatementEnv;
@@ -13,14 +13,14 @@ use redoubt_plan::{CatalogFacts, plan_row};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// The compiled constraints of the domains that a session has met.
+/// A session's cache of compiled domain constraints.
 #[derive(Default)]
 pub(crate) struct DomainChecks {
     known: FxHashMap<Oid, Known>,
 }
 
 struct Known {
-    /// The state of the catalogs that they were compiled under.
+    /// The catalog state in which the constraints were compiled.
     version: Option<CatalogState>,
     rules: Arc<Mutex<Rules>>,
 }
@@ -28,20 +28,22 @@ struct Known {
 struct Rules {
     not_null: bool,
     names: Vec<Arc<str>>,
-    /// What the conditions call.
+    /// The functions that the conditions call.
     functions: Vec<Oid>,
-    /// One per name. Taken out while they are being checked: a condition may use the domain itself.
+    /// The compiled conditions, one per name. They are taken out during evaluation, because a condition may use the
+    /// same domain recursively.
     checks: Option<Vec<RowEvaluator>>,
 }
 
 impl Rules {
-    /// Nobody is in the middle of checking by them.
+    /// Whether the constraints are available, that is, not currently being evaluated.
     fn is_free(&self) -> bool {
         self.checks.is_some() || self.names.is_empty()
     }
 }
 
-/// Later checks do not run: they may fail on a value that an earlier one refuses.
+/// Returns the index of the first check that the value violates. Later checks are not run, since they may raise errors
+/// on a value that an earlier one rejects.
 fn first_violated(
     checks: &mut [RowEvaluator],
     context: &ExecContext<'_>,
@@ -57,7 +59,7 @@ fn first_violated(
 }
 
 impl StatementEnv<'_> {
-    /// Checks a value of the type under all domains.
+    /// Checks a value of the underlying base type against the domain's constraints.
     pub(crate) fn check_domain_value(&self, domain: Oid, value: &Datum) -> PgResult<()> {
         let rules = self.domain_rules(domain)?;
         let refuse = |code, message: String| -> PgResult<()> {
@@ -102,7 +104,7 @@ impl StatementEnv<'_> {
         Ok(rules)
     }
 
-    /// The rules of a domain and of those under it; theirs come first.
+    /// Compiles the constraints of a domain and of its base domains, innermost first.
     fn compile_rules(&self, domain: Oid) -> PgResult<Rules> {
         let mut rules = Rules { not_null: false, names: Vec::new(), functions: Vec::new(), checks: None };
         let (mut exprs, mut levels) = (Vec::new(), Vec::new());

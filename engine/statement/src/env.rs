@@ -1,4 +1,4 @@
-//! The session and the catalogs as functions see them while a statement runs.
+//! The environment through which functions access the session and the catalogs during a statement.
 
 use crate::facts::SessionFacts;
 use crate::scope::StatementScope;
@@ -28,25 +28,25 @@ use std::sync::Arc;
 pub struct StatementEnv<'a> {
     /// The statement's transaction.
     pub tx: Transaction<'a>,
-    /// Its snapshot and search path.
+    /// The statement's snapshot and search path.
     pub scope: &'a StatementScope<'a>,
-    /// The server, the database and the user.
+    /// Information about the server, the database and the user.
     pub facts: &'a SessionFacts,
     /// The catalogs.
     pub catalog: CatalogView<'a>,
     /// The search path.
     pub path: &'a [Oid],
-    /// Other formats than the session's: those of texts that the catalogs keep.
+    /// Format settings that override the session's, such as those for text stored in the catalogs.
     pub formats: Option<Arc<FormatSettings>>,
     /// The generator behind `random()`.
     pub random: &'a RefCell<Prng>,
 }
 
 impl StatementEnv<'_> {
-    /// Applies the policies that bind the current user to a query.
+    /// Applies the current user's row security policies to a query.
     ///
     /// # Errors
-    /// As [`RowSecurity::apply`].
+    /// Same as [`RowSecurity::apply`].
     pub fn apply_policies(&self, query: &mut Query) -> PgResult<RowSecurity<'_>> {
         let allowed = self.tx.settings.bool(Parameter::RowSecurity);
         let mut security = RowSecurity::new(self.catalog, self, self.facts.user_oid(), allowed);
@@ -54,7 +54,7 @@ impl StatementEnv<'_> {
         Ok(security)
     }
 
-    /// Runs with the search path of this moment: `set_config` earlier in the same statement counts already.
+    /// Calls `run` with the current search path, which reflects any `set_config` call earlier in the same statement.
     fn with_current_path<T>(&self, run: impl FnOnce(&StatementEnv<'_>) -> PgResult<T>) -> PgResult<T> {
         if std::ptr::eq(self.path, &*self.scope.path)
             && let Some(scope) = self.scope.with_changed_path()?
@@ -69,8 +69,9 @@ impl StatementEnv<'_> {
         run(self)
     }
 
-    /// Looks up what a value names. The value may be newer than the statement's catalogs: it can come from a row that was
-    /// waited for, or from a volatile function.
+    /// Looks up an object that a value refers to, retrying with the latest catalogs if it is not found. The value may
+    /// be newer than the statement's catalogs: it can come from a row that the statement waited for, or from a volatile
+    /// function.
     pub fn find<T>(&self, look_up: impl Fn(CatalogView<'_>) -> PgResult<Option<T>>) -> PgResult<Option<T>> {
         match look_up(self.catalog)? {
             None if self.scope.has_old_catalogs() => look_up(StatementScope::latest(self.tx)?.catalog()),
@@ -81,7 +82,7 @@ impl StatementEnv<'_> {
 
 impl Env for StatementEnv<'_> {
     fn settings(&self) -> Arc<FormatSettings> {
-        // `set_config` earlier in the same statement counts already.
+        // A `set_config` call earlier in the same statement already applies.
         match &self.formats {
             Some(formats) => formats.clone(),
             None => self.tx.settings.formats(),
@@ -189,7 +190,7 @@ impl Env for StatementEnv<'_> {
             Parameter::by_name(name).ok_or_else(|| PgError::internal(format!("no parameter {name}")))?;
         Ok(match parameter.definition().kind {
             Kind::Int(..) => self.tx.settings.int(parameter) as f64,
-            // A choice counts as its place in the list.
+            // An enum setting is returned as its index in the list of choices.
             Kind::Enum(choices) => {
                 let chosen = self.tx.settings.text(parameter);
                 choices.iter().take_while(|choice| ***choice != *chosen).count() as f64
@@ -277,10 +278,10 @@ impl Env for StatementEnv<'_> {
 /// A function that reads the session or the catalogs.
 pub type SessionFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Datum>;
 
-/// A set-returning function that does.
+/// A set-returning function that reads the session or the catalogs.
 pub type SessionSetFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Rows>;
 
-/// The catalog only finds that a type's name is malformed. The parser tells where.
+/// Replaces the catalog's generic error for a malformed type name with the parser's, which says where the problem is.
 fn in_parsers_words(error: PgError, name: &str) -> PgError {
     if error.code() != code::SYNTAX_ERROR || name.trim().is_empty() {
         return error;

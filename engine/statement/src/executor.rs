@@ -17,12 +17,12 @@ use std::sync::Arc;
 
 pub use redoubt_columnar::{Readers, cached_tables, prewarm, renew, tables_in_use};
 
-/// Where a statement that is planned comes from.
+/// The source of a statement that is being planned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The client: the setting says who runs it.
+    /// The client. `redoubt.executor` determines which executor runs the statement.
     Client,
-    /// The server itself; the row executor runs it, whatever the setting, and no policy applies.
+    /// The server itself. The row executor always runs the statement, and row security policies do not apply.
     Server,
 }
 
@@ -32,7 +32,7 @@ fn column_cache_bytes(settings: &Settings) -> usize {
         .map_or_else(|_| half_of_pool(), |kib| kib * 1024)
 }
 
-/// Gives the column cache its file.
+/// Configures the column cache's backing file.
 pub fn cache_columns_in_file(settings: &Settings) {
     const MAX_DEFAULT_BYTES: u64 = 16 << 30;
     let of_disk = || {
@@ -45,7 +45,7 @@ pub fn cache_columns_in_file(settings: &Settings) {
 }
 
 impl Shared {
-    /// Sets [`Shared::peers`].
+    /// Enables dividing queries among the cluster's readers, by initializing [`SharedState::peers`].
     pub fn share_queries(&self, readers: Arc<dyn Readers>, version: &str, settings: &Settings) {
         let (cache_bytes, directory) = (column_cache_bytes(settings), crate::work::directory(settings));
         self.peers.get_or_init(|| Peers::new(readers, version, self.engine.clone(), cache_bytes, directory));
@@ -53,7 +53,7 @@ impl Shared {
 }
 
 impl Transaction<'_> {
-    /// DataFusion for a plan that gives parts of itself away; most do not, and are spared the work.
+    /// Returns a DataFusion executor if the plan has offloaded parts. Most plans have none, and skip the setup.
     pub fn datafusion_for(self, plan: &Plan) -> Option<DataFusion> {
         plan.offloaded().next()?;
         let mut executor = self.datafusion();
@@ -64,7 +64,7 @@ impl Transaction<'_> {
         Some(executor)
     }
 
-    /// DataFusion under the session's settings.
+    /// Returns a DataFusion executor configured from the session's settings.
     fn datafusion(self) -> DataFusion {
         let memory_kib = self.settings.int(Parameter::RedoubtDatafusionMem);
         DataFusion {
@@ -80,16 +80,16 @@ impl Transaction<'_> {
         }
     }
 
-    /// Whether every query of the client must run in DataFusion.
+    /// Whether every client query must run in DataFusion.
     pub(crate) fn datafusion_only(self) -> bool {
         &*self.settings.text(Parameter::RedoubtExecutor) == "datafusion"
     }
 
-    /// A plan with the parts in it that DataFusion is to run. `fraction` is the share of the rows that is expected to
-    /// be fetched, 0 for all of them; `replan` plans the same statement under other settings.
+    /// Returns the plan with the parts that DataFusion should run marked as offloaded. `fraction` is the expected
+    /// fraction of rows to be fetched, or 0 for all. `replan` plans the same statement with other settings.
     ///
     /// # Errors
-    /// `0A000` when DataFusion must run all of it and cannot; those of planning.
+    /// `0A000` if DataFusion must run the whole statement and cannot, or any error from planning.
     pub(crate) fn choose_executor(
         self,
         plan: Plan,
@@ -106,22 +106,22 @@ impl Transaction<'_> {
             let has_hints = hints.is_some();
             let settings = PlannerSettings { inlines_shared_ctes: true, ..self.columnar_settings(hints) };
             let whole = replan(&settings).and_then(offload_all);
-            // A hint makes no statement fail.
+            // A hint must never make a statement fail.
             return if has_hints { Ok(unless_transient(whole)?.unwrap_or(plan)) } else { whole };
         }
         let min_cost = self.settings.real(Parameter::RedoubtDatafusionAboveCost);
-        // Who fetches a part of the rows may never ask for the rest, and batches are computed whole.
+        // A caller that fetches only some rows may never request the rest, but DataFusion computes whole batches.
         let in_part = fraction > 0.0;
         if by_rows || in_part || !plan.read_only || !plan.has_pages || min_cost < 0.0 {
             return Ok(plan);
         }
         let Rescans { scans, look_ups } = Rescans::of(&plan);
         let rescans = scans + look_ups;
-        // It reads tables from end to end only.
+        // DataFusion only does sequential scans.
         if total_cost(&plan) + rescans < min_cost || !self.planner_settings().enable_seqscan {
             return Ok(plan);
         }
-        // The penalty for a hint that cannot be followed is no work.
+        // The penalty cost for a hint that cannot be followed does not represent real work.
         if hints.is_some() && total_cost(&plan) >= DISABLE_COST {
             return Ok(plan);
         }
@@ -132,11 +132,11 @@ impl Transaction<'_> {
         {
             return Ok(plan);
         }
-        // Only a costly statement is planned twice.
+        // Only an expensive statement gets here and is planned a second time.
         let (other, other_saved) =
             offload_parts(replan(&self.columnar_settings(hints))?, min_cost, &executor, has_indexes);
         let is_another = if rescans > 0.0 { runs_subqueries_once(&other) } else { other_saved > 0.0 };
-        // Look-ups are given up only if they would lose with all their pages in memory.
+        // Abandon index lookups only if they would be slower even with all their pages in memory.
         let by_rows = match look_ups > scans && has_indexes {
             true => (total_cost(&plan) - saved) * INDEX_FACTOR,
             false => total_cost(&plan) - saved - saved_in_memory(&plan),
@@ -145,13 +145,13 @@ impl Transaction<'_> {
         Ok(if is_another && is_cheaper { other } else { plan })
     }
 
-    /// The size of the column cache.
+    /// Returns the size of the column cache, in bytes.
     pub fn column_cache_bytes(self) -> usize {
         column_cache_bytes(&self.settings.borrow())
     }
 
-    /// Settings under which the planner makes the plans that DataFusion can run: tables read from end to end,
-    /// joined and grouped by hashing.
+    /// Returns planner settings that produce plans DataFusion can run: sequential scans, hash joins and hash
+    /// aggregation.
     fn columnar_settings(self, hints: Option<Arc<Hints>>) -> PlannerSettings {
         let session = self.planner_settings();
         PlannerSettings {
@@ -169,7 +169,7 @@ impl Transaction<'_> {
             groups_subqueries: true,
             filters_probes: true,
             hashes_smaller_side: true,
-            // A key that has become a constant loses its sort, which DataFusion's windows and limits need.
+            // A sort key that is folded to a constant loses its sort, which DataFusion's windows and limits need.
             rewrites: session.rewrites.without(Rewrite::RowListJoins).without(Rewrite::ValuesPullup),
             work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
             hints,

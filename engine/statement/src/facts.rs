@@ -1,4 +1,4 @@
-//! What is fixed while a statement runs: the server, the database and the user.
+//! Information about the server, the database and the user, which is constant while a statement runs.
 
 use crate::measures::Measures;
 use crate::statistics::counters::TableCounters;
@@ -11,9 +11,9 @@ use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What functions may know about the session: fixed while a statement runs.
+/// The session information that is available to functions. It is constant while a statement runs.
 pub struct SessionFacts {
-    /// Shared state.
+    /// The state shared by all sessions.
     pub shared: Arc<Shared>,
     /// The engine's transaction manager, with a reference count for this session.
     pub txns: redoubt_txn::TxnManager,
@@ -21,62 +21,62 @@ pub struct SessionFacts {
     pub backend: Arc<Backend>,
     /// `pg_database.oid` of the database.
     pub database: Oid,
-    /// Its name.
+    /// The database name.
     pub database_name: Arc<str>,
     /// OID of the user that connected.
     pub login_oid: Oid,
-    /// That one was a superuser then.
+    /// Whether the login user was a superuser at connection time.
     pub login_superuser: bool,
-    /// Whose privileges count.
+    /// The session user and the current user.
     pub users: RefCell<Users>,
     /// Address and port the client connects from.
     pub client_address: Option<(IpAddr, u16)>,
-    /// Address and port it was accepted on.
+    /// The server address and port on which the connection was accepted.
     pub server_address: Option<(IpAddr, u16)>,
     /// `SYSTEM_USER`: the authentication method and the identity that it proved.
     pub system_user: Option<String>,
-    /// How the connection is encrypted, if it is.
+    /// The TLS details, if the connection is encrypted.
     pub encryption: Option<Box<EncryptionFacts>>,
     /// Start of the transaction, microseconds since 2000-01-01 UTC.
     pub transaction_timestamp_us: Cell<i64>,
-    /// Arrival of the statement.
+    /// The time at which the statement arrived, in microseconds since 2000-01-01 UTC.
     pub statement_timestamp_us: i64,
 }
 
-/// What `pg_stat_ssl` and `sslinfo` show of an encrypted connection.
+/// The TLS details of a connection, as shown by `pg_stat_ssl` and `sslinfo`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncryptionFacts {
     /// The protocol's version.
     pub version: String,
     /// The cipher suite's name.
     pub cipher: String,
-    /// The subject and the issuer of the client's certificate, if it has shown one.
+    /// The subject and issuer of the client's certificate, if it presented one.
     pub certificate: Option<[String; 2]>,
-    /// Its serial number, most significant byte first.
+    /// The certificate's serial number, most significant byte first.
     pub serial: Option<Vec<u8>>,
-    /// The attributes of its subject and of its issuer: short names and values.
+    /// The attributes of the certificate's subject and of its issuer, as short names and values.
     pub attributes: [Vec<(String, String)>; 2],
-    /// Its extensions: name, value, and whether it is critical.
+    /// The certificate's extensions: name, value, and whether each is critical.
     pub extensions: Vec<(String, String, bool)>,
 }
 
-/// Whom the session acts for. Functions that run as their owners change it while their callers run.
+/// The session user and the current user. A security-definer function changes the current user while it runs.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Users {
-    /// Who connected, or what SET SESSION AUTHORIZATION has made of it.
+    /// The user that connected, or the one set by SET SESSION AUTHORIZATION.
     pub session_user: Arc<str>,
-    /// Its OID.
+    /// The OID of the session user.
     pub session_user_oid: Oid,
-    /// The current user, whose privileges count: the session's, or the role that SET ROLE has chosen.
+    /// The current user, whose privileges are checked: the session user, or the role set by SET ROLE.
     pub current_user: Arc<str>,
-    /// Its OID.
+    /// The OID of the current user.
     pub user_oid: Oid,
-    /// It is a superuser.
+    /// Whether the current user is a superuser.
     pub superuser: bool,
 }
 
 impl Users {
-    /// Those of a new session.
+    /// Returns the users of a new session, where both are the login role.
     pub fn at_login(name: Arc<str>, oid: Oid, superuser: bool) -> Users {
         Users {
             session_user: name.clone(),
@@ -89,7 +89,7 @@ impl Users {
 }
 
 impl SessionFacts {
-    /// `session_user`.
+    /// Returns the name of `session_user`.
     pub fn session_user(&self) -> Arc<str> {
         self.users.borrow().session_user.clone()
     }
@@ -99,7 +99,7 @@ impl SessionFacts {
         self.users.borrow().session_user_oid
     }
 
-    /// `current_user`, whose privileges count.
+    /// Returns the name of `current_user`, whose privileges are checked.
     pub fn current_user(&self) -> Arc<str> {
         self.users.borrow().current_user.clone()
     }
@@ -117,24 +117,24 @@ impl SessionFacts {
     }
 }
 
-/// What the statements of all sessions share.
+/// The state shared by the statements of all sessions.
 pub struct Shared {
-    /// Tables, indexes and transactions.
+    /// The storage engine: tables, indexes and transactions.
     pub engine: Arc<Engine>,
     /// The caches of the catalogs.
     pub catalog: Arc<Catalog>,
-    /// How much tables have changed.
+    /// The per-table modification counters.
     pub counters: TableCounters,
     /// The metrics of statements and transactions.
     pub measures: Measures,
-    /// The other instances of a cluster, for queries that are divided.
+    /// The cluster's other instances, among which queries can be divided.
     pub peers: std::sync::OnceLock<Arc<redoubt_columnar::Peers>>,
-    /// Who has which temporary schema.
+    /// The assignment of temporary schema numbers to sessions.
     pub(crate) temporary_numbers: TemporaryNumbers,
 }
 
 impl Shared {
-    /// Over an open engine.
+    /// Creates the shared state for an open engine.
     pub fn new(engine: Arc<Engine>, catalog: Arc<Catalog>) -> Arc<Shared> {
         Arc::new(Shared {
             engine,

@@ -1,6 +1,7 @@
-//! Which functions a statement needs EXECUTE on: those of what it computes, which is not quite what it says.
+//! Determines the functions on which a statement needs EXECUTE: those that it evaluates, which may be fewer than those
+//! it mentions.
 //!
-//! A subquery's column that nobody reads is taken out of the query itself, so no plan can call what was not checked.
+//! Unused subquery columns are removed from the query itself, so no plan can call a function that was not checked.
 
 use crate::privileges::{functions_in, guarded_among, guarded_functions};
 use crate::scope::StatementScope;
@@ -12,10 +13,11 @@ use redoubt_functions::{Attribute, Datum, Oid};
 use redoubt_version::Behavior;
 use std::collections::BTreeSet;
 
-/// Attribute numbers; 0 is the whole row.
+/// A set of attribute numbers, in which 0 means the whole row.
 type Columns = BTreeSet<i16>;
 
-/// The functions that a query calls and not everybody may. If it names any, it loses its unread columns first.
+/// Returns the functions that a query calls and that not every role may execute. If the query mentions any, its unused
+/// columns are removed first.
 pub(crate) fn guarded_calls(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
     if named_or_virtual(scope, query)?.is_empty() {
         return Ok(Vec::new());
@@ -46,7 +48,7 @@ fn named_or_virtual(scope: &StatementScope<'_>, query: &mut Query) -> PgResult<V
     Ok(guarded)
 }
 
-/// Notes a level's tables that have virtual columns, with the columns that are read.
+/// Collects the tables of a query level that have virtual columns, each with the columns that are read.
 fn note_virtual_tables(level: &Query, tables: &mut Vec<(Oid, Columns)>) {
     let mut read = None;
     for (rt, entry) in level.rtable.iter().enumerate() {
@@ -60,7 +62,7 @@ fn note_virtual_tables(level: &Query, tables: &mut Vec<(Oid, Columns)>) {
     }
 }
 
-/// For each entry of the range table.
+/// Returns the columns that are read from each range table entry.
 fn columns_read(level: &Query) -> Vec<Columns> {
     let mut read = vec![Columns::new(); level.rtable.len()];
     visit::visit_query(level, 0, &mut |node, depth| {
@@ -76,7 +78,8 @@ fn columns_read(level: &Query) -> Vec<Columns> {
 }
 
 fn clear_unread_inputs(level: &mut Query) {
-    // The branches of a set operation and a view that is changed are read without being named.
+    // The branches of a set operation, and a view that is the target of a change, are read without explicit column
+    // references.
     if level.set_operation.is_some() {
         return;
     }
@@ -88,13 +91,14 @@ fn clear_unread_inputs(level: &mut Query) {
             _ => continue,
         }
         if level.rtable[rt].lateral {
-            // It may read less of the entries before it now.
+            // The lateral subquery may now read fewer columns of the earlier entries.
             all_read = columns_read(level);
         }
     }
 }
 
-/// The same for the WITH queries of a level that are not materialized. The last comes first, as it may read the others.
+/// Clears the unused output columns of a level's non-materialized WITH queries. They are processed last to first, since
+/// a later one may read earlier ones.
 fn clear_unread_of_ctes(level: &mut Query) {
     if level.ctes.is_empty() {
         return;
@@ -103,7 +107,7 @@ fn clear_unread_of_ctes(level: &mut Query) {
     let mut read = vec![Columns::new(); ctes.len()];
     note_cte_columns(level, 0, 0, &mut read);
     for (at, cte) in ctes.iter_mut().enumerate() {
-        // Under RECURSIVE, it may read later ones too.
+        // With RECURSIVE, a WITH query may also read later ones.
         note_cte_columns(&mut cte.query, 1, at, &mut read);
     }
     for (at, cte) in ctes.iter_mut().enumerate().rev() {
@@ -116,7 +120,8 @@ fn clear_unread_of_ctes(level: &mut Query) {
     level.ctes = ctes;
 }
 
-/// Adds what a query reads of the WITH queries `depth` levels above it, from number `first` on.
+/// Adds to `read` the columns that a query reads from the WITH queries `depth` levels above it, starting at index
+/// `first`.
 fn note_cte_columns(query: &mut Query, depth: usize, first: usize, read: &mut [Columns]) {
     visit::each_query(query, depth, &mut |level, depth| {
         let mut of_level = None;
@@ -132,7 +137,8 @@ fn note_cte_columns(query: &mut Query, depth: usize, first: usize, read: &mut [C
     });
 }
 
-/// Puts NULL in the place of each column that is not read and has no effect on the rows or on anything else.
+/// Replaces with NULL each output column that is not read, does not affect which rows are returned, and has no side
+/// effects.
 fn clear_outputs(query: &mut Query, read: &Columns) {
     if read.contains(&0) || query.command != CommandType::Select {
         return;

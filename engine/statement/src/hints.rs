@@ -1,4 +1,4 @@
-//! `pg_hint_plan`: finding a statement's hints, applying `Set`, and reporting on them (decision 98).
+//! `pg_hint_plan`: finds a statement's hints, applies `Set` hints, and reports on their use (decision 98).
 
 mod table;
 
@@ -18,33 +18,33 @@ use std::sync::Arc;
 
 const EXTENSION: &str = "pg_hint_plan";
 
-/// Where the hint table's key for a statement comes from.
+/// The source of the text by which a statement is looked up in the hint table.
 #[derive(Clone, Copy)]
 pub(crate) enum StatementText<'t> {
-    /// The last call of [`Transaction::note_statement_text`].
+    /// The client's text, from the last call of [`Transaction::record_statement_text`].
     Client,
-    /// A statement of a routine.
+    /// The text of a statement in a routine.
     Routine(&'t str),
-    /// It has no text of its own.
+    /// The statement has no text of its own.
     Unknown,
 }
 
-/// Hints whose statement is being planned.
+/// The hints that are in effect while a statement is being planned.
 struct AppliedHints {
     hints: Arc<Hints>,
-    /// What `Set` has changed.
+    /// The previous values of the settings that `Set` hints changed.
     changed: Vec<BeforeCall>,
 }
 
 impl Transaction<'_> {
-    /// `LOAD 'pg_hint_plan'`. Plans that were made before have ignored their hints.
+    /// Implements `LOAD 'pg_hint_plan'`. Invalidates existing plans, which ignored their hints.
     pub fn load_hint_plan(self) {
         if !self.state.has_loaded_hint_plan.replace(true) {
             self.settings.invalidate_plans();
         }
     }
 
-    /// Plans a statement under its hints, if it has any.
+    /// Plans a statement with its hints, if it has any.
     #[inline]
     pub(crate) fn with_hints(
         self,
@@ -93,7 +93,7 @@ impl Transaction<'_> {
                     match self.settings.set_for_call(name, value, false) {
                         Ok(before) => {
                             changed.push(before);
-                            // Whether the executor is the one asked for shows in the plan.
+                            // An executor hint is marked as used later, once the plan shows whether it was followed.
                             if parameter != Parameter::RedoubtExecutor {
                                 hint.note_use();
                             }
@@ -149,7 +149,8 @@ impl Transaction<'_> {
         self.report_at(Parameter::HintPlanMessageLevel, code::INTERNAL_ERROR, message, None)
     }
 
-    /// Sends a message at the level that a setting names. At the level `error`, the statement fails with `error_code`.
+    /// Sends a message at the level given by the setting `level`. At level `error`, the statement fails with
+    /// `error_code`.
     fn report_at(
         self,
         level: Parameter,
@@ -174,19 +175,21 @@ impl Transaction<'_> {
     }
 }
 
-/// Whether `Set` may change a parameter. Others, such as `TimeZone` or `role`, could change a result.
+/// Whether a `Set` hint may change this parameter, because it only affects planning. Others, such as `TimeZone` or
+/// `role`, could change the result.
 fn only_steers_planning(parameter: Parameter) -> bool {
     use Parameter as P;
     match parameter {
         P::HintPlanDebugPrint | P::HintPlanMessageLevel | P::HintPlanParseMessages => true,
         P::SearchPath | P::PlanCacheMode => false,
-        // They are read when the statement runs.
+        // These are read at execution time.
         P::StoragePushdown | P::MaxReadersPerQuery | P::MinParallelTableScanSize => false,
         _ => parameter.is(Flag::Explain) && parameter.definition().context == Context::User,
     }
 }
 
-/// `hint_plan.hints`, if the database has the extension. Anybody who may create schemas could make a table of that name.
+/// Returns `hint_plan.hints` if the extension is installed. The name alone is not enough, since any role that may
+/// create schemas could create such a table.
 fn hint_table(scope: &StatementScope<'_>) -> PgResult<Option<Arc<Relation>>> {
     let catalog = scope.catalog();
     let Some(schema) = catalog.namespace_by_name("hint_plan")? else { return Ok(None) };

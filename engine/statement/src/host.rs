@@ -1,4 +1,4 @@
-//! What a statement asks of the layers above this crate. The session implements it.
+//! The services that a statement needs from the layers above this crate. The session implements them.
 
 use crate::env::StatementEnv;
 use crate::scope::StatementScope;
@@ -9,52 +9,55 @@ use redoubt_exec::{ForeignChange, ForeignProgress, ForeignRead};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use std::any::Any;
 
-/// All upward calls. `Any` lets the implementer's own functions find it again; crates below it cannot name its type.
+/// All callbacks into the upper layers. `Any` lets the implementer's own functions downcast to it; lower crates cannot
+/// name its type.
 pub trait Host: Any + Connection + Functions + TransactionControl {}
 
-/// The connection that a statement runs for.
+/// Callbacks for the connection on which a statement runs.
 pub trait Connection {
-    /// Logs a notice or a warning and tells the client.
+    /// Logs a notice or warning and sends it to the client.
     fn notice(&self, report: PgError);
     /// Logs a report that the client must not see.
     fn log(&self, report: &PgError);
     /// The text that the client has sent.
     fn sent_text(&self) -> String;
-    /// A statement's query identifier, and its text with parameters in the places of its constants.
+    /// Returns a statement's query identifier, and its text with constants replaced by parameters.
     fn normalized_statement(&self, text: &str) -> Option<(i64, String)>;
-    /// Settings have changed: puts the timeouts among them into effect.
+    /// Applies the timeout settings. Called after settings have changed.
     fn apply_timeouts(&self);
-    /// A transaction has begun: `transaction_timeout` runs.
+    /// Starts the `transaction_timeout` timer. Called when a transaction begins.
     fn update_transaction_timer(&self) -> PgResult<()>;
-    /// A transaction begins on a reader: waits for the writer's commits, if the session wants that.
+    /// Called when a transaction begins on a reader. Waits for the writer's commits to arrive, if the session's
+    /// settings require that.
     fn catch_up(&self) -> PgResult<()>;
     /// The connections of `postgres_fdw` and `dblink`.
     fn foreign_connections(&self) -> &dyn Any;
-    /// A subscription is about to be made, changed or dropped.
+    /// Called before a subscription is created, altered or dropped.
     fn subscription_changes(&self, subscription: Oid, stops_worker: bool);
     /// Whether any cursor is open.
     fn has_cursors(&self) -> bool;
     /// Whether `pg_stat_statements` counts the statements of routines.
     fn counts_nested(&self) -> bool;
-    /// Counts one that has returned or changed so many rows.
+    /// Counts a nested statement that returned or changed `rows` rows.
     fn count_nested(&self, text: &str, rows: u64, spent: &crate::nested::Spent);
 }
 
-/// Functions of every crate.
+/// Access to the functions implemented in all crates.
 pub trait Functions {
-    /// The analyzed body of a function, if it is one SELECT that needs no privileges or settings of its own.
-    /// `columns` are those of a call in FROM. The caller checks EXECUTE on a function that returns a set.
+    /// Returns the analyzed body of a function, if it is a single SELECT that needs no privileges or settings of its
+    /// own. `columns` are the result columns of a call in FROM. For a set-returning function, the caller checks
+    /// EXECUTE.
     fn body_to_inline(
         &self,
         env: &StatementEnv<'_>,
         call: &Call,
         columns: &[ColumnType],
     ) -> PgResult<Option<Query>>;
-    /// A built-in function or a language's handler, by C symbol.
+    /// Looks up a built-in function or language handler by its C symbol.
     fn function(&self, symbol: &str) -> Option<ScalarFn>;
-    /// The same for one that returns a set.
+    /// Looks up a built-in set-returning function by its C symbol.
     fn set_function(&self, symbol: &str) -> Option<SrfFn>;
-    /// Runs a query that a function was given as text: the types of its columns, and its rows.
+    /// Runs a query that was passed to a function as text. Returns its column types and rows.
     fn select(
         &self,
         env: &StatementEnv<'_>,
@@ -84,14 +87,16 @@ pub trait Functions {
     fn call_event_trigger(&self, function: Oid, event: &str, tag: &str) -> PgResult<()>;
 }
 
-/// Transaction control from inside a statement. Cursors and notifications follow it, so it is the session's to do.
+/// Transaction control from inside a statement. The session implements this, because cursors and notifications are
+/// affected too.
 pub trait TransactionControl {
     /// Begins a subtransaction.
     fn begin_subtransaction(&self) -> PgResult<()>;
-    /// Commits the innermost one into its parent.
+    /// Commits the innermost subtransaction into its parent.
     fn commit_subtransaction(&self);
-    /// Undoes the innermost one.
+    /// Rolls back the innermost subtransaction.
     fn abort_subtransaction(&self);
-    /// COMMIT or ROLLBACK of a procedure: the next transaction begins at once, with AND CHAIN one of the same kind.
+    /// Implements COMMIT or ROLLBACK in a procedure. The next transaction begins immediately; with AND CHAIN it has the
+    /// same characteristics.
     fn end_in_procedure(&self, commit: bool, chain: bool) -> PgResult<()>;
 }

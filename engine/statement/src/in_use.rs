@@ -1,5 +1,5 @@
-//! The register of the session's running statements, and the relations that they use. Locks keep other sessions' DDL away
-//! from those relations, but not the session's own.
+//! The registry of a session's running statements, and of the relations that they use. Locks protect those relations
+//! from other sessions' DDL, but not from the session's own.
 
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
@@ -11,28 +11,31 @@ use redoubt_plan::{NodeKind, Plan, PlanNode, children};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Who has started a statement. That decides which DDL it keeps from the tables that it only reads.
+/// The kind of caller that started a statement. This determines which DDL is rejected on tables that the statement only
+/// reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// The client, a portal or a cursor. All DDL is refused.
+    /// The client, a portal or a cursor. All DDL is rejected.
     Client,
-    /// A routine or a command. Unless `redoubt.strict` is on, only DDL that replaces or drops storage is refused.
+    /// A routine or a command. Unless `redoubt.strict` is on, only DDL that replaces or drops storage is rejected.
     Inner,
 }
 
-/// The running statements of a session. Each has a handle, so that it can be kept between messages.
+/// The registry of a session's running statements. Each statement has a handle to it, so that the statement can be kept
+/// between messages.
 pub(crate) type Register = Arc<Mutex<Statements>>;
 
 #[derive(Default)]
 pub(crate) struct Statements {
-    /// In the order of their numbers.
+    /// The running statements, sorted by number.
     running: Vec<Entry>,
     started: u64,
-    /// The outermost subtransaction with a statement that was dropped before it had ended, and had written nothing.
+    /// The level of the outermost subtransaction in which a statement was dropped unfinished without having written
+    /// anything.
     dropped_query: Option<usize>,
-    /// The same for statements that may have written.
+    /// Like `dropped_query`, for statements that may have written.
     dropped_change: Option<usize>,
-    /// Whether any entry of this transaction has had narrowed partitions.
+    /// Whether any statement of this transaction has had a non-empty `narrowed` list.
     has_narrowed: bool,
 }
 
@@ -40,12 +43,12 @@ struct Entry {
     number: u64,
     plan: Arc<Plan>,
     owner: Owner,
-    /// How many subtransactions are around it.
+    /// The subtransaction nesting level of the statement.
     level: usize,
     changes_rows: bool,
-    /// The table that CREATE TABLE AS fills with its rows.
+    /// The table that CREATE TABLE AS fills with the statement's rows.
     target: Option<Oid>,
-    /// Default partitions that have lost values to a partition which was added while it ran.
+    /// The default partitions whose range shrank because a partition was added while the statement was running.
     narrowed: Vec<Oid>,
 }
 
@@ -79,16 +82,16 @@ impl Statements {
     }
 }
 
-/// A statement's place in the register.
+/// A statement's handle to its entry in the registry.
 pub(crate) struct Registration {
     state: State,
-    /// Later statements have higher ones.
+    /// The statement's sequence number. Later statements have higher numbers.
     pub(crate) number: u64,
     pub(crate) may_have_written: bool,
 }
 
 enum State {
-    /// It has an entry, unless a rollback has removed that.
+    /// The statement has an entry in the registry, unless a rollback has removed it.
     Running(Register),
     Complete,
     Aborted,
@@ -104,7 +107,7 @@ impl Registration {
         }
     }
 
-    /// Gives up the statement's relations, because all its work is done. Returns false if it had been aborted.
+    /// Releases the statement's relations once all its work is done. Returns false if the statement had been aborted.
     #[inline]
     pub(crate) fn complete(&mut self) -> bool {
         if let State::Running(register) = &self.state {
@@ -135,7 +138,7 @@ impl Registration {
         }
     }
 
-    /// Leaves a mark that only a rollback removes.
+    /// Records that the statement was dropped unfinished. Only a rollback clears this record.
     #[cold]
     fn note_dropped(&self, register: &Register) {
         let statements = &mut *register.lock();
@@ -178,7 +181,8 @@ impl Transaction<'_> {
         Registration { state: State::Running(register), number, may_have_written: false }
     }
 
-    /// Aborts the statements of the subtransactions from `level` on, which are rolled back. Level 0 is the transaction.
+    /// Aborts the statements of the subtransactions at `level` and deeper, which are being rolled back. Level 0 is the
+    /// whole transaction.
     pub fn abort_statements(self, level: usize) {
         let mut statements = self.state.running.lock();
         statements.running.retain(|entry| entry.level < level);
@@ -186,7 +190,7 @@ impl Transaction<'_> {
         statements.dropped_change.take_if(|dropped| *dropped >= level);
     }
 
-    /// Hands the statements of the subtransaction at `level`, which commits, to its parent.
+    /// Transfers the statements of the committing subtransaction at `level` to its parent.
     pub fn release_statements(self, level: usize) {
         let Statements { running, dropped_query, dropped_change, .. } = &mut *self.state.running.lock();
         let levels =
@@ -194,17 +198,17 @@ impl Transaction<'_> {
         levels.for_each(|own| *own = (*own).min(level - 1));
     }
 
-    /// Counts the statements that a failing routine has dropped as aborted, if they have written nothing. The planner ignores some errors of the calls that it
-    /// folds, so no rollback need follow.
+    /// Treats the statements dropped by a failing routine as aborted, if they wrote nothing. The planner ignores some
+    /// errors during constant folding, so a rollback may not follow.
     pub fn abort_dropped_queries(self) {
         self.state.running.lock().dropped_query = None;
     }
 
-    /// Before a commit, checks that every statement has been finished or aborted.
+    /// Checks, before a commit, that every statement has been finished or aborted.
     ///
     /// # Errors
-    /// `XX000` if one that has begun to change rows has not, because its changes may be incomplete or unchecked. Any other does no harm, and
-    /// is reported only under `redoubt.verify_plans`.
+    /// `XX000` if an unfinished statement has started to change rows, because its changes may be incomplete or
+    /// unchecked. Other unfinished statements are harmless, and are reported only with `redoubt.verify_plans`.
     #[inline]
     pub fn check_statements_ended(self) -> PgResult<()> {
         let mut statements = self.state.running.lock();
@@ -220,7 +224,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Whether no DDL may touch a table, because it is being written, or read for the client.
+    /// Whether all DDL on a table must be rejected, because it is being written or is being read for the client.
     pub fn is_in_use(self, table: Oid) -> bool {
         let is_read = |entry: &Entry| entry.owner == Owner::Client && entry.reads(table);
         self.is_writing_to(table) || self.state.running.lock().running.iter().any(is_read)
@@ -231,14 +235,14 @@ impl Transaction<'_> {
         self.state.running.lock().running.iter().any(|entry| entry.reads(table))
     }
 
-    /// Whether a running statement writes to a table, or a command that has called the function which asks.
+    /// Whether a table is being written by a running statement, or by a command that called the current function.
     pub fn is_writing_to(self, table: Oid) -> bool {
         let depth = self.state.call_depth.get();
         self.state.maintained.borrow().iter().any(|(oid, outer)| *oid == table && *outer < depth)
             || self.state.running.lock().running.iter().any(|entry| entry.writes(table))
     }
 
-    /// The tables and indexes that any running statement scans, and the tables that one changes.
+    /// Returns the tables and indexes that running statements scan, and the tables that they change.
     pub fn storage_in_use(self) -> BTreeSet<Oid> {
         let statements = self.state.running.lock();
         let mut used: BTreeSet<Oid> = statements.running.iter().filter_map(|entry| entry.target).collect();
@@ -256,7 +260,7 @@ impl Transaction<'_> {
         used
     }
 
-    /// Tells the running statements that default partitions have lost values to a new partition.
+    /// Records in the running statements that a new partition has shrunk the range of these default partitions.
     pub fn note_narrowed(self, partitions: &[Oid]) {
         let mut statements = self.state.running.lock();
         statements.has_narrowed = true;
@@ -265,14 +269,14 @@ impl Transaction<'_> {
         }
     }
 
-    /// Whether a running statement was planned before a partition lost values.
+    /// Whether a running statement was planned before this default partition's range shrank.
     pub(crate) fn is_narrowed(self, partition: Oid) -> bool {
         let statements = self.state.running.lock();
         statements.has_narrowed && statements.running.iter().any(|entry| entry.narrowed.contains(&partition))
     }
 }
 
-/// A statement's plan, and the others that rules have made of it.
+/// Returns a statement's plan and the additional plans produced by rewrite rules.
 pub(crate) fn plans_of(plan: &Plan) -> impl Iterator<Item = &Plan> {
     plan.others().iter().map(|other| &**other).chain([plan])
 }
@@ -298,7 +302,8 @@ pub(crate) fn written_tables(plan: &Plan) -> impl Iterator<Item = Oid> {
     })
 }
 
-/// A plan's nodes but for the scans of partitions that are chosen while it runs: most of those are never opened.
+/// Returns a plan's nodes, except scans of partitions that are subject to run-time pruning. Most of those are never
+/// opened.
 fn unpruned(plan: &Plan) -> impl Iterator<Item = &PlanNode> {
     let prunes = |node: &&PlanNode| match &node.kind {
         NodeKind::Append { pruning, .. } => pruning.is_some(),

@@ -1,7 +1,8 @@
-//! Calls of users' functions in language SQL, replaced by their bodies before planning, so that conditions and indexes
-//! reach through them (PostgreSQL's `inline_function` and `inline_set_returning_function`).
+//! Replaces calls of user-defined SQL functions with their bodies before planning, so that conditions and indexes can
+//! apply across them (PostgreSQL's `inline_function` and `inline_set_returning_function`).
 //!
-//! It comes before row security and privileges are looked at: what a body reads and calls is checked as the statement's.
+//! Inlining happens before row security and privilege checks, so whatever a body reads and calls is checked as part of
+//! the statement.
 
 use crate::env::StatementEnv;
 use crate::privileges::guarded_among;
@@ -17,17 +18,18 @@ use redoubt_plan::facts::Rewrite;
 use redoubt_plan::yields_null;
 use redoubt_version::{Leniency, is_built_in};
 
-/// Calls that nest deeper stay calls.
+/// The maximum nesting depth for inlining. More deeply nested calls are not inlined.
 const MAX_DEPTH: usize = 6;
 
-/// What a plan needs of the functions whose bodies were read.
+/// The information that a plan needs about the function bodies examined during inlining.
 #[derive(Default)]
 pub(crate) struct Inlined {
-    /// The tables that the bodies read, inlined or not.
+    /// The tables that the bodies read, whether or not they were inlined.
     pub tables: Vec<Oid>,
-    /// The inlined functions that not everybody may call. The current user may, and each run must check that again.
+    /// The inlined functions that not every role may execute. The current user may, but each execution must check that
+    /// again.
     pub guarded_functions: Vec<Oid>,
-    /// Set-returning functions were left as calls.
+    /// Whether set-returning functions were left as calls.
     skips_set_functions: bool,
 }
 
@@ -38,10 +40,11 @@ impl Inlined {
     }
 }
 
-/// Inlines the calls of a query, and has it planned.
+/// Inlines a query's function calls, then plans it with `plan`.
 ///
-/// An inlined body is planned with its arguments, so planning can fail in an expression that no row would reach. Earlier
-/// releases inlined fewer set-returning functions, and ran such statements. So these functions are then called instead.
+/// An inlined body is planned with its arguments, so planning can fail in an expression that no row would reach.
+/// Earlier releases inlined fewer set-returning functions and could run such statements. So if planning fails, it is
+/// retried with those functions left as calls.
 pub(crate) fn plan_inlined(
     env: &StatementEnv<'_>,
     query: Query,
@@ -69,11 +72,12 @@ fn inline_calls(env: &StatementEnv<'_>, query: &mut Query, skips_set_functions: 
     inliner.query(query).map(|()| inliner.found)
 }
 
-/// Indexes, partition keys and generated columns may call a function whose body is immutable, whatever it is declared.
+/// Whether an expression is immutable once its calls are inlined. Indexes, partition keys and generated columns may
+/// call a function whose body is immutable, regardless of its declared volatility.
 pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> PgResult<bool> {
     let (mut inliner, mut expr, mut done) = (Inliner::new(env), expr.clone(), Ok(()));
     visit::rewrite(&mut expr, 0, &mut |node, _| {
-        // Only the volatility of the result matters, so neither strictness nor the cost of the arguments does.
+        // Only the volatility of the result matters here, so strictness and argument cost are ignored.
         if let Expr::Call(call) = node
             && !is_built_in(call.proc_oid)
             && !call.properties.is_immutable()
@@ -100,9 +104,9 @@ fn is_immutable_body(body: &Query) -> bool {
 
 struct Inliner<'a, 'e> {
     env: &'a StatementEnv<'e>,
-    /// The functions whose bodies are being read.
+    /// The stack of functions whose bodies are being inlined.
     open: Vec<Oid>,
-    /// One of them calls itself, so all of them stay calls.
+    /// Whether a function on the stack is recursive or nested too deeply. If so, none of them is inlined.
     is_endless: bool,
     found: Inlined,
 }
@@ -137,7 +141,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
             return Ok(None);
         }
         let body = match self.env.tx.host.body_to_inline(self.env, call, columns) {
-            // Such a call may never be made. If it is, it fails then.
+            // The call may never be evaluated. If it is, it fails at that point.
             Err(error)
                 if (call.strict || call.properties.is_immutable())
                     && error.class() == ErrorClass::SyntaxOrAccessRule =>
@@ -163,7 +167,8 @@ impl<'a, 'e> Inliner<'a, 'e> {
         Ok(body)
     }
 
-    /// The body that may take a call's place. It is read in any case, for its tables.
+    /// Returns the body that may replace a call. The body is analyzed even if inlining is disabled, to find the tables
+    /// it reads.
     fn replacement(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
         Ok(self
             .body(call, columns)?
@@ -193,11 +198,13 @@ impl<'a, 'e> Inliner<'a, 'e> {
         }
         visit::rewrite(&mut value, 0, &mut |node, depth| visit::put_argument(node, depth, &call.args));
         *node = value.labelled(call.ty);
-        // The walk goes on below this node. An argument that has come here must become what it becomes elsewhere, as in GROUP BY.
+        // The traversal continues below this node, so process the node itself again. An argument that ended up here
+        // must be rewritten as it is elsewhere, for example in GROUP BY.
         self.scalar(node)
     }
 
-    /// Indexes, partition keys, constraints and statistics objects know an immutable function by its call.
+    /// Whether an index, partition key, constraint or statistics object uses the function. Those are matched by the
+    /// function call, so it must not be inlined.
     fn is_part_of_table(&self, function: Oid) -> PgResult<bool> {
         let key = [Datum::Oid(PgProc::CATALOG.oid), Datum::Oid(function)];
         let users = self.env.catalog.probe::<PgDepend>(DEPEND_REFERENCE, &key)?;
@@ -221,7 +228,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
         {
             return Ok(());
         }
-        // A call that is denied stays, and is refused like any other.
+        // If EXECUTE is denied, leave the call in place so that it is rejected like any other.
         let guarded = guarded_among(&self.env.catalog, vec![call.proc_oid])?;
         if unless_transient(self.env.scope.check_may_call(&guarded))?.is_err() {
             return Ok(());
@@ -250,11 +257,11 @@ fn candidate(node: &Expr) -> Option<&Call> {
     (!is_built_in(call.proc_oid) && is_plain && call.function.is_none()).then_some(call)
 }
 
-/// Whether a body is NULL if any argument is, and calls nothing that is not strict itself.
+/// Whether a body returns NULL if any argument is NULL, and calls only strict functions.
 fn is_strict(value: &Expr, args: &[Expr]) -> bool {
     let passes_null =
         |of| yields_null(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == of));
-    // A cast to a domain may refuse NULL.
+    // A cast to a domain may reject NULL.
     let may_see_null = visit::any(value, &mut |node, _| match node {
         Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => !is_built_in(ty.type_oid),
         Expr::Call(call) => !call.strict || call.properties.is_volatile(),
@@ -283,7 +290,7 @@ fn uses(value: &Expr, parameter: usize) -> usize {
     count
 }
 
-/// Whether an argument can be written in so many places of the body.
+/// Whether an argument can be substituted into a body that uses it `uses` times.
 fn may_move(arg: &Expr, uses: usize) -> bool {
     let is_bound_to_place = visit::any(arg, &mut |node, _| match node {
         Expr::Call(call) => call.returns_set,

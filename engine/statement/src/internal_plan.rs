@@ -1,4 +1,4 @@
-//! Plans of the statements that the executor makes up: what foreign keys do to the rows that refer to a key.
+//! Plans for statements that the executor generates internally, such as foreign key actions on referencing rows.
 
 use crate::executor::Origin;
 use crate::plan_cache::CachedPlan;
@@ -14,15 +14,16 @@ use redoubt_txn::LockMode;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Plans that are remembered per session.
+/// The maximum number of internal plans cached per session.
 const MAX_PLANS: usize = 256;
 
-/// Plans by text and parameter types.
+/// The cache of internal plans, keyed by text and parameter types.
 #[derive(Default)]
 pub(crate) struct InternalPlans(HashMap<(String, Vec<Oid>), CachedPlan>);
 
 impl Transaction<'_> {
-    /// A plan for a statement of the server's own, its tables locked. All names in the text are qualified.
+    /// Returns a plan for an internally generated statement, with its tables locked. All names in the text must be
+    /// schema-qualified.
     pub fn internal_plan(self, text: &str, types: &[Oid]) -> PgResult<Arc<Plan>> {
         let key = (text.to_string(), types.to_vec());
         let known = self.state.internal_plans.borrow_mut().0.remove(&key);
@@ -52,7 +53,8 @@ impl Transaction<'_> {
 }
 
 impl StatementScope<'_> {
-    /// See [`Relations::keys_of_pending_partitions`].
+    /// Returns the copies of a foreign key in partitions whose detach is pending. See
+    /// [`Relations::keys_of_pending_partitions`].
     pub(crate) fn pending_copies_of(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
         let (mut parents, mut copies) = (vec![key.table], Vec::new());
         while let Some(parent) = parents.pop() {

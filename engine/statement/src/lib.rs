@@ -1,5 +1,6 @@
-//! A statement's surroundings: transaction, settings, roles, snapshot and search path, planning, the plan cache,
-//! privileges and locks. It knows no command, no procedural language and no session; see README.md.
+//! The context in which a statement runs: transaction, settings, roles, snapshot and search path, planning, the plan
+//! cache, privileges and locks. This crate does not depend on commands, procedural languages or sessions; see
+//! README.md.
 
 pub mod analyzed;
 pub mod audit;

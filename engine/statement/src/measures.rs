@@ -1,13 +1,13 @@
-//! What sessions count for `/metrics`. The handles are made once; counting is one atomic addition, and
-//! nothing at all when no recorder is installed.
+//! The statement and transaction metrics exported at `/metrics`. The handles are created once. Counting costs one
+//! atomic addition, or nothing if no recorder is installed.
 
 use metrics::{Counter, Histogram, counter, histogram};
 use std::time::Duration;
 
-/// Kinds of statements, by the first word of the command tag; the last stands for all others.
+/// The statement kinds that are counted, by the first word of the command tag. The last one covers all others.
 const KINDS: [&str; 7] = ["SELECT", "INSERT", "UPDATE", "DELETE", "COPY", "BEGIN", "other"];
 
-/// The counters of one server.
+/// The statement and transaction metrics of one server.
 pub struct Measures {
     commits: Counter,
     rollbacks: Counter,
@@ -19,7 +19,7 @@ pub struct Measures {
 
 impl Measures {
     pub fn new() -> Measures {
-        // They are there before the first one.
+        // Register these counters so that they are exported before their first increment.
         counter!("redoubt_datafusion_spilled_joins_total").increment(0);
         counter!("redoubt_datafusion_subtrees_total").increment(0);
         Measures {
@@ -44,17 +44,17 @@ impl Measures {
         self.commit_wait.record(time);
     }
 
-    /// A statement's text is about to be parsed.
+    /// Counts the parsing of a statement text.
     pub fn parsing(&self) {
         self.parses.increment(1);
     }
 
-    /// A statement is about to be planned.
+    /// Counts the planning of a statement.
     pub(crate) fn planning(&self) {
         self.plans.increment(1);
     }
 
-    /// A statement has been completed with this tag.
+    /// Counts a completed statement, by its command tag.
     pub fn completed(&self, tag: &str) {
         let is_kind =
             |kind: &&str| matches!(tag.as_bytes().strip_prefix(kind.as_bytes()), Some([] | [b' ', ..]));

@@ -1,10 +1,11 @@
-//! This crate's part of a session that moves to another instance. The rules are in `engine/session/src/moving.rs`.
+//! Exports and restores this crate's state when a session moves to another instance. The rules are in
+//! `engine/session/src/session_move.rs`.
 
 use crate::transaction::StatementState;
 use redoubt_functions::random::Prng;
 use serde::{Deserialize, Serialize};
 
-/// What moves of a [`StatementState`].
+/// The part of a [`StatementState`] that is transferred when a session moves.
 #[derive(Serialize, Deserialize)]
 pub struct MovedState {
     random: Prng,
@@ -16,10 +17,10 @@ pub struct MovedState {
 }
 
 impl StatementState {
-    /// Describes the state between two transactions.
+    /// Exports the state for a move. Must be called between transactions.
     ///
     /// # Errors
-    /// The reason why the session cannot move.
+    /// Returns the reason why the session cannot move.
     pub fn describe_for_move(&self) -> Result<MovedState, &'static str> {
         let StatementState {
             random,
@@ -28,9 +29,9 @@ impl StatementState {
             audit,
             temporary,
             triggers,
-            // The session describes it, where earlier releases look for it.
+            // The session exports this itself, in the field where earlier releases expect it.
             has_loaded_auto_explain: _,
-            // The roles are chosen again from the settings, and must be the same ones.
+            // The roles are resolved again from the settings, and must come out the same.
             roles: _,
             // Caches.
             statements: _,
@@ -41,10 +42,10 @@ impl StatementState {
             described: _,
             path: _,
             used_row_types: _,
-            // These belong to this instance.
+            // These are specific to this instance.
             listed_buffers: _,
             work_space: _,
-            // These end with a statement or a transaction.
+            // These do not outlive a statement or transaction.
             client_text: _,
             definers: _,
             acts_for_another: _,
@@ -69,7 +70,7 @@ impl StatementState {
         })
     }
 
-    /// Continues from a description.
+    /// Restores the state that another instance exported.
     pub fn restore_moved(&mut self, moved: MovedState) {
         let MovedState { random, has_loaded_plpgsql, has_loaded_hint_plan, audited_statements } = moved;
         self.random.replace(random);

@@ -1,4 +1,5 @@
-//! Settings whose values are names. They need the catalogs or a way to the client, which `Settings` has not.
+//! Handles settings whose values are names. Validating them needs the catalogs or a way to send notices, which
+//! `Settings` does not have.
 
 use crate::current_role::NONE;
 use crate::scope::StatementScope;
@@ -12,7 +13,7 @@ use redoubt_version::Leniency;
 use std::borrow::Cow;
 
 impl Transaction<'_> {
-    /// The form in which a parameter keeps a value.
+    /// Returns the canonical form in which a parameter's value is stored.
     pub fn canonical_setting(self, parameter: Option<Parameter>, text: &str) -> PgResult<Cow<'_, str>> {
         match parameter {
             Some(Parameter::ApplicationName) => {
@@ -47,7 +48,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Warns that an invalid value for one of `pg_hint_plan`'s parameters stands for the default.
+    /// Warns that an invalid value for a `pg_hint_plan` parameter is replaced by the default.
     fn review_hint_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
         let Err(error) = hint_value(parameter, text) else { return Ok(()) };
         if self.refuses(Leniency::InvalidHintSettings) {
@@ -71,7 +72,7 @@ impl Transaction<'_> {
         row.map(|row| catalog.quote_in_schema(Some(row.cfgnamespace), &row.cfgname)).transpose()
     }
 
-    /// Gives the notices about a value that a role, a database or a function is to keep.
+    /// Checks a value that is being stored for a role, database or function, and sends any notices about it.
     pub fn review_stored_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
         match parameter {
             Parameter::Role | Parameter::SessionAuthorization => self.note_unusable_role(parameter, text),
@@ -90,7 +91,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Runs something under a function's SET clauses, which are given as `name=value`.
+    /// Calls `run` with a function's SET clauses applied. They are given as `name=value` strings.
     pub fn with_set_clauses<T>(
         self,
         clauses: &[std::sync::Arc<str>],

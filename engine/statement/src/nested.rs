@@ -1,4 +1,4 @@
-//! What a routine's statements use, for `pg_stat_statements.track = all`.
+//! Measures the resource usage of statements inside routines, for `pg_stat_statements.track = all`.
 
 use crate::transaction::Transaction;
 use redoubt_buffer::Usage;
@@ -6,27 +6,27 @@ use redoubt_plan::Plan;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// What one statement has taken.
+/// The time and resources that one statement used.
 #[derive(Default)]
 pub struct Spent {
     /// Time in the executor.
     pub time: Duration,
-    /// Blocks and redo.
+    /// Block accesses and redo generated.
     pub used: Usage,
-    /// Time in the planner, if its plan is new.
+    /// Time in the planner, if the plan was newly built.
     pub planning: Option<Duration>,
 }
 
-/// When a plan was made. Only the first caller is told, so that a kept plan counts once.
+/// Returns the time span in which a plan was built. Only the first call returns it, so a cached plan is counted once.
 pub fn take_planning(plan: &Plan) -> Option<Range<Instant>> {
     plan.planning.lock().ok()?.take()
 }
 
-/// Measures a statement, if the session counts nested ones.
+/// Measures a nested statement, if the session tracks nested statements.
 pub struct NestedMeter(Option<Box<Spent>>);
 
 impl NestedMeter {
-    /// For a statement that begins.
+    /// Starts measuring a statement.
     pub fn new(tx: Transaction<'_>, plan: Option<&Plan>) -> NestedMeter {
         NestedMeter(tx.host.counts_nested().then(|| {
             let planning = plan.and_then(take_planning).map(|span| span.end - span.start);
@@ -34,7 +34,7 @@ impl NestedMeter {
         }))
     }
 
-    /// Runs a part of the statement. What the routine does between two parts is not counted.
+    /// Runs and measures one part of the statement. The routine's work between parts is not counted.
     pub fn around<T>(&mut self, part: impl FnOnce() -> T) -> T {
         let Some(spent) = &mut self.0 else { return part() };
         let (began, before) = (Instant::now(), Usage::so_far());
@@ -44,7 +44,7 @@ impl NestedMeter {
         result
     }
 
-    /// Counts the statement, which has ended well.
+    /// Reports the usage of a statement that completed successfully.
     pub fn finish(self, tx: Transaction<'_>, rows: u64, text: impl FnOnce() -> String) {
         if let Some(spent) = self.0 {
             tx.host.count_nested(&text(), rows, &spent);

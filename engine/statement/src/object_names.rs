@@ -1,4 +1,4 @@
-//! What the names in statements stand for.
+//! Resolves the object names in statements.
 
 use crate::scope::StatementScope;
 use redoubt_catalog::Relation;
@@ -8,10 +8,10 @@ use redoubt_sql::tree::{Ident, ObjectName, OpName};
 use std::sync::Arc;
 
 impl StatementScope<'_> {
-    /// The relation of this name, if there is one; a schema that does not exist has none.
+    /// Looks up a relation by name. Returns `None` if the relation or its schema does not exist.
     ///
     /// # Errors
-    /// `0A000` for a name in another database; those of reading pages.
+    /// `0A000` for a name in another database. Also fails if a catalog page cannot be read.
     pub fn find_relation(&self, name: &ObjectName) -> PgResult<Option<Arc<Relation>>> {
         self.check_database_of(name)?;
         let catalog = self.catalog();
@@ -27,10 +27,10 @@ impl StatementScope<'_> {
         }
     }
 
-    /// The relation of this name.
+    /// Returns the relation with this name.
     ///
     /// # Errors
-    /// `42P01` when there is none, `3F000` when there is no such schema.
+    /// `42P01` if it does not exist, `3F000` if its schema does not.
     pub fn relation_named(&self, name: &ObjectName) -> PgResult<Arc<Relation>> {
         if let Some(relation) = self.find_relation(name)? {
             return Ok(relation);
@@ -42,44 +42,44 @@ impl StatementScope<'_> {
         Err(PgError::new(code::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist")))
     }
 
-    /// The relation with this OID, which must be there.
+    /// Returns the relation with this OID, which must exist.
     pub fn relation_by_oid(&self, oid: Oid) -> PgResult<Arc<Relation>> {
         let found = self.catalog().relation_by_oid(oid)?;
         found.ok_or_else(|| PgError::internal(format!("could not open relation with OID {oid}")))
     }
 
-    /// The schema of this name.
+    /// Returns the OID of the schema with this name.
     ///
     /// # Errors
-    /// `3F000` when there is none.
+    /// `3F000` if it does not exist.
     pub fn schema_named(&self, name: &str) -> PgResult<Oid> {
         self.schema_oid(name)?.ok_or_else(|| {
             PgError::new(code::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
         })
     }
 
-    /// The schema in the name of an object that is no relation.
+    /// Resolves the schema qualifier, if any, of the name of a non-relation object.
     ///
     /// # Errors
-    /// `3F000` when there is no such schema; `0A000` for a name in another database.
+    /// `3F000` if there is no such schema, `0A000` for a name in another database.
     pub fn schema_of(&self, name: &ObjectName) -> PgResult<Option<Oid>> {
         self.catalog().check_database_of(name.parts.iter().map(Ident::as_str), false)?;
         name.schema().map(|schema| self.schema_named(schema.as_str())).transpose()
     }
 
-    /// The same for an operator.
+    /// Resolves the schema qualifier, if any, of an operator name.
     pub fn schema_of_operator(&self, name: &OpName) -> PgResult<Option<Oid>> {
         let symbol = Ident { name: name.symbol.clone(), pos: 0 };
         self.schema_of(&ObjectName { parts: name.schema.iter().cloned().chain([symbol]).collect() })
     }
 
-    /// Refuses the name of a relation in another database.
+    /// Rejects a relation name that refers to another database.
     pub fn check_database_of(&self, name: &ObjectName) -> PgResult<()> {
         self.catalog().check_database_of(name.parts.iter().map(Ident::as_str), true)
     }
 }
 
-/// A relation's name in messages: with its schema if one was said.
+/// Formats a relation's name for messages, including the schema if one was specified.
 pub fn relation_words(name: &ObjectName) -> String {
     match name.schema() {
         Some(schema) => format!("{}.{}", schema.name, name.last().name),
@@ -87,7 +87,8 @@ pub fn relation_words(name: &ObjectName) -> String {
     }
 }
 
-/// The error of opening a relation as what it is not. `fact` is what older versions say of it.
+/// Builds the error for opening a relation of the wrong kind. `fact` completes the message that older PostgreSQL
+/// versions use.
 pub fn cannot_open(name: &str, kind: char, fact: &str) -> PgError {
     match redoubt_version::Behavior::CannotOpenRelationMessage.is_on() {
         true => PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot open relation \"{name}\""))
@@ -96,7 +97,7 @@ pub fn cannot_open(name: &str, kind: char, fact: &str) -> PgError {
     }
 }
 
-/// The detail of an error about a relation of a kind that an operation is not for.
+/// Returns the error detail for an operation that is not supported on relations of this kind.
 pub fn not_for(kind: char) -> String {
     let kinds = match kind {
         'r' => "tables",
@@ -113,7 +114,7 @@ pub fn not_for(kind: char) -> String {
     format!("This operation is not supported for {kinds}.")
 }
 
-/// What messages call a relation of a kind.
+/// Returns the word that messages use for a relation of this kind.
 pub fn kind_word(kind: char) -> &'static str {
     match kind {
         'S' => "sequence",

@@ -1,5 +1,5 @@
-//! What earlier releases stored otherwise, and how far a volume has been brought up to date. A standby reads its
-//! primary's volume as it is, so statements must be right before a migration too.
+//! The differences in how earlier releases stored data, and which migrations a volume has completed. A standby reads
+//! its primary's volume unchanged, so statements must also be correct before a migration has run.
 
 use crate::privileges::functions_in;
 use crate::scope::StatementScope;
@@ -15,25 +15,26 @@ use redoubt_plan::partition::HASHES_OF_JSONB;
 use redoubt_version::is_built_in;
 use std::collections::BTreeSet;
 
-/// One change of what is stored. Its number is its bit in [`Register::Migrations`].
+/// A migration of stored data. Its discriminant is its bit number in [`Register::Migrations`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Migration {
-    /// Up to format 3, definitions were SQL, and keys kept the trailing blanks of `bpchar` domains in arrays and rows.
+    /// Up to format 3, definitions were stored as SQL, and keys retained the trailing spaces of `bpchar` domains in
+    /// arrays and rows.
     BoundDefinitions = 0,
-    /// Up to format 4, hash partitions of `jsonb` went by a hash that is not PostgreSQL's.
+    /// Up to format 4, hash partitioning of `jsonb` used a different hash function from PostgreSQL's.
     JsonbPartitions = 1,
-    /// So did hash indexes, for an empty array or object.
+    /// Up to format 4, hash indexes on `jsonb` also hashed an empty array or object differently from PostgreSQL.
     JsonbHashes = 2,
-    /// Up to format 4, the key of an `oidvector` had its lower bound.
+    /// Up to format 4, the key of an `oidvector` included its lower bound.
     OidvectorKeys = 3,
-    /// Up to format 4, `pg_rewrite` did not show the origins of views' columns.
+    /// Up to format 4, `pg_rewrite` did not record the origins of view columns.
     ViewOrigins = 4,
     /// Up to format 5, TOAST tables had no columns and no index.
     ToastIndexes = 5,
 }
 
 impl Migration {
-    /// In the order in which they are made.
+    /// All migrations, in the order in which they run.
     pub const ALL: [Migration; 6] = [
         Self::BoundDefinitions,
         Self::JsonbPartitions,
@@ -43,24 +44,24 @@ impl Migration {
         Self::ToastIndexes,
     ];
 
-    /// Whether some database may still need it.
+    /// Whether any database may still need this migration.
     pub fn is_pending(self, engine: &Engine) -> bool {
         engine.space().register(Register::Migrations) & self.bit() == 0
     }
 
-    /// Notes that none does.
+    /// Records that every database has completed this migration.
     ///
     /// # Errors
-    /// Those of writing the control page.
+    /// Fails if the control page cannot be written.
     pub fn complete(self, engine: &Engine) -> PgResult<()> {
         let space = engine.space();
         space.set_register(Register::Migrations, space.register(Register::Migrations) | self.bit())
     }
 
-    /// Whether it changes the keys of an index.
+    /// Whether this migration changes the keys of an index.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog page cannot be read.
     pub fn changes_keys(self, scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
         if is_built_in(index.oid) {
             return Ok(false);
@@ -92,10 +93,10 @@ impl Migration {
     }
 }
 
-/// Whether a type is `part`, or has it as its base type, element, field or bound at any depth.
+/// Whether the type `whole` is `part`, or contains it at any depth as a base type, element, field or range bound.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog page cannot be read.
 pub fn type_holds(scope: &StatementScope<'_>, whole: Oid, part: Oid) -> PgResult<bool> {
     let (catalog, mut open, mut seen) = (scope.catalog(), vec![whole], BTreeSet::from([0]));
     while let Some(oid) = open.pop() {
@@ -112,15 +113,16 @@ pub fn type_holds(scope: &StatementScope<'_>, whole: Oid, part: Oid) -> PgResult
     Ok(seen.contains(&part))
 }
 
-/// Whether a search might miss entries that an earlier release made.
+/// Whether a search of the index might miss entries that an earlier release created.
 pub(crate) fn may_have_old_keys(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
     [Migration::JsonbHashes, Migration::OidvectorKeys].into_iter().try_fold(false, |found, migration| {
         Ok(found || migration.is_pending(scope.engine()) && migration.changes_keys(scope, index)?)
     })
 }
 
-/// Whether an expression or the predicate may come to call such a hash, through any number of functions. Each word of a
-/// source counts as a call of all functions of that name: to rebuild an index too many does no harm.
+/// Whether an index expression or the predicate may call a `jsonb` hash function, directly or indirectly. Each word in
+/// a function's source counts as a call of every function with that name, since rebuilding an index unnecessarily is
+/// harmless.
 fn calls_jsonb_hash(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
     let (catalog, table) = (scope.catalog(), scope.relation(index.table)?);
     let (mut open, mut seen) = (Vec::new(), BTreeSet::new());

@@ -1,7 +1,8 @@
-//! The one way to open a relation: lock it, take in what others have committed, then read its definition and storage.
+//! The only way to open a relation: lock it, catch up with other transactions' commits, then read its definition and
+//! storage.
 //!
-//! Whoever held the lock before may have altered, rewritten or dropped the relation. A scope's catalogs take that in when
-//! the lock is granted, but a definition that was read earlier stays what it was.
+//! A previous holder of the lock may have altered, rewritten or dropped the relation. A scope's catalogs are refreshed
+//! when the lock is granted, but a definition that was read earlier is not.
 
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
@@ -18,11 +19,12 @@ use redoubt_txn::{LockMode, LockTag};
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
-/// The classes of SQLSTATEs that depend on definitions: features, data exceptions, syntax and access rules.
+/// The SQLSTATE classes of errors that can depend on table definitions: unsupported features, data exceptions, and
+/// syntax or access rule violations.
 const REFUSALS: [ErrorClass; 3] =
     [ErrorClass::FeatureNotSupported, ErrorClass::DataException, ErrorClass::SyntaxOrAccessRule];
 
-/// A relation's definition, read after the transaction had locked it. Only this leads to its rows.
+/// A relation's definition, read after the transaction locked it. Access to the relation's rows requires one of these.
 pub struct LockedRelation(Arc<Relation>);
 
 impl std::ops::Deref for LockedRelation {
@@ -33,7 +35,7 @@ impl std::ops::Deref for LockedRelation {
     }
 }
 
-/// The tables that a session has opened in one state of the catalogs.
+/// A session's cache of open tables, valid for one catalog state.
 #[derive(Default)]
 pub(crate) struct OpenTables {
     under: Option<CatalogState>,
@@ -56,10 +58,10 @@ impl OpenTables {
 }
 
 impl StatementScope<'_> {
-    /// Locks a relation until the transaction ends; nothing if it has been dropped.
+    /// Locks a relation until the transaction ends and returns its definition, or `None` if it has been dropped.
     ///
     /// # Errors
-    /// Those of locking and of reading the catalogs.
+    /// Fails if the lock cannot be acquired or the catalogs cannot be read.
     pub fn try_open_relation(&self, oid: Oid, mode: LockMode) -> PgResult<Option<LockedRelation>> {
         let (seen, relation) = (self.catalog_seen(), self.catalog().relation_by_oid(oid)?);
         crate::run::RelationLock::on(self, oid, relation.as_deref(), mode).acquire(self.tx.txn())?;
@@ -67,24 +69,25 @@ impl StatementScope<'_> {
         if is_unchanged { Ok(relation.map(LockedRelation)) } else { self.read_locked(oid) }
     }
 
-    /// As [`StatementScope::try_open_relation`], for one that must be there.
+    /// Like [`StatementScope::try_open_relation`], for a relation that must exist.
     ///
     /// # Errors
-    /// `XX000` if it is not, as in PostgreSQL.
+    /// `XX000` if it does not, as in PostgreSQL.
     pub fn open_relation(&self, oid: Oid, mode: LockMode) -> PgResult<LockedRelation> {
         self.try_open_relation(oid, mode)?.ok_or_else(|| missing(oid))
     }
 
-    /// The same under whatever lock the transaction has on it, or else ACCESS SHARE.
+    /// Opens a relation under the lock that the transaction already has on it, or else under ACCESS SHARE.
     fn reopen(&self, oid: Oid) -> PgResult<LockedRelation> {
         self.ensure_lock(oid)?;
         self.read_locked(oid)?.ok_or_else(|| missing(oid))
     }
 
-    /// Takes ACCESS SHARE on those of a plan's tables that the transaction has no lock on; says whether there were any.
+    /// Takes ACCESS SHARE on each of a plan's tables that the transaction has not locked. Returns whether there were
+    /// any.
     ///
     /// # Errors
-    /// Those of locking.
+    /// Fails if a lock cannot be acquired.
     pub fn lock_unlocked_tables(&self, plan: &Plan) -> PgResult<bool> {
         plan.ranges.iter().try_fold(false, |any_new, range| match range.kind {
             RangeKind::Relation { relid, .. } => Ok(self.ensure_lock(relid)? || any_new),
@@ -94,7 +97,7 @@ impl StatementScope<'_> {
 
     fn ensure_lock(&self, oid: Oid) -> PgResult<bool> {
         let tag = LockTag::Relation { database: self.facts().database, relation: oid };
-        // System catalogs keep their columns and their storage.
+        // System catalogs need no lock, since their columns and storage never change.
         let is_safe =
             is_built_in(oid) || self.engine().locks().strongest_held(&self.facts().backend, tag).is_some();
         Ok(!is_safe && self.tx.lock_relation(self, oid, LockMode::AccessShare)?)
@@ -104,10 +107,10 @@ impl StatementScope<'_> {
         Ok(self.catalog().relation_by_oid(oid)?.map(LockedRelation))
     }
 
-    /// Locks the relations that `list` gives, and asks it again if the catalogs have changed meanwhile.
+    /// Locks the relations that `list` returns, and repeats if the catalogs changed meanwhile.
     ///
     /// # Errors
-    /// Those of `list` and of locking.
+    /// Fails if `list` fails or a lock cannot be acquired.
     pub fn lock_listed(
         &self,
         mode: LockMode,
@@ -122,11 +125,12 @@ impl StatementScope<'_> {
         }
     }
 
-    /// Analyzes a statement whose relations are not locked yet. If it is refused, a migration that holds their locks may
-    /// be about to make it valid, and is waited for. Nothing is returned when it is to be tried again in a new scope.
+    /// Analyzes a statement whose relations are not locked yet. If analysis fails, this waits for their locks, because
+    /// a schema migration that holds them may be about to make the statement valid. Returns `None` if the caller should
+    /// retry in a new scope.
     ///
     /// # Errors
-    /// Those of `analyze` and of locking.
+    /// Fails if `analyze` fails or a lock cannot be acquired.
     pub fn analyze_unlocked<T>(&self, analyze: impl FnOnce() -> PgResult<T>) -> PgResult<Option<T>> {
         let seen = self.catalog_seen();
         let (error, named) = match self.tx.catalog.noting_names(analyze) {
@@ -139,35 +143,36 @@ impl StatementScope<'_> {
         if seen == self.catalog_seen() { Err(error) } else { Ok(None) }
     }
 
-    /// The rows of a table or sequence.
+    /// Opens the heap of a table or sequence.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn heap_of(&self, relation: &LockedRelation) -> PgResult<Arc<Heap>> {
         self.heap_in(relation.node, relation)
     }
 
-    /// Empty storage for a table that keeps its old until [`Ddl::adopt_storage`].
+    /// Creates a new, empty heap for a table, which keeps its old one until [`Ddl::adopt_storage`].
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a page cannot be written.
     pub fn new_heap_for(&self, table: Oid) -> PgResult<Arc<Heap>> {
         let relation = self.reopen(table)?;
         self.heap_in(Ddl::new(self.store(), &self.path).new_storage(table)?, &relation)
     }
 
-    /// How many blocks a table has. This takes no lock, so the answer may be about storage that is being replaced.
+    /// Returns the number of blocks in a table. This takes no lock, so the result may describe storage that is being
+    /// replaced.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn blocks_of(&self, table: &Relation) -> PgResult<u32> {
         Ok(self.heap_in(table.node, table)?.nblocks())
     }
 
-    /// The same for its long values.
+    /// Like [`StatementScope::blocks_of`], for the table's TOASTed values.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a page cannot be read.
     pub fn overflow_blocks_of(&self, table: &Relation) -> PgResult<u32> {
         self.heap_in(table.node, table)?.overflow_blocks()
     }
@@ -175,14 +180,14 @@ impl StatementScope<'_> {
     fn heap_in(&self, node: RelNode, relation: &Relation) -> PgResult<Arc<Heap>> {
         let database = if relation.class.relisshared { 0 } else { self.facts().database };
         let heap = self.engine().heap(node, TableId { database, relation: relation.oid })?;
-        // A table that changes its persistence gets other storage.
+        // A table whose persistence changes gets new storage, so mark only the current storage.
         if relation.persistence == 't' && node == relation.node {
             heap.mark_temporary();
         }
         Ok(heap)
     }
 
-    /// What the executor needs of a table.
+    /// Opens a table for the executor, using the session's cache if possible.
     pub(crate) fn open_table(&self, oid: Oid) -> PgResult<OpenTable> {
         self.ensure_lock(oid)?;
         let is_lz4 = &*self.tx.settings.text(Parameter::DefaultToastCompression) == "lz4";

@@ -1,5 +1,5 @@
-//! Plans that are used again. One is good while what it uses of the catalogs, the search path and the settings are as they
-//! were when it was made, and its tables have not grown much.
+//! Cached plans. A plan stays valid while the catalog objects that it uses, the search path and the settings are
+//! unchanged, and its tables have not grown much.
 
 mod eviction;
 mod executions;
@@ -29,27 +29,29 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use weighing::{CustomPlans, Weight};
 
-/// What a plan was made under. Equal circumstances make equal plans.
+/// The conditions under which a plan was built. The same conditions give the same plan.
 #[derive(Clone)]
 pub struct Circumstances {
     catalogs: Dependencies,
     path: Vec<Oid>,
-    /// They stand for all settings (`settings/derived.rs`).
+    /// The format settings. The identity of this `Arc` represents all settings (`settings/derived.rs`).
     formats: Arc<FormatSettings>,
-    /// A snapshot that is older than the catalogs may lack indexes, and have partitions that later ones lack. What is made
-    /// for it is good for no other.
+    /// The snapshot's LSN, if it is older than the catalogs. Such a snapshot may be unable to use some indexes, and may
+    /// see partitions that later ones do not, so its plans are valid for no other snapshot.
     old_snapshot: Option<Lsn>,
-    /// The same goes for snapshots from before the transaction's own changes of the catalogs, such as a cursor's.
+    /// The earliest command ID for which the plan is valid. This excludes snapshots, such as a cursor's, that predate
+    /// the transaction's own catalog changes.
     first_command: CommandId,
 }
 
 impl Circumstances {
-    /// Those of now, with all of the catalogs; `None` while others are changing them.
+    /// Returns the current conditions, with a dependency on all of the catalogs. Returns `None` while another
+    /// transaction is committing catalog changes.
     pub fn now(scope: &StatementScope<'_>) -> Option<Circumstances> {
         Some(Circumstances::with(scope, Dependencies::on_all(scope.first_catalog().state()?)))
     }
 
-    /// The same with only those lookups that were recorded.
+    /// Like [`PlanConditions::current`], but depends only on the recorded lookups.
     pub fn recorded(scope: &StatementScope<'_>, recording: Recording<'_>) -> Option<Circumstances> {
         Some(Circumstances::with(scope, recording.finish()?))
     }
@@ -68,7 +70,7 @@ impl Circumstances {
         }
     }
 
-    /// Whether they are still what they were.
+    /// Whether the conditions are unchanged in `scope`.
     pub fn hold(&self, scope: &StatementScope<'_>) -> bool {
         scope.catalog().satisfies(&self.catalogs)
             && self.old_snapshot == snapshot_before(scope, &self.catalogs)
@@ -82,7 +84,7 @@ fn snapshot_before(scope: &StatementScope<'_>, catalogs: &Dependencies) -> Optio
     Some(scope.snapshot.lsn()).filter(|lsn| *lsn < catalogs.version())
 }
 
-/// A plan and when it is good.
+/// A plan, with the conditions under which it is valid.
 pub struct CachedPlan {
     made_under: Circumstances,
     /// The plan.
@@ -91,12 +93,13 @@ pub struct CachedPlan {
     execution: Arc<Mutex<ExecutionSlot>>,
     weight: Weight,
     sizes: SizeLimits,
-    /// The start of the one transaction that it is good in.
+    /// If set, the plan is valid only in the transaction with this start time.
     only_at_us: Option<i64>,
     custom: Mutex<CustomPlans>,
 }
 
-/// A plan was found fit to run, with these locks. That holds for the same role under the same state of the catalogs.
+/// The cached result of a successful privilege check, with the locks that the plan needs. It is valid for the same role
+/// and catalog state.
 struct Checked {
     under: (Oid, CatalogState),
     locks: Vec<RelationLock>,
@@ -116,12 +119,13 @@ impl CachedPlan {
         }
     }
 
-    /// For a statement that is prepared once: constants such as `date 'today'` keep their values in later transactions.
+    /// Marks the plan as a prepared statement's, so that constants such as `date 'today'` keep their values in later
+    /// transactions.
     pub fn prepared(self) -> CachedPlan {
         CachedPlan { only_at_us: None, ..self }
     }
 
-    /// Whether nothing that it was made under has changed.
+    /// Whether the plan is still valid, because none of its conditions has changed.
     pub fn is_good(&self, scope: &StatementScope<'_>) -> bool {
         self.made_under.hold(scope)
             && self.sizes.hold()
@@ -130,7 +134,8 @@ impl CachedPlan {
     }
 }
 
-/// A custom plan computes with its values even in branches that no row takes. If that fails, the generic plan may not.
+/// Returns `None` if building a custom plan failed because of the parameter values. A custom plan evaluates them even
+/// in branches that no row takes, so the generic plan may still succeed.
 pub fn unless_data_exception<T>(custom: PgResult<T>) -> PgResult<Option<T>> {
     match custom {
         Err(error)
@@ -147,16 +152,17 @@ pub fn unless_data_exception<T>(custom: PgResult<T>) -> PgResult<Option<T>> {
     }
 }
 
-/// What a session caches for planning.
+/// A session's planning caches.
 #[derive(Default)]
 pub(crate) struct StatementCache {
-    /// Statements that came as text, by their normalised form.
+    /// The plans of statements sent as text, keyed by their normalized form.
     pub(crate) texts: RefCell<TextCache>,
     pub(crate) facts: FactsCache,
 }
 
 impl StatementScope<'_> {
-    /// Asks for a plan's privileges and takes its locks. The answer is that of [`Transaction::lock_tables`].
+    /// Checks a plan's privileges and takes its locks. Returns whether any lock is new, like
+    /// [`Transaction::lock_tables`].
     fn check_and_lock(&self, cached: &CachedPlan) -> PgResult<bool> {
         let (tx, plan) = (&self.tx, &cached.planned.plan);
         let under = self.catalog().state().map(|state| (tx.facts.user_oid(), state));
@@ -182,14 +188,14 @@ impl StatementScope<'_> {
 }
 
 impl<'s> Transaction<'s> {
-    /// The plan if it is still good, its tables locked.
+    /// Returns the cached plan, with its tables locked, if it is still valid.
     pub fn reuse(self, cached: &CachedPlan) -> PgResult<Option<Planned>> {
         let look = || StatementScope::current(self);
         Ok(self.revalidate_in(cached, &mut look()?, look)?.then(|| cached.planned.clone()))
     }
 
-    /// Checks a plan under `scope` and locks its tables; says whether it is still good. The scope is replaced if a lock is
-    /// new and the log has gone on: whoever held the lock may have changed the table.
+    /// Validates a plan in `scope` and locks its tables. Returns whether it is still valid. The scope is replaced if a
+    /// lock is new and the log has advanced, since the previous lock holder may have changed the table.
     pub fn revalidate_in(
         self,
         cached: &CachedPlan,
@@ -205,13 +211,13 @@ impl<'s> Transaction<'s> {
         if !self.txn().is_latest(&scope.snapshot) {
             *scope = look()?;
         } else if scope.first_catalog().state().is_some() {
-            // Nobody has changed the catalogs since the check above, or is about to.
+            // No transaction has changed the catalogs since the check above, and none is about to.
             return Ok(true);
         }
         Ok(cached.is_good(scope))
     }
 
-    /// Whether to make a custom plan: `plan_cache_mode` may overrule what seems to pay.
+    /// Whether to build a custom plan. `is_worthwhile` is the cost-based choice, which `plan_cache_mode` may override.
     #[inline]
     pub fn plans_for_values(self, pays: bool) -> bool {
         match self.settings.borrow().text(Parameter::PlanCacheMode) {
@@ -220,7 +226,8 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    /// Plans a statement to be kept; `None` when the catalogs are being changed, and nothing can be kept.
+    /// Plans a statement and builds a cache entry for it. The entry is `None` if the catalogs are being changed, so
+    /// that nothing can be cached.
     pub fn plan_to_keep(
         self,
         plan: impl FnOnce() -> PgResult<Planned>,
@@ -229,13 +236,14 @@ impl<'s> Transaction<'s> {
         Ok((planned, cached.map(CachedPlan::prepared)))
     }
 
-    /// The same under another search path or snapshot than the session's own, and not yet [`CachedPlan::prepared`].
+    /// Like [`Transaction::plan_for_cache`], in a scope with a different search path or snapshot from the session's.
+    /// The entry is not marked as [`CachedPlan::prepared`].
     pub fn plan_to_keep_under(
         self,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
         plan: impl FnOnce() -> PgResult<Planned>,
     ) -> PgResult<(Planned, Option<CachedPlan>)> {
-        // The state from before: what is changed CONCURRENTLY meanwhile is not kept out by the plan's locks.
+        // Use the catalog state from before planning, because the plan's locks do not block CONCURRENTLY commands.
         let recording = self.catalog.record(look()?.catalog().state());
         let planned = plan()?;
         let scope = look()?;

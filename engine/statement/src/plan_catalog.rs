@@ -1,4 +1,4 @@
-//! What the planner asks beyond the catalogs: sizes and implementations.
+//! Provides the planner with information that is not in the catalogs: relation sizes and function implementations.
 
 use crate::older_formats::{Migration, may_have_old_keys};
 use crate::scope::StatementScope;
@@ -33,7 +33,7 @@ impl FactsHost for StatementScope<'_> {
             }
         }
         if !nodes.is_empty() {
-            // An index's meta page, and all of a tiny relation.
+            // Two blocks cover an index's meta page, or all of a tiny relation.
             space.open_ahead(nodes, 2);
         }
         Ok(())

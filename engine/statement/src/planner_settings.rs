@@ -1,4 +1,4 @@
-//! The settings that steer the planner, and which of them are not at their defaults.
+//! Collects the settings that control the planner, and lists those that differ from their defaults.
 
 use crate::scope::StatementScope;
 use crate::settings::{Flag, Parameter, Source, value};
@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use redoubt_plan::CatalogFacts;
 use redoubt_plan::facts::{ConstraintExclusion, PlannerContext, PlannerSettings, Rewrite, Rewrites};
 
-/// Each rewrite with its switch.
+/// Each planner rewrite, with the parameter that enables it.
 const SWITCHES: &[(Rewrite, Parameter)] = &[
     (Rewrite::AntiJoins, Parameter::EnableAntiJoins),
     (Rewrite::BooleanFolding, Parameter::EnableBooleanFolding),
@@ -33,7 +33,7 @@ const SWITCHES: &[(Rewrite, Parameter)] = &[
 ];
 
 impl<'s> Transaction<'s> {
-    /// The planner's settings as the session has them.
+    /// Returns the session's current planner settings.
     pub fn planner_settings(self) -> PlannerSettings {
         use Parameter as P;
         let settings = self.settings.borrow();
@@ -85,7 +85,7 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    /// Calls `plan` with what planning needs to know.
+    /// Calls `plan` with a planner context for this scope and these settings.
     pub fn with_planner<R>(
         self,
         scope: &StatementScope<'_>,
@@ -97,7 +97,7 @@ impl<'s> Transaction<'s> {
         plan(&PlannerContext { catalog: &facts, env: &env, settings, params: None, tuple_fraction: 0.0 })
     }
 
-    /// The settings of planning that differ from what is built in, with their values as SHOW has them.
+    /// Returns the planner settings that differ from their built-in defaults, with their values as SHOW prints them.
     pub fn changed_planner_settings(self) -> Vec<(&'static str, String)> {
         let changed = |parameter: &&Parameter| {
             let (value, _, source) = self.settings.borrow().row(**parameter);

@@ -1,8 +1,9 @@
-//! Whether the current role may run a plan: PostgreSQL's ExecCheckRTEPerms
-//! (src/backend/executor/execMain.c), and EXECUTE on the functions that not everybody may call.
+//! Checks whether the current role may run a plan: relation privileges, as in PostgreSQL's ExecCheckRTEPerms
+//! (src/backend/executor/execMain.c), and EXECUTE on functions that not every role may call.
 //!
-//! A plan names what it needs ([`Permission`]); inside a view the view's owner is asked, not the user. The
-//! answer depends on the catalogs and on the role alone, so that a kept plan is asked once for each of them.
+//! A plan lists the privileges that it needs ([`Permission`]). Inside a view, the view owner's privileges are checked
+//! instead of the user's. The result depends only on the catalogs and the role, so a cached plan is checked once for
+//! each combination.
 
 use crate::run::Planned;
 use crate::scope::{PG_CATALOG, StatementScope};
@@ -21,24 +22,24 @@ use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::node::{NodeKind, Permission, Plan};
 use redoubt_version::{Behavior, is_built_in};
 
-/// Privileges that may also be held on columns.
+/// The privileges that may also be granted on individual columns.
 const ON_COLUMNS: Privileges = Privileges::SELECT.union(Privileges::INSERT).union(Privileges::UPDATE);
 const CHANGES: Privileges = Privileges::INSERT.union(Privileges::UPDATE).union(Privileges::DELETE);
 
 impl Transaction<'_> {
-    /// Whether the current role may do what a plan does.
+    /// Checks that the current role has all the privileges that a plan needs.
     ///
     /// # Errors
-    /// `42501` when it may not.
+    /// `42501` if it does not.
     pub fn check_privileges(self, scope: &StatementScope<'_>, planned: &Planned) -> PgResult<()> {
         self.check_permissions(scope, &planned.plan)?;
         scope.check_may_call(&planned.guarded_functions)
     }
 
-    /// Whether the current role may use the relations of a plan as it does.
+    /// Checks that the current role has the privileges that a plan needs on its relations.
     ///
     /// # Errors
-    /// `42501` when it may not.
+    /// `42501` if it does not.
     pub fn check_permissions(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
         let catalog = scope.catalog();
         for permission in &plan.permissions {
@@ -49,7 +50,7 @@ impl Transaction<'_> {
                 role => role,
             };
             let superuser = catalog.is_superuser(role)?;
-            // Others do not have the privilege anyway.
+            // Only superusers need this check; other roles lack the privilege anyway.
             if changes
                 && superuser
                 && is_built_in(permission.relid)
@@ -75,10 +76,10 @@ impl Transaction<'_> {
         })
     }
 
-    /// Whether the current role may read these columns of a table; all of them, if none is named.
+    /// Whether the current role may read these columns of a table, or all columns if `columns` is empty.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog page cannot be read.
     pub fn may_read(self, scope: &StatementScope<'_>, relid: Oid, columns: &[i16]) -> PgResult<bool> {
         let (catalog, role) = (scope.catalog(), self.facts.user_oid());
         if self.facts.superuser() {
@@ -91,15 +92,15 @@ impl Transaction<'_> {
         if catalog.privileges_on_relation(role, &relation)?.contains(Privileges::SELECT) {
             return Ok(true);
         }
-        // What an expression makes of columns does not say which they are.
+        // For an expression, the columns that it uses are unknown.
         let named = !columns.is_empty() && !columns.contains(&0);
         Ok(named && on_columns(&catalog, role, &relation, Privileges::SELECT, columns)?)
     }
 
-    /// Whether the current role may make a foreign key to these columns of a table.
+    /// Checks that the current role may create a foreign key that references these columns of a table.
     ///
     /// # Errors
-    /// `42501` when it may not.
+    /// `42501` if it may not.
     pub fn check_may_reference(
         self,
         scope: &StatementScope<'_>,
@@ -116,7 +117,8 @@ impl Transaction<'_> {
         Err(denied(format!("permission denied for table {}", table.name)))
     }
 
-    /// Makes a plan that is not run now, which READ ONLY allows. Routines called on the way are checked as always.
+    /// Builds a plan that will not be run now, which is allowed in a READ ONLY transaction. Routines called during
+    /// planning are still checked as usual.
     pub fn only_planning<T>(self, plan: impl FnOnce() -> T) -> T {
         let before = self.state.only_plans_at.replace(Some(self.state.call_depth.get()));
         let planned = plan();
@@ -124,10 +126,10 @@ impl Transaction<'_> {
         planned
     }
 
-    /// A transaction that only reads changes nothing.
+    /// Rejects a plan that writes in a read-only transaction.
     ///
     /// # Errors
-    /// `25006`.
+    /// `25006` if the plan is rejected.
     pub fn check_read_only(self, plan: &Plan) -> PgResult<()> {
         if plan.read_only
             || self.state.only_plans_at.get() == Some(self.state.call_depth.get())
@@ -149,7 +151,7 @@ impl Transaction<'_> {
         Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message))
     }
 
-    /// Whether the current role has a privilege in the session's database.
+    /// Whether the current role has a privilege on the session's database.
     pub fn may_in_database(self, scope: &StatementScope<'_>, privilege: Privileges) -> PgResult<bool> {
         if self.facts.superuser() {
             return Ok(true);
@@ -167,10 +169,10 @@ impl Transaction<'_> {
 }
 
 impl StatementScope<'_> {
-    /// Whether the current role may call these functions.
+    /// Checks that the current role may execute these functions.
     ///
     /// # Errors
-    /// `42501` when it may not.
+    /// `42501` if it may not.
     pub fn check_may_call(&self, functions: &[Oid]) -> PgResult<()> {
         if self.facts().superuser() {
             return Ok(());
@@ -178,12 +180,13 @@ impl StatementScope<'_> {
         functions.iter().try_for_each(|oid| check_execute(&self.catalog(), self.facts().user_oid(), *oid))
     }
 
-    /// As [`StatementScope::check_may_call`], for the functions in expressions that are no part of a query.
+    /// Like [`StatementScope::check_may_call`], for the functions in expressions that are not part of a query.
     pub fn check_may_compute<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> PgResult<()> {
         if self.facts().superuser() { Ok(()) } else { self.check_may_call(&functions_in(exprs)) }
     }
 
-    /// The same for what a table computes of its new rows: checks, generated columns, index entries.
+    /// Checks EXECUTE on the functions that a table evaluates for new rows: in CHECK constraints, generated columns and
+    /// index entries.
     fn check_may_store(&self, node: &ModifyTable) -> PgResult<()> {
         let rules = &node.rules;
         self.check_may_compute(rules.checks.iter().map(|(_, expr)| expr))?;
@@ -199,10 +202,11 @@ impl StatementScope<'_> {
         tables.chain(leaves).try_for_each(|node| self.check_may_store(node))
     }
 
-    /// Whether the current role may make objects that depend on these types. An array goes by its element.
+    /// Checks that the current role has USAGE on these types, which it needs to create objects that depend on them. For
+    /// an array, the element type is checked.
     ///
     /// # Errors
-    /// `42501` when it may not.
+    /// `42501` if it does not.
     pub fn check_type_usage(&self, types: impl IntoIterator<Item = Oid>) -> PgResult<()> {
         let (catalog, facts) = (self.catalog(), self.facts());
         if facts.superuser() {
@@ -226,10 +230,10 @@ impl StatementScope<'_> {
         Ok(())
     }
 
-    /// The same for the types that a new definition depends on, in clusters that ask for that.
+    /// Checks USAGE on the types that a new definition depends on, in PostgreSQL versions that require it.
     ///
     /// # Errors
-    /// `42501`.
+    /// `42501` if the role lacks the privilege.
     pub fn check_referenced_types(&self, references: &[ObjectAddress]) -> PgResult<()> {
         if !Behavior::ReferencedTypesNeedUsage.is_on() || self.tx.state.is_recreating.get() {
             return Ok(());
@@ -238,10 +242,11 @@ impl StatementScope<'_> {
         self.check_type_usage(types.map(|one| one.object))
     }
 
-    /// The same for an expression, unless it is the copy of a stored one, as a new partition gets.
+    /// Checks USAGE on the types in an expression, unless it is a copy of a stored expression, such as a new partition
+    /// receives.
     ///
     /// # Errors
-    /// `42501`.
+    /// `42501` if the role lacks the privilege.
     pub fn check_expression_types(&self, raw: &redoubt_sql::tree::Expr, expr: &Expr) -> PgResult<()> {
         if matches!(raw, redoubt_sql::tree::Expr::Stored(_)) {
             return Ok(());
@@ -249,10 +254,10 @@ impl StatementScope<'_> {
         self.check_referenced_types(&redoubt_analyze::references_of_policy(expr, 0))
     }
 
-    /// Whether the current role may write code in a language. One that is not trusted is for superusers.
+    /// Checks that the current role may write code in a language. Untrusted languages are restricted to superusers.
     ///
     /// # Errors
-    /// `42501` when it may not.
+    /// `42501` if it may not.
     pub fn check_language_usage(&self, language: &PgLanguage) -> PgResult<()> {
         let (role, acl) = (self.facts().user_oid(), language.lanacl.as_ref());
         let held = self.catalog().privileges(role, AclObject::Language, language.lanowner, acl)?;
@@ -300,7 +305,7 @@ fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &Permissio
     Err(denied(format!("permission denied for {word} {}", relation.name)))
 }
 
-/// Whether the role holds a privilege on each of the columns; on some column, if none is named.
+/// Whether the role has a privilege on each of the columns, or on at least one column if `columns` is empty.
 fn on_columns(
     catalog: &CatalogView<'_>,
     role: Oid,
@@ -320,7 +325,7 @@ fn on_columns(
     }
     for attnum in columns {
         let granted = match attnum {
-            // The whole row is all its columns.
+            // A whole-row reference needs the privilege on every column.
             0 => live().map(holds).collect::<PgResult<Vec<bool>>>()?.into_iter().all(|held| held),
             attnum => holds(*attnum)?,
         };
@@ -331,10 +336,10 @@ fn on_columns(
     Ok(true)
 }
 
-/// Whether a role may call a function.
+/// Checks that a role may execute a function.
 ///
 /// # Errors
-/// `42501` when it may not.
+/// `42501` if it may not.
 pub fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid) -> PgResult<()> {
     let Some(row) = catalog.proc_by_oid(function)? else { return Ok(()) };
     let held = catalog.privileges(
@@ -354,7 +359,7 @@ pub fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid) -> PgR
     Err(denied(format!("permission denied for {word} {}", row.proname)))
 }
 
-/// The functions of a query whose privileges are not the default, by which everybody may call them.
+/// Returns the functions in a query that have a non-default ACL. By default, every role may execute a function.
 pub fn guarded_functions(catalog: &CatalogView<'_>, query: &Query) -> PgResult<Vec<Oid>> {
     let mut called = Vec::new();
     visit::visit_query(query, 0, &mut |node, _| {
@@ -388,7 +393,7 @@ pub(crate) fn functions_in<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Vec
     called
 }
 
-/// What an index computes of a row.
+/// Returns the expressions that an index evaluates for a row: its key expressions and its predicate.
 pub fn index_expressions(index: &IndexFacts) -> impl Iterator<Item = &Expr> {
     index.columns.iter().filter_map(|column| column.expr.as_ref()).chain(&index.predicate)
 }
@@ -407,10 +412,11 @@ fn denied(message: String) -> PgError {
 }
 
 impl StatementScope<'_> {
-    /// Whether the current role may see a parameter: some tell of the machine (PostgreSQL's `GUC_SUPERUSER_ONLY`).
+    /// Whether the current role may read a parameter. Some reveal details of the host (PostgreSQL's
+    /// `GUC_SUPERUSER_ONLY`).
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn may_examine(&self, parameter: Parameter) -> PgResult<bool> {
         /// `pg_authid.oid` of `pg_read_all_settings`.
         const PG_READ_ALL_SETTINGS: Oid = 3374;
@@ -420,10 +426,10 @@ impl StatementScope<'_> {
             || self.catalog().has_privileges_of(facts.user_oid(), PG_READ_ALL_SETTINGS)?)
     }
 
-    /// As [`StatementScope::may_examine`], for a parameter asked for by name.
+    /// Like [`StatementScope::may_examine`], but takes a parameter name and fails instead of returning false.
     ///
     /// # Errors
-    /// `42501` when the role may not see it.
+    /// `42501` if the role may not read the parameter.
     pub fn check_may_examine(&self, name: &str) -> PgResult<()> {
         let Some(parameter) = Parameter::by_name(name) else { return Ok(()) };
         if self.may_examine(parameter)? {
@@ -451,7 +457,7 @@ fn changes_only_temporary(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<b
 }
 
 impl Transaction<'_> {
-    /// Makes a stored definition again, which needs no USAGE on the types in it and no CREATE on its tablespace.
+    /// Calls `run` to recreate a stored definition. This needs no USAGE on its types and no CREATE on its tablespace.
     pub fn recreating<T>(self, run: impl FnOnce() -> T) -> T {
         let before = self.state.is_recreating.replace(true);
         let result = run();
@@ -468,7 +474,7 @@ impl Transaction<'_> {
         StatementScope::latest(self)?.catalog().is_administrator(self.facts.user_oid())
     }
 
-    /// Whether the current role counts as a superuser when it sets this parameter.
+    /// Whether the current role is treated as a superuser when setting this parameter.
     pub fn may_set_restricted(self, name: &str) -> PgResult<bool> {
         match Parameter::by_name(name).map(|parameter| parameter.definition().context) {
             Some(crate::settings::Context::Superuser) => Ok(self
@@ -493,13 +499,14 @@ impl Transaction<'_> {
     }
 }
 
-/// A refusal in PostgreSQL 15's words, or in the later ones: what was denied, and who may do it.
+/// Builds a permission error, with PostgreSQL 15's message `old` or with the later wording, which says what was denied
+/// and who may do it.
 pub fn refusal(old: impl Into<String>, action: &str, who_may: &str) -> PgError {
     Behavior::DenialsSayWhoMay
         .choose(denied_to(action, who_may), PgError::new(code::INSUFFICIENT_PRIVILEGE, old))
 }
 
-/// "permission denied to ...", because "Only roles with ...".
+/// Builds the error "permission denied to ...", with the detail "Only roles with ...".
 pub fn denied_to(action: &str, who_may: &str) -> PgError {
     PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied to {action}"))
         .detail(format!("Only roles with {who_may}."))

@@ -1,4 +1,5 @@
-//! A table whose updates or deletes are published has to be able to say which row they were about.
+//! Checks that a table whose updates or deletes are published has a replica identity, which identifies the affected
+//! rows.
 
 use crate::scope::StatementScope;
 use crate::stored_text::read_expression;
@@ -11,7 +12,7 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl StatementScope<'_> {
-    /// Checks every table that the node may update or delete from.
+    /// Checks the replica identity of every table that the node may update or delete from.
     pub(crate) fn check_published(&self, node: &ModifyTable) -> PgResult<()> {
         if self.catalog().publications()?.is_empty() {
             return Ok(());
@@ -63,7 +64,7 @@ impl StatementScope<'_> {
                 }
             }
             let Some(member) = member else { continue };
-            // A partition may number its columns otherwise.
+            // A partition may have different attribute numbers, so compare by name.
             let name = |attnum: &i16| {
                 shown.desc.attrs.get((*attnum as usize).wrapping_sub(1)).map(|column| &column.name)
             };
@@ -90,7 +91,7 @@ impl StatementScope<'_> {
             .hint(format!("To enable {doing} the table, set REPLICA IDENTITY using ALTER TABLE.")))
     }
 
-    /// The index that is a table's replica identity, if one is.
+    /// Returns the index that serves as a table's replica identity, if any.
     pub fn identity_index(&self, table: &Relation) -> PgResult<Option<Arc<redoubt_catalog::Index>>> {
         let indexes = self.catalog().indexes_of(table)?.into_iter();
         let mut usable = indexes.filter(|index| index.row.indisvalid && index.row.indimmediate);
@@ -101,7 +102,7 @@ impl StatementScope<'_> {
         }))
     }
 
-    /// Its key.
+    /// Returns the names of the key columns of a table's replica identity index.
     pub(crate) fn identity(&self, table: &Relation) -> PgResult<Vec<Arc<str>>> {
         let chosen = self.identity_index(table)?;
         let key = chosen.iter().flat_map(|index| &index.columns[..index.key_columns]);

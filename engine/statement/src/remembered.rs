@@ -1,20 +1,20 @@
-//! What a session remembers of the statements it has met, by their texts.
+//! A bounded per-session cache, keyed by statement text.
 
 use rustc_hash::FxHashMap;
 
-/// Statements that are remembered.
+/// The maximum number of cached statements.
 const MAX_STATEMENTS: usize = 256;
-/// Longer texts are not: they are lists of values as a rule, and do not come back.
+/// Longer texts are not cached. They are usually lists of values, and do not recur.
 const MAX_TEXT_BYTES: usize = 16 * 1024;
 
-/// Something about each of the last statements; those that have not been met for long are forgotten.
+/// A bounded map from statement text to a value. Entries that have not been used recently are evicted.
 pub struct Remembered<T> {
     entries: FxHashMap<String, Entry<T>>,
 }
 
 struct Entry<T> {
     value: T,
-    /// Since entries were last thrown out.
+    /// Whether the entry has been used since the last eviction pass.
     used: bool,
 }
 
@@ -25,19 +25,19 @@ impl<T> Default for Remembered<T> {
 }
 
 impl<T> Remembered<T> {
-    /// What is known about a text that is met again.
+    /// Returns the value for a text, and marks the entry as used.
     pub fn get_mut(&mut self, text: &str) -> Option<&mut T> {
         let entry = self.entries.get_mut(text)?;
         entry.used = true;
         Some(&mut entry.value)
     }
 
-    /// Nothing is known about a text any more.
+    /// Removes the entry for a text.
     pub fn forget(&mut self, text: &str) {
         self.entries.remove(text);
     }
 
-    /// Remembers this about a text, unless that is very long.
+    /// Stores a value for a text, unless the text is too long.
     pub fn insert(&mut self, text: String, value: T) {
         if text.len() > MAX_TEXT_BYTES {
             return;

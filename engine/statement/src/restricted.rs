@@ -1,7 +1,8 @@
-//! Security-restricted operations: building an index, filling a materialized view, rewriting or analysing a table.
+//! Security-restricted operations: building an index, populating a materialized view, and rewriting or analyzing a
+//! table.
 //!
-//! They run functions that the table's owner has chosen, often in a superuser's session. So they run as the owner, and leave
-//! nothing in the session that its later statements would run or heed.
+//! These run functions chosen by the table's owner, often in a superuser's session. So they run as the owner, and must
+//! leave no session state that later statements would execute or be affected by.
 
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
@@ -10,7 +11,7 @@ use redoubt_functions::Oid;
 use redoubt_version::{Behavior, Leniency};
 
 impl Transaction<'_> {
-    /// Runs such an operation on a table.
+    /// Calls `run` as a security-restricted operation, as the owner of `table`.
     pub fn as_owner_of<T>(self, table: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         let owner = StatementScope::current(self)?.relation(table)?.owner;
         let for_another = &self.state.acts_for_another;
@@ -39,10 +40,11 @@ impl Transaction<'_> {
         result
     }
 
-    /// Refuses an action that would outlast the operation. In the owner's own session it gains nobody anything.
+    /// Rejects an action whose effect would outlast the security-restricted operation. It may be allowed in the owner's
+    /// own session, where it cannot escalate privileges.
     ///
     /// # Errors
-    /// `42501`.
+    /// `42501` if the action is rejected.
     pub fn check_not_restricted(self, action: &str) -> PgResult<()> {
         let binds_owner =
             !self.state.maintained.borrow().is_empty() && self.refuses(Leniency::UnrestrictedOwner);

@@ -1,7 +1,8 @@
-//! Row types that a statement uses without naming their relations.
+//! Handles row types that a statement uses without naming their relations.
 //!
-//! A routine that waits for a migration returns rows of the new shape, which its caller would read by the old one. So the
-//! caller waits first. It keeps no lock: two calls of a function that locks or truncates the table would deadlock.
+//! A routine that waits for a schema migration returns rows with the new columns, which its caller would interpret with
+//! the old ones. So the caller waits first. It does not retain the lock, because two calls of a function that locks or
+//! truncates the table would then deadlock.
 
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
@@ -14,11 +15,12 @@ use redoubt_functions::{Oid, types};
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use redoubt_version::is_built_in;
 
-/// The relations behind some row types.
+/// The OIDs of the relations that define a set of row types.
 pub type RowTypes = Vec<Oid>;
 
 impl StatementScope<'_> {
-    /// The row types that a query passes to or from routines, and those of tables that it makes rows of.
+    /// Returns the row types that a query passes to or from routines, and the table row types of which it constructs
+    /// values.
     pub fn row_types_of(&self, query: &mut Query) -> PgResult<RowTypes> {
         let (mut passed, mut made, mut with_outputs) = (Vec::new(), Vec::new(), Vec::new());
         let is_users = |oid: &Oid| !is_built_in(*oid);
@@ -49,7 +51,8 @@ impl StatementScope<'_> {
         }
         let mut relations = self.row_types_in(passed)?;
         for oid in self.row_types_in(made)? {
-            // ALTER TYPE waits for the writers of the tables that store the type. They must not wait for it.
+            // Skip standalone composite types. ALTER TYPE waits for writers of the tables that store the type, so those
+            // writers must not wait for it.
             if !relations.contains(&oid) && self.relation(oid)?.kind != 'c' {
                 relations.push(oid);
             }
@@ -77,7 +80,7 @@ impl StatementScope<'_> {
         Ok(relations)
     }
 
-    /// As [`Transaction::await_row_types`]; says whether a new scope is needed.
+    /// Like [`Transaction::await_row_types`]. Returns whether the caller needs a new scope.
     pub fn await_row_types(&self, relations: &[Oid]) -> PgResult<bool> {
         let mut is_outdated = self.tx.await_row_types(relations)?;
         if relations.is_empty() || self.first_catalog().state().is_some() {
@@ -93,8 +96,8 @@ impl StatementScope<'_> {
 }
 
 impl Transaction<'_> {
-    /// Waits for the transactions that may be changing the columns of these relations; says whether there were any.
-    /// After the session's first use those are only the ones that have added or dropped a column.
+    /// Waits for transactions that may be changing the columns of these relations, and returns whether it had to wait.
+    /// After the session's first use of a relation, it waits only for transactions that added or dropped a column.
     pub fn await_row_types(self, relations: &[Oid]) -> PgResult<bool> {
         let (locks, backend, mode) =
             (self.facts.shared.engine.locks(), &self.facts.backend, LockMode::AccessShare);
@@ -119,7 +122,8 @@ impl Transaction<'_> {
         Ok(has_waited)
     }
 
-    /// Whether another transaction has added or dropped a column, which takes EXCLUSIVE on the row type.
+    /// Whether another open transaction has added or dropped a column of the relation. That takes an EXCLUSIVE lock on
+    /// the row type.
     fn is_being_reshaped(self, relation: Oid) -> PgResult<bool> {
         let scope = StatementScope::latest(self)?;
         let Some(relation) = scope.catalog().relation_by_oid(relation)? else { return Ok(true) };
@@ -132,7 +136,8 @@ impl Transaction<'_> {
         Ok(outcome == LockOutcome::NotAvailable)
     }
 
-    /// Whoever adds or drops a column of a row type waits for the users of the tables that store it.
+    /// Whether this transaction has locked a table that stores the relation's row type. A transaction that adds or
+    /// drops a column of the type waits for the users of such tables.
     fn has_locked_table_storing(self, relation: Oid) -> PgResult<bool> {
         let (scope, mut types) = (StatementScope::latest(self)?, Vec::new());
         for lock in self.facts.shared.engine.locks().list() {

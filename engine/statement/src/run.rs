@@ -1,4 +1,4 @@
-//! Planned statements: text to plan, plan to rows.
+//! Plans statements, locks their tables and runs the plans.
 
 use crate::client::{Client, Format, OutputColumn};
 use crate::executor::Origin;
@@ -26,24 +26,25 @@ use redoubt_version::is_built_in;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// A statement analyzed and planned, with the state of the catalogs it is good for.
+/// An analyzed and planned statement, with the conditions that limit its reuse.
 #[derive(Clone)]
 pub struct Planned {
-    /// What the executor runs.
+    /// The plan that the executor runs.
     pub plan: Arc<Plan>,
     /// The types of `$1` and so on.
     pub param_types: Arc<[Oid]>,
-    /// The result's columns, as clients are told of them.
+    /// The result columns, as described to clients.
     pub columns: Arc<[OutputColumn]>,
-    /// Functions it calls that not everybody may call.
+    /// The functions that the statement calls and that not every role may execute.
     pub guarded_functions: Arc<[Oid]>,
-    /// The one user that it is good for, if it has a table with row security.
+    /// The only user for whom the plan is valid, if it involves a table with row security.
     pub only_for: Option<Oid>,
-    /// The start of the transaction that it was made in, if it has a constant such as `date 'today'`.
+    /// The start time of the transaction that built the plan, if the statement has a relative constant such as `date
+    /// 'today'`.
     pub dated_us: Option<i64>,
 }
 
-/// A lock on a relation, with all that the catalogs say about taking it.
+/// A relation lock to acquire, with all the catalog information needed to acquire it.
 #[derive(Clone, Copy)]
 pub(crate) struct RelationLock {
     tag: LockTag,
@@ -69,7 +70,7 @@ impl RelationLock {
         RelationLock { tag: LockTag::Relation { database, relation: relid }, mode, is_temporary }
     }
 
-    /// Takes it until the transaction ends; says whether it is new.
+    /// Acquires the lock until the transaction ends. Returns whether it was newly acquired.
     pub(crate) fn acquire(&self, txn: &Txn) -> PgResult<bool> {
         if self.is_temporary {
             txn.note_temporary_use();
@@ -82,16 +83,16 @@ impl RelationLock {
     }
 }
 
-/// How often a plan may turn out stale before its locks are held.
+/// The maximum number of times that a plan may become stale before its locks are acquired.
 const MAX_REPLANS: usize = 100;
 
 impl<'s> Transaction<'s> {
-    /// Plans a statement of the client's and locks its tables. The session must be in a transaction.
+    /// Plans a client statement and locks its tables. The session must be in a transaction.
     pub fn plan(self, statement: &DmlStatement, params: &Params) -> PgResult<Planned> {
         self.plan_for(statement, params, Origin::Client)
     }
 
-    /// As [`Transaction::plan`], for a statement of the client's or the server's own.
+    /// Like [`Transaction::plan`], for a statement from either the client or the server itself.
     pub(crate) fn plan_for(
         self,
         statement: &DmlStatement,
@@ -108,7 +109,7 @@ impl<'s> Transaction<'s> {
         )
     }
 
-    /// As [`Transaction::plan`], for a client that is expected to fetch this share of the rows.
+    /// Like [`Transaction::plan`], for a client that is expected to fetch only this fraction of the rows.
     pub fn plan_part(self, statement: &DmlStatement, params: &Params, fraction: f64) -> PgResult<Planned> {
         self.plan_locked(
             || StatementScope::current(self),
@@ -116,7 +117,7 @@ impl<'s> Transaction<'s> {
         )
     }
 
-    /// Plans and locks, until the plan is one that was good when its locks were granted.
+    /// Plans a statement and locks its tables, repeating until the plan is still valid once its locks are granted.
     pub fn plan_locked(
         self,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
@@ -133,8 +134,9 @@ impl<'s> Transaction<'s> {
             self.check_read_only(&planned.plan)?;
             self.check_views_allowed(&scope, &planned.plan)?;
             let some_new = self.lock_tables(&scope, &planned.plan)?;
-            // What changed before the locks were granted shows in the catalogs now. Where versions cannot tell
-            // (the transaction has changed catalogs itself), only a plan made under its locks is sure to be good.
+            // Any change made before the locks were granted is visible in the catalogs now. If there is no version to
+            // compare, because this transaction has changed catalogs, only a plan built while already holding its locks
+            // is known to be valid.
             let unchanged =
                 version.is_some() && StatementScope::current(self)?.catalog().version() == version;
             if unchanged || !some_new {
@@ -144,13 +146,14 @@ impl<'s> Transaction<'s> {
         Err(PgError::internal("the catalogs change faster than the statement can be planned"))
     }
 
-    /// Analyzes and plans, and notes whether that has looked at the time.
+    /// Calls `make` to analyze and plan, and records in the result whether that read the current time.
     pub(crate) fn dated(self, make: impl FnOnce() -> PgResult<Planned>) -> PgResult<Planned> {
         let (planned, is_dated) = redoubt_functions::noting_relative_times(make);
         Ok(Planned { dated_us: is_dated.then(|| self.facts.transaction_timestamp_us.get()), ..planned? })
     }
 
-    /// `restrict_nonsystem_relation_kind`, by which pg_dump keeps users' views from running under its role.
+    /// Enforces `restrict_nonsystem_relation_kind`, which pg_dump uses to prevent user-defined views from running with
+    /// its privileges.
     pub(crate) fn check_views_allowed(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
         if !self.settings.text(Parameter::RestrictNonsystemRelationKind).contains("view") {
             return Ok(());
@@ -165,7 +168,7 @@ impl<'s> Transaction<'s> {
         Ok(())
     }
 
-    /// Plans a statement without locking anything or asking for privileges.
+    /// Plans a statement in `scope`, without taking locks or checking privileges.
     pub fn plan_under(
         self,
         scope: &StatementScope<'_>,
@@ -201,8 +204,8 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    /// Plans a query of the client's, for the executor that is chosen. `fraction` is the share of its rows that is
-    /// expected to be fetched, 0 for all of them; `again` gives the query once more, for the other executor's plan.
+    /// Plans a client query and chooses its executor. `fraction` is the expected fraction of rows to be fetched, or 0
+    /// for all. `again` returns another copy of the query, for planning it for the other executor.
     pub fn plan_query(
         self,
         scope: &StatementScope<'_>,
@@ -213,7 +216,7 @@ impl<'s> Transaction<'s> {
     ) -> PgResult<Planned> {
         let began = Instant::now();
         self.with_hints(scope, query.hints.take(), StatementText::Client, |hints| {
-            // Only a cursor has a fraction, and `Set` may have changed it.
+            // Only a cursor has a fraction, and a `Set` hint may have changed it.
             let fraction = match hints {
                 Some(_) if fraction > 0.0 => as_share(self.settings.real(Parameter::CursorTupleFraction)),
                 _ => fraction,
@@ -262,7 +265,7 @@ impl<'s> Transaction<'s> {
         Ok(Planned { only_for, ..self.described(scope, chosen, params, guarded_functions, began)? })
     }
 
-    /// Plans an analyzed statement of a routine's, for the row executor.
+    /// Plans a routine's analyzed statement for the row executor.
     pub fn plan_by_rows(
         self,
         scope: &StatementScope<'_>,
@@ -272,7 +275,7 @@ impl<'s> Transaction<'s> {
         self.plan_routine_query(scope, query, params, None)
     }
 
-    /// The same for one whose text the hint table may have.
+    /// Like [`Transaction::plan_for_row_executor`], for a statement whose text may be in the hint table.
     pub fn plan_routine_query(
         self,
         scope: &StatementScope<'_>,
@@ -291,7 +294,8 @@ impl<'s> Transaction<'s> {
         })
     }
 
-    /// The same without row security: constraints hold for all rows, whoever may see them.
+    /// Plans a query for the row executor without applying row security. Constraints apply to all rows, regardless of
+    /// who may see them.
     fn plan_as_it_is(
         self,
         scope: &StatementScope<'_>,
@@ -318,7 +322,7 @@ impl<'s> Transaction<'s> {
         )
     }
 
-    /// A plan with what is told of it to clients.
+    /// Wraps a finished plan with the parameter and column descriptions that clients receive.
     fn described(
         self,
         scope: &StatementScope<'_>,
@@ -341,12 +345,13 @@ impl<'s> Transaction<'s> {
         })
     }
 
-    /// Locks every table of a plan as strongly as its use asks for; says whether some lock is new, or a row type may have changed.
+    /// Locks every table of a plan in the mode that its use requires. Returns whether any lock is new or a row type may
+    /// have changed.
     pub fn lock_tables(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
         self.lock_and_list_tables(scope, plan, &mut Vec::new())
     }
 
-    /// The same, and lists the locks in their order.
+    /// Like [`Transaction::lock_tables`], and also appends the locks to `locks` in acquisition order.
     pub(crate) fn lock_and_list_tables(
         self,
         scope: &StatementScope<'_>,
@@ -364,7 +369,8 @@ impl<'s> Transaction<'s> {
         };
         let mut views = plan.permissions.iter().filter(|used| used.relkind == 'v').peekable();
         for (at, range) in plan.ranges.iter().enumerate() {
-            // A view comes before its tables, or this would deadlock with whoever drops it in order to alter them.
+            // Lock a view before its tables. Otherwise this could deadlock with a transaction that drops the view in
+            // order to alter them.
             while let Some(view) = views.next_if(|view| view.range <= at) {
                 let writes =
                     view.perms.0 & (Perms::INSERT.0 | Perms::DELETE.0) != 0 || !view.modified.is_empty();
@@ -372,7 +378,7 @@ impl<'s> Transaction<'s> {
                 any_new |= lock(view.relid, mode)?;
             }
             let RangeKind::Relation { relid, .. } = range.kind else { continue };
-            // What is done to a table is done to those that inherit from it.
+            // An inheritance child is locked in the same mode as its parent.
             let of = match range.parent.map(|parent| &plan.ranges[parent].kind) {
                 Some(RangeKind::Relation { relid, .. }) => *relid,
                 _ => relid,
@@ -396,13 +402,13 @@ impl<'s> Transaction<'s> {
         Ok(scope.await_row_types(&plan.row_types)? || any_new)
     }
 
-    /// Locks one relation until the transaction ends; says whether the lock is new.
+    /// Locks one relation until the transaction ends. Returns whether the lock is new.
     pub fn lock_relation(self, scope: &StatementScope<'_>, relid: Oid, mode: LockMode) -> PgResult<bool> {
         RelationLock::new(scope, relid, mode)?.acquire(self.txn())
     }
 
-    /// Runs a statement without RETURNING that rules have rewritten. Each SELECT among the actions sends a result of its
-    /// own, which only the simple protocol can carry.
+    /// Runs a statement without RETURNING that rules have rewritten. Each SELECT among the actions sends its own result
+    /// set, which only the simple query protocol supports.
     pub fn run_rule_actions(
         self,
         scope: &StatementScope<'_>,
@@ -424,7 +430,7 @@ impl<'s> Transaction<'s> {
         Ok(tag(plan, statement.finish(scope)?))
     }
 
-    /// Runs a plan to its end, sending its rows, and gives the command tag.
+    /// Runs a plan to completion, sends its rows, and returns the command tag.
     pub fn run_plan(
         self,
         scope: &StatementScope<'_>,
@@ -440,7 +446,7 @@ impl<'s> Transaction<'s> {
     }
 }
 
-/// Whether a plan that needs the privilege to change a table does no more than lock its rows.
+/// Whether a plan that needs a write privilege on a table only locks its rows, without changing them.
 fn locks_rows_only(plan: &Plan, relid: Oid) -> bool {
     let changes = |node: &NodeKind| matches!(node, NodeKind::ModifyTable(modify) if modify.relid == relid);
     !plan.nodes.iter().any(|node| changes(&node.kind))
@@ -468,38 +474,38 @@ fn push_digits(text: &mut String, number: u64) {
     text.push(char::from(b'0' + (number % 10) as u8));
 }
 
-/// The parameters of a statement, with their values.
+/// A statement's bound parameters: their types and values.
 #[derive(Clone, Copy, Default)]
 pub struct Bound<'a> {
     /// The types of `$1` and so on.
     pub types: &'a [Oid],
     /// One value for each type.
     pub values: &'a [Datum],
-    /// In a routine: the same parameters with their names.
+    /// In a routine, the same parameters with their variable names.
     variables: Option<&'a Params>,
 }
 
 impl<'a> Bound<'a> {
-    /// Parameters that have numbers only.
+    /// Binds parameters that are referenced only by number.
     pub fn numbered(types: &'a [Oid], values: &'a [Datum]) -> Self {
         Bound { types, values, variables: None }
     }
 
-    /// A routine's variables.
+    /// Binds a routine's variables as named parameters.
     pub fn named(params: &'a Params, values: &'a [Datum]) -> Self {
         Bound { types: params.types(), values, variables: Some(params) }
     }
 
-    /// The parameters as the analyzer takes them.
+    /// Returns the parameters in the form that the analyzer takes.
     pub fn params(self) -> Params {
         self.variables.cloned().unwrap_or_else(|| Params::fixed(self.types.to_vec()))
     }
 }
 
-/// Refuses to read a materialized view that has no rows yet.
+/// Rejects reading a materialized view that has not been populated.
 ///
 /// # Errors
-/// `55000`.
+/// `55000` if it is unpopulated.
 fn check_populated(relation: &Relation) -> PgResult<()> {
     if relation.class.relispopulated || relation.kind != 'm' {
         return Ok(());
@@ -509,7 +515,7 @@ fn check_populated(relation: &Relation) -> PgResult<()> {
         .hint("Use the REFRESH MATERIALIZED VIEW command."))
 }
 
-/// A plan's columns as clients are told of them: with the type under a domain.
+/// Returns a plan's result columns as described to clients. Domains are replaced by their base types.
 fn output_columns(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<OutputColumn>> {
     let mut columns = Vec::with_capacity(plan.columns.len());
     for column in &plan.columns {
@@ -527,7 +533,8 @@ fn output_columns(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<Outpu
     Ok(columns)
 }
 
-/// `cursor_tuple_fraction` for the planner, which takes 0 for all rows and 1 for one row.
+/// Clamps `cursor_tuple_fraction` to the open interval (0, 1), because the planner takes 0 to mean all rows and 1 to
+/// mean one row.
 fn as_share(fraction: f64) -> f64 {
     const MARGIN: f64 = 1e-10;
     fraction.clamp(MARGIN, 1.0 - MARGIN)

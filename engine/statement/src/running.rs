@@ -1,4 +1,4 @@
-//! The life cycle of a running statement: start, fetch, and finish or abort. Every caller of the executor goes through it.
+//! The life cycle of a running statement: start, fetch, and finish or abort. Every caller of the executor uses it.
 
 use crate::client::{Client, OutputColumn};
 use crate::in_use::{Owner, Registration};
@@ -13,19 +13,19 @@ use redoubt_plan::{NodeKind, Plan};
 use redoubt_txn::Snapshot;
 use std::sync::Arc;
 
-/// As a limit, this asks for all rows.
+/// A row limit that means all rows.
 pub const ALL_ROWS: u64 = u64::MAX;
 
 /// A plan that has been started. Its tables are in use until it ends.
 ///
-/// It ends by [`finish`](Self::finish), [`close`](Self::close) or [`abort`](Self::abort), by an error of its own, or by a
-/// rollback of its subtransaction. So an owner that fails may simply drop it, because a rollback follows. If a commit follows
-/// instead, that is a bug, which [`Transaction::check_statements_ended`] reports.
+/// It ends through [`finish`](Self::finish), [`close`](Self::close) or [`abort`](Self::abort), through an error of its
+/// own, or through a rollback of its subtransaction. An owner that fails may simply drop it, because a rollback
+/// follows. If a commit follows instead, that is a bug, which [`Transaction::check_statements_ended`] reports.
 #[must_use]
 pub struct RunningStatement {
     execution: Box<Execution>,
     registration: Registration,
-    /// Rows are read with this snapshot, in place of the scope's.
+    /// If set, rows are read with this snapshot instead of the scope's.
     snapshot: Option<Snapshot>,
     fetched: u64,
     changes_rows: bool,
@@ -47,10 +47,11 @@ impl StatementScope<'_> {
         RunningStatement::new(self.tx, self.execution_of(plan, params), owner)
     }
 
-    /// Starts a plan, hands up to `limit` rows to `each`, and finishes it. Returns what [`RunningStatement::finish`] does.
+    /// Starts a plan, passes up to `limit` rows to `each`, and finishes it. Returns the row count of
+    /// [`RunningStatement::finish`].
     ///
     /// # Errors
-    /// Those of the statement and of `each`.
+    /// Fails if the statement or `each` fails.
     pub fn run(
         &self,
         plan: &Arc<Plan>,
@@ -66,12 +67,13 @@ impl StatementScope<'_> {
 }
 
 impl Transaction<'_> {
-    /// As [`StatementScope::start`], but always with a new execution.
+    /// Like [`StatementScope::start`], but always creates a new execution.
     pub fn start_new(self, plan: &Arc<Plan>, params: &[Datum], owner: Owner) -> RunningStatement {
         RunningStatement::new(self, Box::new(Execution::new(plan.clone(), params)), owner)
     }
 
-    /// The same for EXPLAIN ANALYZE, which counts the rows and loops of every node and, with `timing`, their times.
+    /// Starts a plan for EXPLAIN ANALYZE, which counts the rows and loops of every node and, with `timing`, measures
+    /// their times.
     pub fn start_measured(
         self,
         plan: &Arc<Plan>,
@@ -101,46 +103,46 @@ impl RunningStatement {
         }
     }
 
-    /// Notes that its owner stores its rows in a table, which is then in use too.
+    /// Records that the statement's rows are being stored in `table`, which is then also in use.
     pub fn fills(&mut self, table: Oid) {
         self.registration.add_target(table);
     }
 
-    /// Makes it read rows with an older snapshot than that of the scope it is fetched in.
+    /// Makes the statement read rows with `snapshot`, which is older than that of the scope it is fetched in.
     pub fn read_as_of(&mut self, snapshot: Snapshot) {
         self.snapshot = Some(snapshot);
     }
 
-    /// Hands it to an outer subtransaction: that in which its portal was bound.
+    /// Transfers the statement to the outer subtransaction in which its portal was bound.
     pub fn move_to_subtransaction(&mut self, level: usize) {
         self.registration.set_level(level);
     }
 
-    /// Has its plan logged when it finishes, if `auto_explain` asks for that.
+    /// Arranges for the plan to be logged when the statement finishes, if `auto_explain` requires that.
     #[inline]
     pub fn begin_auto_explain(&mut self, tx: Transaction<'_>) {
         tx.begin_auto_explain(&mut self.execution);
     }
 
-    /// Promises that all rows will be fetched with no other statement in between, so that some may be computed early.
+    /// Declares that all rows will be fetched with no other statement in between, so that some may be computed early.
     #[inline]
     pub fn will_fetch_all(&mut self) {
         self.execution.will_fetch_all();
     }
 
-    /// Its plan.
+    /// Returns the statement's plan.
     #[inline]
     pub fn plan(&self) -> &Arc<Plan> {
         self.execution.plan()
     }
 
-    /// See [`changes_rows`].
+    /// Whether the statement's plan changes rows. See [`changes_rows`].
     #[inline]
     pub fn changes_rows(&self) -> bool {
         self.changes_rows
     }
 
-    /// The executor's state, which tells where the current row is stored.
+    /// Returns the executor state, which includes the location of the current row.
     pub fn execution(&self) -> &Execution {
         &self.execution
     }
@@ -151,35 +153,36 @@ impl RunningStatement {
         self.execution.row()
     }
 
-    /// What EXPLAIN ANALYZE has measured so far.
+    /// Returns the EXPLAIN ANALYZE measurements collected so far.
     pub fn measurements(&mut self) -> Measurements {
         self.execution.measurements()
     }
 
-    /// Fetches the next [`row`](Self::row), and says whether there was one.
+    /// Fetches the next [`row`](Self::row), and returns whether there was one.
     ///
     /// # Errors
-    /// Those of the statement, which is aborted then.
+    /// Fails if execution fails. The statement is then aborted.
     pub fn next_row(&mut self, scope: &StatementScope<'_>) -> PgResult<bool> {
         let has_row = self.drive(scope, |execution, context| execution.next(context))?;
         self.fetched += u64::from(has_row);
         Ok(has_row)
     }
 
-    /// Hands up to `limit` rows to `each`, and says how many. If they are fewer, there are no more.
+    /// Passes up to `limit` rows to `each`, and returns their number. A smaller number means that there are no more
+    /// rows.
     ///
     /// # Errors
-    /// Those of the statement and of `each`. The statement is aborted then.
+    /// Fails if execution or `each` fails. The statement is then aborted.
     pub fn fetch(&mut self, scope: &StatementScope<'_>, limit: u64, each: EachRow<'_>) -> PgResult<u64> {
         let rows = self.drive(scope, |execution, context| execution.fetch(context, limit, each))?;
         self.fetched += rows;
         Ok(rows)
     }
 
-    /// As [`fetch`](Self::fetch), but sends the rows to a client.
+    /// Like [`fetch`](Self::fetch), but sends the rows to a client.
     ///
     /// # Errors
-    /// Those of the statement and of the connection.
+    /// Fails if execution or the connection fails.
     #[inline]
     pub fn send(
         &mut self,
@@ -201,11 +204,12 @@ impl RunningStatement {
         Ok(rows)
     }
 
-    /// An owner that lets other statements run between two fetches calls this first. A statement that changes rows then runs
-    /// to its end, checks and triggers included, and keeps its result to be fetched. Its tables are no longer in use.
+    /// Runs a data-modifying statement to completion, including checks and triggers, and stores its result for later
+    /// fetches. Its tables are then no longer in use. The owner must call this first if other statements may run
+    /// between fetches.
     ///
     /// # Errors
-    /// Those of the statement.
+    /// Fails if execution fails.
     pub fn complete_changes(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
         if !self.has_pending_changes() {
             return Ok(());
@@ -213,8 +217,8 @@ impl RunningStatement {
         self.drive(scope, |execution, context| execution.run_and_keep_rows(context))
     }
 
-    /// Makes a row of a query that was fetched before, counted from 0, the next one. If the plan keeps no rows, it goes back to
-    /// the start instead. Returns the number of the next row.
+    /// Rewinds a query so that the already fetched row `row` (counted from 0) is fetched next. If the plan does not
+    /// store its rows, rewinds to the start instead. Returns the number of the next row.
     pub fn go_back(&mut self, row: u64, params: &[Datum]) -> u64 {
         assert!(!self.changes_rows, "a statement that changes rows runs only once");
         if self.execution.go_back(row as usize) {
@@ -224,20 +228,20 @@ impl RunningStatement {
         0
     }
 
-    /// Ends it, however few rows were fetched. Pending writes are done, foreign keys are checked and AFTER triggers fire.
-    /// Returns the number of rows that were changed or, of a query, fetched.
+    /// Finishes the statement, however few rows were fetched: completes pending writes, checks foreign keys and fires
+    /// AFTER triggers. Returns the number of rows changed or, for a query, fetched.
     ///
     /// # Errors
-    /// Those of that work.
+    /// Fails if any of that work fails.
     #[inline]
     pub fn finish(self, scope: &StatementScope<'_>) -> PgResult<u64> {
         self.finish_as(scope, None)
     }
 
-    /// The same, with the text that `auto_explain` logs if it is not the client's.
+    /// Like [`finish`](Self::finish), with the text for `auto_explain` to log if it is not the client's.
     ///
     /// # Errors
-    /// As [`finish`](Self::finish).
+    /// Same as [`finish`](Self::finish).
     pub fn finish_as(mut self, scope: &StatementScope<'_>, text: Option<&str>) -> PgResult<u64> {
         if self.has_pending_changes() {
             self.drive(scope, |execution, context| execution.finish(context))?;
@@ -252,21 +256,21 @@ impl RunningStatement {
         Ok(rows)
     }
 
-    /// Ends a statement that has no work left, and so needs no scope: a query, or one whose changes are complete. Any other
-    /// counts as dropped.
+    /// Ends a statement that has no work left, and so needs no scope: a query, or one whose changes are complete. Any
+    /// other statement is treated as dropped.
     pub fn close(mut self) {
         if !self.has_pending_changes() {
             self.registration.complete();
         }
     }
 
-    /// Closes several, the newest first, because the register is quickest at removing its last entry.
+    /// Closes several statements, newest first, because the registry removes its last entry fastest.
     pub fn close_all(mut statements: Vec<RunningStatement>) {
         statements.sort_unstable_by_key(|statement| statement.registration.number);
         statements.into_iter().rev().for_each(RunningStatement::close);
     }
 
-    /// Ends it without its pending work. If it has changed rows, a rollback must follow.
+    /// Ends the statement without doing its pending work. If it has changed rows, a rollback must follow.
     pub fn abort(mut self) {
         self.registration.abort();
     }
@@ -276,7 +280,7 @@ impl RunningStatement {
         self.changes_rows && !self.execution.is_done()
     }
 
-    /// Runs the executor in a scope.
+    /// Calls `run` with the execution and an executor context for `scope`.
     #[inline]
     pub(crate) fn drive<T>(
         &mut self,
@@ -295,10 +299,10 @@ impl RunningStatement {
         result
     }
 
-    /// Lends the execution to a part of the executor that runs the nodes itself: COPY FROM, or a foreign key's action.
+    /// Passes the execution to a part of the executor that drives the nodes itself: COPY FROM, or a foreign key action.
     ///
     /// # Errors
-    /// Those of `run`. The statement is aborted then.
+    /// Returns any error from `run`. The statement is then aborted.
     #[inline]
     pub fn lend<T>(&mut self, run: impl FnOnce(&mut Execution) -> PgResult<T>) -> PgResult<T> {
         if self.is_aborted() {
@@ -314,7 +318,7 @@ impl RunningStatement {
         result
     }
 
-    /// Whether it has failed, or its subtransaction has been rolled back.
+    /// Whether the statement has failed or its subtransaction has been rolled back.
     #[inline]
     pub fn is_aborted(&self) -> bool {
         self.registration.is_aborted()

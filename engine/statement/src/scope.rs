@@ -1,4 +1,4 @@
-//! One statement's way to catalogs and tables: a snapshot, the catalogs under it, the environment.
+//! A statement's access to catalogs and tables: its snapshot, its view of the catalogs, and its environment.
 
 mod relations;
 
@@ -18,48 +18,51 @@ use std::sync::Arc;
 
 /// `pg_namespace.oid` of `pg_catalog`.
 pub const PG_CATALOG: Oid = 11;
-/// What a session calls its own temporary schema.
+/// The alias by which a session refers to its own temporary schema.
 pub const PG_TEMP: &str = "pg_temp";
 
-/// Everything that a statement reads through; borrowed from the session while it runs.
+/// The snapshots, catalogs and search path through which a statement reads. It borrows from the session while the
+/// statement runs.
 pub struct StatementScope<'a> {
-    /// The transaction that it belongs to.
+    /// The transaction that the statement belongs to.
     pub tx: Transaction<'a>,
-    /// Catalogs are read as of now, whatever the isolation level: an older state of them with the
-    /// transaction's own changes on top would contradict itself. Each lock on a relation brings them up to date.
+    /// The current catalogs, at any isolation level, since an older state combined with the transaction's own changes
+    /// would be inconsistent. They are refreshed after each relation lock.
     store: PageStore<'a>,
-    /// The catalogs as they were at first. A running plan's functions go by these, as the plan does.
+    /// The catalogs as they were when the scope was created. A running plan's functions use these, as the plan does.
     first_store: PageStore<'a>,
-    /// Rows are read as of this.
+    /// The snapshot with which table rows are read.
     pub snapshot: Snapshot,
     /// The schemas that unqualified names are looked up in, in order.
     pub path: Vec<Oid>,
-    /// The `search_path` and the role that the path was worked out for.
+    /// The `search_path` value and the role for which `path` was computed.
     path_for: (Arc<[String]>, Oid),
-    /// The functions in SQL that it has called, each with the role of the first call.
+    /// The SQL functions that the statement has called, each with the role of its first call.
     called: RefCell<Vec<(Oid, Oid)>>,
-    /// What its functions keep between calls.
+    /// State that the statement's functions cache between calls.
     pub(crate) cache: redoubt_functions::extension::StatementCache,
-    /// Where unqualified new objects go.
+    /// The schema in which unqualified new objects are created.
     creation: Creation,
     /// The session's temporary schema, if it has one.
     pub(crate) temporary_schema: Option<Oid>,
-    /// It plans a constraint's query, which leaves out a half-detached partition at any isolation level.
+    /// Whether the scope plans a constraint's query, which excludes a partition with a pending detach at any isolation
+    /// level.
     pub(crate) for_constraint: bool,
-    /// Its queries look for rows that violate constraints, so the planner may not take those for true.
+    /// Whether the scope's queries look for rows that violate constraints, so that the planner must not assume the
+    /// constraints hold.
     pub validates: bool,
 }
 
-/// The first schema that `search_path` names.
+/// The default creation schema: the first usable one in `search_path`.
 #[derive(Clone, Copy)]
 enum Creation {
     Nowhere,
     Schema(Oid),
-    /// `pg_temp`, which may not be there yet.
+    /// `pg_temp`, which may not exist yet.
     Temporary,
 }
 
-/// The search path as it was last worked out. It holds while what it was made of does.
+/// The most recently computed search path. It is valid while its inputs are unchanged.
 pub(crate) struct KnownPath {
     made_of: PathInputs,
     path: Vec<Oid>,
@@ -76,7 +79,7 @@ struct PathInputs {
 }
 
 impl PathInputs {
-    /// Whether they are those of now.
+    /// Whether these inputs equal the current ones.
     #[inline]
     fn hold(&self, tx: &Transaction<'_>, catalogs: CatalogState) -> bool {
         let users = tx.facts.users.borrow();
@@ -89,14 +92,14 @@ impl PathInputs {
     }
 }
 
-/// Equality that looks at the addresses first.
+/// Compares two `Arc`s by address first, and by value only if the addresses differ.
 #[inline]
 fn is_same<T: PartialEq + ?Sized>(one: &Arc<T>, other: &Arc<T>) -> bool {
     Arc::ptr_eq(one, other) || one == other
 }
 
 impl<'a> StatementScope<'a> {
-    /// As of a snapshot. The session must be in a transaction.
+    /// Creates a scope that reads rows with `snapshot`. The session must be in a transaction.
     pub fn new(tx: Transaction<'a>, snapshot: Snapshot) -> PgResult<StatementScope<'a>> {
         let txn = tx.txn();
         let is_enough = txn.isolation() == Isolation::ReadCommitted && txn.is_latest(&snapshot);
@@ -104,7 +107,8 @@ impl<'a> StatementScope<'a> {
         StatementScope::with(tx, snapshot, catalog_snapshot)
     }
 
-    /// Without a snapshot of their own, the catalogs are read by that of the rows.
+    /// Creates a scope with separate snapshots for rows and catalogs. Without `catalog_snapshot`, `snapshot` is used
+    /// for both.
     fn with(
         tx: Transaction<'a>,
         snapshot: Snapshot,
@@ -160,22 +164,23 @@ impl<'a> StatementScope<'a> {
         }
     }
 
-    /// What was committed up to here is seen in the catalogs.
+    /// Returns the LSN up to which commits are visible in the scope's catalogs.
     pub fn catalog_seen(&self) -> Lsn {
         self.store.lsn()
     }
 
-    /// As of now: what a new statement sees.
+    /// Creates a scope with the snapshot that a new statement would get.
     pub fn current(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
         let snapshot = tx.before_snapshot().statement_snapshot()?;
         match tx.txn().isolation() {
-            // The statement's snapshot is the latest there is.
+            // The statement's snapshot is already the latest one.
             Isolation::ReadCommitted => StatementScope::with(tx, snapshot, None),
             Isolation::RepeatableRead | Isolation::Serializable => StatementScope::new(tx, snapshot),
         }
     }
 
-    /// As [`StatementScope::current`], by an earlier snapshot of the transaction if a new one would see no more.
+    /// Like [`StatementScope::current`], but reuses an earlier snapshot of the transaction if a new one would see
+    /// nothing more.
     pub fn renewed(tx: Transaction<'a>, earlier: Snapshot) -> PgResult<StatementScope<'a>> {
         if tx.txn().isolation() == Isolation::ReadCommitted && tx.txn().is_latest(&earlier) {
             return StatementScope::with(tx, earlier, None);
@@ -184,35 +189,36 @@ impl<'a> StatementScope<'a> {
         StatementScope::current(tx)
     }
 
-    /// As of now at any isolation level, without taking the transaction's own snapshot: that is to come after LOCK TABLE.
+    /// Creates a scope with the latest snapshot, at any isolation level. This does not take the transaction's own
+    /// snapshot, which must come after any LOCK TABLE.
     pub fn latest(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
         let snapshot = tx.txn().latest_snapshot()?;
         StatementScope::with(tx, snapshot, None)
     }
 
-    /// The rows of the catalogs, to read and to change.
+    /// Returns the store through which catalog rows are read and changed.
     pub fn store(&self) -> &PageStore<'a> {
         &self.store
     }
 
-    /// The catalogs.
+    /// Returns a view of the current catalogs.
     #[inline]
     pub fn catalog(&self) -> CatalogView<'_> {
         self.tx.catalog.view_of(&self.store, self.store.lsn())
     }
 
-    /// The catalogs as they were when the scope was made.
+    /// Returns a view of the catalogs as they were when the scope was created.
     #[inline]
     pub(crate) fn first_catalog(&self) -> CatalogView<'_> {
         self.tx.catalog.view_of(&self.first_store, self.first_store.lsn())
     }
 
-    /// Tables, indexes and transactions.
+    /// Returns the storage engine.
     pub fn engine(&self) -> &std::sync::Arc<redoubt_access::Engine> {
         &self.tx.facts.shared.engine
     }
 
-    /// What functions may know about the session.
+    /// Returns the session information that is available to functions.
     pub fn facts(&self) -> &SessionFacts {
         self.tx.facts
     }
@@ -222,7 +228,7 @@ impl<'a> StatementScope<'a> {
         &self.tx.facts.database_name
     }
 
-    /// What functions see.
+    /// Returns the environment that is passed to functions.
     #[inline]
     pub fn env(&self) -> StatementEnv<'_> {
         StatementEnv {
@@ -236,12 +242,12 @@ impl<'a> StatementScope<'a> {
         }
     }
 
-    /// Lends the row executor what it works with.
+    /// Calls `run` with a row executor context for this scope.
     pub fn with_executor<T>(&self, run: impl FnOnce(&ExecContext<'_>) -> T) -> T {
         run(&ExecContext { env: &self.env(), storage: &self.storage() })
     }
 
-    /// Tables, for the row executor alone.
+    /// Returns the table access context for the row executor, without offloading to DataFusion.
     #[inline]
     pub fn storage(&self) -> Storage<'_> {
         Storage {
@@ -254,19 +260,19 @@ impl<'a> StatementScope<'a> {
         }
     }
 
-    /// A relation that the caller knows to be there.
+    /// Returns a relation that must exist.
     pub fn relation(&self, oid: Oid) -> PgResult<Arc<redoubt_catalog::Relation>> {
         self.catalog().relation_by_oid(oid)?.ok_or_else(|| crate::open::missing(oid))
     }
 
-    /// Whether the snapshot that rows are read with is older than a partition's pending detach.
+    /// Whether the row snapshot predates a partition's pending detach, and so still sees it as attached.
     pub(crate) fn sees_attached(&self, partition: Oid) -> PgResult<bool> {
         let rows: Vec<redoubt_catalog::rows::PgInherits> =
             self.probe_at_snapshot(redoubt_catalog::index_oids::INHERITS_RELID, partition)?;
         Ok(rows.iter().any(|row| !row.inhdetachpending))
     }
 
-    /// A catalog's rows about an object, by the snapshot that tables are read with.
+    /// Returns an object's rows in a catalog, as seen by the snapshot with which table rows are read.
     pub(crate) fn probe_at_snapshot<R: redoubt_catalog::rows::CatalogRow>(
         &self,
         index: Oid,
@@ -277,7 +283,8 @@ impl<'a> StatementScope<'a> {
         tx.catalog.view_of(&store, self.snapshot.lsn()).probe(index, &[redoubt_functions::Datum::Oid(object)])
     }
 
-    /// A scope with the search path of this moment, if a function has set `search_path` or the role since this one was made.
+    /// Returns a new scope with the current search path, if a function has changed `search_path` or the role since this
+    /// scope was created.
     pub(crate) fn with_changed_path(&self) -> PgResult<Option<Box<StatementScope<'a>>>> {
         let (setting, role) = &self.path_for;
         if is_same(setting, self.tx.settings.borrow().search_path()) && *role == self.tx.facts.user_oid() {
@@ -288,7 +295,7 @@ impl<'a> StatementScope<'a> {
         Ok(Some(scope))
     }
 
-    /// Notes a call of a function in SQL that has succeeded.
+    /// Records a successful call of a SQL function.
     pub fn note_call(&self, function: Oid, role: Oid) {
         let mut called = self.called.borrow_mut();
         if called.iter().all(|(known, _)| *known != function) {
@@ -296,12 +303,13 @@ impl<'a> StatementScope<'a> {
         }
     }
 
-    /// Exchanges the noted calls, for a statement that is fetched in one scope after another.
+    /// Swaps the recorded calls with `calls`. Used for a statement that is fetched in a series of scopes.
     pub fn swap_calls(&self, calls: &mut Vec<(Oid, Oid)>) {
         std::mem::swap(&mut *self.called.borrow_mut(), calls);
     }
 
-    /// Whether the statement has called a function, and the role has changed since, as the body of a FOR loop may do.
+    /// Whether the statement called this function as a role other than the current one. The body of a FOR loop, for
+    /// example, may change the role.
     pub fn has_called_as_another_role(&self, function: Oid) -> bool {
         self.called
             .borrow()
@@ -309,7 +317,7 @@ impl<'a> StatementScope<'a> {
             .any(|(known, role)| *known == function && *role != self.tx.facts.user_oid())
     }
 
-    /// Works out the search path, and leaves it for later scopes.
+    /// Computes the search path, and caches it for later scopes.
     #[cold]
     fn set_path(&mut self) -> PgResult<()> {
         let Some(catalogs) = self.first_catalog().state() else { return self.find_schemas() };
@@ -327,11 +335,12 @@ impl<'a> StatementScope<'a> {
         Ok(())
     }
 
-    /// Makes the search path of the schemas of `search_path` that exist, `pg_catalog` first unless it is named, and
-    /// the temporary schema before it.
+    /// Builds the search path from the existing schemas in `search_path`. `pg_catalog` comes first unless it is listed,
+    /// and the temporary schema comes before that.
     #[cold]
     fn find_schemas(&mut self) -> PgResult<()> {
-        // The catalogs or the user have changed, perhaps by another session's ALTER ROLE.
+        // Refresh the superuser flag: the catalogs or the user have changed, perhaps through another session's ALTER
+        // ROLE.
         let superuser = self.catalog().is_superuser(self.tx.facts.user_oid())?;
         if superuser != self.tx.facts.superuser() {
             self.tx.facts.users.borrow_mut().superuser = superuser;
@@ -380,7 +389,7 @@ impl<'a> StatementScope<'a> {
         Ok(())
     }
 
-    /// The schema of this name, if there is one; `pg_temp` is the session's own.
+    /// Returns the OID of the schema with this name, if it exists. `pg_temp` means the session's temporary schema.
     pub(crate) fn schema_oid(&self, name: &str) -> PgResult<Option<Oid>> {
         if name == PG_TEMP && self.temporary_schema.is_some() {
             return Ok(self.temporary_schema);
@@ -398,14 +407,14 @@ impl<'a> StatementScope<'a> {
         privilege: Privileges,
     ) -> PgResult<bool> {
         let facts = self.tx.facts;
-        // A session may do in its own temporary schema what it was allowed to have it for.
+        // A session needs no further privileges on its own temporary schema, since it was allowed to create it.
         if self.temporary_schema == Some(schema.oid) {
             return Ok(true);
         }
         Ok(facts.superuser() || self.role_may_in_schema(facts.user_oid(), schema, privilege)?)
     }
 
-    /// Whether a role may do something in a schema.
+    /// Whether a role has a privilege on a schema.
     pub fn role_may_in_schema(
         &self,
         role: Oid,
@@ -417,24 +426,23 @@ impl<'a> StatementScope<'a> {
         Ok(held.contains(privilege))
     }
 
-    /// Whether the current role may look up objects in a schema.
+    /// Checks that the current role has USAGE on a schema, which it needs to look up objects there.
     ///
     /// # Errors
-    /// `42501` when it may not.
-    /// Refuses a role without USAGE on the schema.
+    /// `42501` if it does not.
     pub fn check_schema_usage(&self, schema: Oid) -> PgResult<()> {
         self.check_in_schema(schema, Privileges::USAGE)
     }
 
-    /// Whether the current role may make objects in a schema.
+    /// Checks that the current role may create objects in a schema.
     ///
     /// # Errors
-    /// `42501` when it may not.
+    /// `42501` if it may not.
     pub fn check_may_create_in(&self, schema: Oid) -> PgResult<()> {
         self.check_in_schema(schema, Privileges::CREATE)
     }
 
-    /// Whether a schema holds the temporary objects of some session.
+    /// Whether a schema is the temporary schema of any session.
     pub fn is_temporary_schema(&self, schema: Oid) -> PgResult<bool> {
         let row = self.catalog().namespace_by_oid(schema)?;
         Ok(row.is_some_and(|row| row.nspname.starts_with("pg_temp_")))
@@ -453,7 +461,8 @@ impl<'a> StatementScope<'a> {
         }
     }
 
-    /// Where unqualified new objects go: the first schema of the path that was named; `None` is the temporary one.
+    /// Returns the schema in which unqualified new objects are created: the first usable one in `search_path`. `None`
+    /// means the temporary schema.
     pub fn creation_namespace(&self) -> PgResult<Option<Oid>> {
         match self.creation {
             Creation::Schema(oid) => Ok(Some(oid)),
@@ -466,7 +475,7 @@ impl<'a> StatementScope<'a> {
     }
 }
 
-/// What a statement without parameters is analyzed with.
+/// Returns the analyzer context for a statement without parameters.
 pub fn analysis<'a>(scope: &'a StatementScope<'_>, env: &'a dyn Env) -> AnalyzeContext<'a> {
     AnalyzeContext { catalog: scope.catalog(), env, path: &scope.path, params: Params::fixed(Vec::new()) }
 }

@@ -1,8 +1,8 @@
-//! The session's configuration parameters: values, where they came from, and how they roll back.
+//! The session's configuration parameters: their values, their sources, and how changes are rolled back.
 //!
-//! `SET` inside a transaction is undone when the transaction aborts, `SET LOCAL` whenever it ends
-//! (documentation, "SET"). Each change leaves an undo entry with the nesting level it was made at;
-//! ending a level replays the entries backwards.
+//! `SET` inside a transaction is undone if the transaction aborts, and `SET LOCAL` whenever it ends (documentation,
+//! "SET"). Each change pushes an undo entry with the nesting level at which it was made. Ending a level applies its
+//! entries in reverse order.
 
 mod calls;
 mod checks;
@@ -57,12 +57,12 @@ pub enum Source {
     DatabaseUser,
     /// The connection's startup packet.
     Client,
-    /// SET.
+    /// A SET command in the session.
     Session,
 }
 
 impl Source {
-    /// The words in `pg_settings.source`.
+    /// Returns the source's name, as in `pg_settings.source`.
     pub fn as_str(self) -> &'static str {
         match self {
             Source::Default => "default",
@@ -78,10 +78,11 @@ impl Source {
     }
 }
 
-/// A custom parameter that has been named and has no value.
+/// The value of a custom parameter that has been mentioned but has no value.
 const UNSET: (Value, Source) = (Value::Text(String::new()), Source::Default);
 
-/// Which parameter an undo entry is about; custom ones (`a.b`) have no definition.
+/// The parameter that an undo entry applies to. Custom parameters (`a.b`) have no definition, and are identified by
+/// name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Target {
     Known(Parameter),
@@ -102,16 +103,16 @@ pub struct Settings {
     values: Vec<(Value, Source)>,
     reset: Vec<(Value, Source)>,
     custom: BTreeMap<String, (Value, Source)>,
-    /// What RESET makes of custom parameters, where that is not empty.
+    /// The values that RESET gives to custom parameters, where those are not empty.
     custom_reset: BTreeMap<String, (Value, Source)>,
     undo: Vec<Undo>,
     formats: Arc<FormatSettings>,
     search_path: Arc<[String]>,
     reported: Vec<Parameter>,
-    /// The search path that the client was last told of, if that is known.
+    /// The search path last reported to the client, if known.
     reported_path: Option<String>,
     ignored: Vec<String>,
-    /// The most recent first.
+    /// The cached derived settings for recent combinations of values, most recent first.
     combinations: Vec<Arc<derived::Combination>>,
 }
 
@@ -144,8 +145,8 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Sets a value below the session: configuration file, command line, startup packet. It
-    /// becomes what RESET returns to.
+    /// Sets a parameter's base value, from the configuration file, command line or startup packet. This becomes the
+    /// value that RESET restores.
     pub fn set_base(&mut self, name: &str, text: &str, source: Source) -> PgResult<()> {
         let is_the_servers = matches!(source, Source::ConfigurationFile | Source::CommandLine);
         let known = if is_the_servers { Self::defined } else { Self::assignable };
@@ -153,7 +154,7 @@ impl Settings {
             let value = (Value::Text(text.to_string()), source);
             self.custom_reset.insert(name.to_ascii_lowercase(), value.clone());
             self.custom.insert(name.to_ascii_lowercase(), value);
-            // A library's parameter gets the value too: a file that no longer preloads it may be read while it is loaded.
+            // Also set a library's real parameter: the file may no longer preload the library while it is still loaded.
             if Parameter::by_name(name).is_none_or(|parameter| {
                 parameter.is_custom_in_sessions() || self.check(parameter, text).is_err()
             }) {
@@ -177,10 +178,12 @@ impl Settings {
         if parameter == Parameter::SharedPreloadLibraries { self.check_placeholders() } else { Ok(()) }
     }
 
-    /// As [`Settings::set_base`], asked for by a client when it connects: what it may not SET, it may not start with.
+    /// Like [`Settings::set_base`], for a value in a client's startup packet. The client needs the same privileges as
+    /// for SET.
     ///
     /// # Errors
-    /// `42501`, `55P02` for parameters that are not the client's; `42704`, `22023`.
+    /// `42501` or `55P02` if the client may not set the parameter, `42704` for an unknown name, `22023` for an invalid
+    /// value.
     pub fn set_startup(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<()> {
         if let Some(parameter) = self.assignable(name) {
             match parameter.definition().context {
@@ -192,9 +195,9 @@ impl Settings {
         self.set_base(name, text, Source::Client)
     }
 
-    /// States a fact about the session, such as `is_superuser`; not subject to SET's rules.
+    /// Sets a parameter that reflects session state, such as `is_superuser`, bypassing the checks of SET.
     pub fn set_fact(&mut self, parameter: Parameter, text: &str) {
-        // Each transaction states its modes, which are nearly always those of the last.
+        // Fast path: each transaction sets its modes, which are nearly always those of the previous one.
         let says_so = |value: &Value| match value {
             Value::Bool(on) => text == if *on { "on" } else { "off" },
             Value::Text(known) => text == known,
@@ -209,7 +212,7 @@ impl Settings {
         self.note_report(parameter);
     }
 
-    /// Whether the last transaction has left the modes that the next begins with.
+    /// Whether the transaction modes already equal the defaults with which the next transaction begins.
     #[inline]
     pub(crate) fn has_default_modes(&self) -> bool {
         use Parameter as P;
@@ -221,7 +224,7 @@ impl Settings {
             && self.bool(P::TransactionDeferrable) == self.bool(P::DefaultTransactionDeferrable)
     }
 
-    /// States the locale of the session's database.
+    /// Sets the locale parameters and default collation from the session's database.
     pub fn set_locale(
         &mut self,
         collate: &str,
@@ -234,8 +237,8 @@ impl Settings {
         self.refresh_base();
     }
 
-    /// SET or SET LOCAL at a transaction nesting level (0: outside a block, 1: in one, ...).
-    /// `None` is DEFAULT or RESET.
+    /// Implements SET or SET LOCAL at a transaction nesting level (0 outside a block, 1 inside one, and so on). A
+    /// `text` of `None` means DEFAULT or RESET.
     pub fn set(
         &mut self,
         name: &str,
@@ -274,10 +277,11 @@ impl Settings {
         Ok(())
     }
 
-    /// Whether a value may be stored for a parameter. Its library may be preloaded by the time that it is used.
+    /// Checks that a value may be stored for a parameter. A library's parameter is checked as a real one, since the
+    /// library may be preloaded by the time the value is used.
     ///
     /// # Errors
-    /// `42704` for a name nobody knows, those of a parameter that cannot be set now or by this user.
+    /// `42704` for an unknown name, or an error if the parameter cannot be set now or by this user.
     pub fn check_may_set(&self, name: &str, superuser: bool) -> PgResult<()> {
         match Parameter::by_name(name).filter(|parameter| !parameter.is_custom_in_sessions()) {
             Some(parameter) => check_context(parameter, superuser),
@@ -286,7 +290,8 @@ impl Settings {
         }
     }
 
-    /// RESET ALL: every parameter that a session can set gets its reset value and source, except for those `kept`.
+    /// Implements RESET ALL: restores the reset value and source of every parameter that a session can set, except
+    /// those in `kept`.
     pub fn reset_all(&mut self, level: u32, kept: &[Parameter]) {
         for (name, value) in &mut self.custom {
             let previous =
@@ -309,14 +314,14 @@ impl Settings {
         self.refresh();
     }
 
-    /// Ends the levels at and above `level`. On commit of a subtransaction its entries pass to
-    /// the level below; on commit of the transaction (`level` 1 or 0) only SET LOCAL is undone.
+    /// Ends nesting level `level` and all deeper ones. When a subtransaction commits, its undo entries pass to its
+    /// parent. When the transaction commits (`level` 1 or 0), only SET LOCAL is undone.
     pub fn end_level(&mut self, level: u32, commit: bool) {
         if self.undo.is_empty() {
             return;
         }
         if commit && level > 1 {
-            // READ ONLY alone ends with the subtransaction that has set it.
+            // Unlike other settings, READ ONLY is undone when the subtransaction that set it commits.
             let own = self.undo.iter().rposition(|entry| entry.level < level).map_or(0, |at| at + 1);
             let is_mode = |entry: &mut Undo| entry.target == Target::Known(Parameter::TransactionReadOnly);
             let modes: Vec<_> = self.undo.extract_if(own.., is_mode).collect();
@@ -326,8 +331,8 @@ impl Settings {
             }
             return;
         }
-        // A committed SET keeps its value against all that came before it; what came after it
-        // (SET LOCALs) has been undone by the time it is met.
+        // A committed SET overrides all earlier changes of its parameter. Later changes (SET LOCAL) have already been
+        // undone when the loop reaches it.
         let mut settled: Vec<Target> = Vec::new();
         let mut affects_plans = false;
         while self.undo.last().is_some_and(|entry| entry.level >= level || commit) {
@@ -358,14 +363,14 @@ impl Settings {
             (Target::Custom(name), Some(previous)) => {
                 self.custom.insert(name, previous);
             }
-            // PostgreSQL keeps the placeholder, empty, once it has been named.
+            // As in PostgreSQL, a custom parameter stays defined, with an empty value, once it has been mentioned.
             (Target::Custom(name), None) => {
                 self.custom.insert(name, (Value::Text(String::new()), Source::Session));
             }
         }
     }
 
-    /// The text `SHOW` prints; an error for a name nobody knows.
+    /// Returns the text that `SHOW` prints. Fails for an unknown name.
     pub fn show(&self, name: &str) -> PgResult<String> {
         match self.shown(name) {
             Some(parameter) => Ok(self.show_parameter(parameter)),
@@ -400,7 +405,7 @@ impl Settings {
         }
     }
 
-    /// The value of a parameter that is a number with a fraction.
+    /// The value of a floating-point parameter.
     #[inline]
     pub fn real(&self, parameter: Parameter) -> f64 {
         match &self.values[parameter as usize].0 {
@@ -418,13 +423,13 @@ impl Settings {
         }
     }
 
-    /// Whether a parameter that lists words, or is on for all of them, has this one.
+    /// Whether a list-valued parameter includes `word`. The values `all` and `on` include every word.
     pub fn lists(&self, parameter: Parameter, word: &str) -> bool {
         let words = split_identifiers(&self.show_parameter(parameter)).unwrap_or_default();
         words.iter().any(|listed| [word, "all", "on"].iter().any(|word| listed.eq_ignore_ascii_case(word)))
     }
 
-    /// The current, reset and source values for `pg_settings`.
+    /// Returns the current value, the reset value and the source, for `pg_settings`.
     pub fn row(&self, parameter: Parameter) -> (String, String, Source) {
         let index = parameter as usize;
         let (value, source) = &self.values[index];
@@ -432,28 +437,28 @@ impl Settings {
         (show(value), show(&self.reset[index].0), *source)
     }
 
-    /// What types' input and output depend on.
+    /// Returns the settings that type input and output functions depend on.
     pub fn formats(&self) -> &Arc<FormatSettings> {
         &self.formats
     }
 
-    /// The schemas of `search_path` as written, `$user` unresolved.
+    /// Returns the schemas of `search_path` as written, with `$user` unresolved.
     pub fn search_path(&self) -> &Arc<[String]> {
         &self.search_path
     }
 
-    /// `client_encoding`.
+    /// Returns the value of `client_encoding`.
     #[inline]
     pub fn client_encoding(&self) -> Encoding {
         self.formats.client_encoding
     }
 
-    /// The names with a dot that have been given values and are no parameters of the server's.
+    /// Returns the names of the custom (dotted) parameters that have been set and that the server does not define.
     pub fn custom_names(&self) -> impl Iterator<Item = &str> {
         self.custom.keys().map(String::as_str).filter(|name| self.shown(name).is_none())
     }
 
-    /// Rebuilds what is derived from the values.
+    /// Recomputes the format settings and the search path from the parameter values.
     fn derive(&mut self) {
         let (date_format, date_order) = datestyle::parse(
             self.text(Parameter::DateStyle),

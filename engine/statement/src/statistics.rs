@@ -1,4 +1,4 @@
-//! What is known of tables beyond the catalogs: samples of their rows, and how much they have changed.
+//! Table statistics that are not in the catalogs: row samples, and counts of changes.
 
 pub mod calls;
 mod catalog_samples;

@@ -1,5 +1,6 @@
-//! Expressions and queries to and from the catalogs, which keep them as trees (`redoubt_analyze::stored`); and as canonical
-//! SQL, in which names outside `pg_catalog` are qualified and constants are as the default settings print them.
+//! Converts expressions and queries to and from their stored form in the catalogs, which is a tree
+//! (`redoubt_analyze::stored`). Also converts them to canonical SQL, in which names outside `pg_catalog` are qualified
+//! and constants are printed with the default settings.
 
 use crate::env::StatementEnv;
 use crate::scope::StatementScope;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 /// The search path of canonical SQL.
 const PATH: &[Oid] = &[PG_CATALOG];
 
-/// A table's shape for the analysis of expressions about it.
+/// Returns the table description against which expressions on the table are analyzed.
 pub fn shape_of(table: &Relation) -> TableShape {
     TableShape {
         name: table.name.clone(),
@@ -30,8 +31,8 @@ pub fn shape_of(table: &Relation) -> TableShape {
     }
 }
 
-/// Constants are printed by this: names of `reg*` constants are qualified too, and dates, intervals and floats are
-/// as the default settings print them, which every setting reads alike.
+/// Returns the environment for printing constants in canonical SQL. `reg*` names are qualified, and dates, intervals
+/// and floats use the default settings, whose output is parsed identically under any settings.
 pub fn printing<'a>(scope: &'a StatementScope<'_>) -> StatementEnv<'a> {
     let mut env = scope.env();
     env.path = PATH;
@@ -39,12 +40,12 @@ pub fn printing<'a>(scope: &'a StatementScope<'_>) -> StatementEnv<'a> {
     env
 }
 
-/// An expression as the catalogs keep it.
+/// Converts an expression to its stored form.
 pub fn store_expression(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
     stored::store_expression(expr, scope.catalog())
 }
 
-/// A stored expression about `table`, for a statement that gives it to another table with such columns.
+/// Parses a stored expression of `table`, for a statement that copies it to another table with matching columns.
 pub fn copied(text: &str, table: Oid) -> PgResult<ast::Expr> {
     let mut raw = redoubt_sql::parse_expression(text)?;
     if let ast::Expr::Stored(stored) = &mut raw {
@@ -53,17 +54,18 @@ pub fn copied(text: &str, table: Oid) -> PgResult<ast::Expr> {
     Ok(raw)
 }
 
-/// A stored expression about a table as canonical SQL.
+/// Converts a table's stored expression to canonical SQL.
 pub fn as_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
     canonical(scope, &read_expression(scope, text, table)?, Some(&shape_of(table)))
 }
 
-/// What the stored expressions of two tables are compared by, whatever their columns' numbers. The way through SQL moves
-/// some casts, and one of the two may have come that way: from a dump, or from an older format.
+/// Returns a form in which the stored expressions of two tables can be compared, regardless of their attribute numbers.
+/// It is round-tripped through SQL, because that moves some casts, and one of the two may have come from SQL: from a
+/// dump, or from an older format.
 pub fn comparable(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
     let sql = as_sql(scope, text, table)?;
     match as_sql(scope, &sql, table) {
-        // Its names or constants do not read back any more.
+        // The SQL's names or constants can no longer be parsed back.
         Err(error) if matches!(error.class(), ErrorClass::DataException | ErrorClass::SyntaxOrAccessRule) => {
             Ok(sql)
         }
@@ -71,14 +73,14 @@ pub fn comparable(scope: &StatementScope<'_>, text: &str, table: &Relation) -> P
     }
 }
 
-/// An expression as canonical SQL.
+/// Converts an expression to canonical SQL.
 pub fn canonical(scope: &StatementScope<'_>, expr: &Expr, table: Option<&TableShape>) -> PgResult<Arc<str>> {
     let env = printing(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
     Ok(deparse_expr(expr, table, context)?.into())
 }
 
-/// A view's query as the catalogs keep it; `columns` are the names of its output columns.
+/// Converts a view's query to its stored form. `columns` are the names of its output columns.
 pub fn store_view(scope: &StatementScope<'_>, query: &Query, columns: &[Arc<str>]) -> PgResult<Arc<str>> {
     if query.ctes.iter().any(|cte| cte.query.result_relation.is_some()) {
         let message = "views must not contain data-modifying statements in WITH";
@@ -86,12 +88,12 @@ pub fn store_view(scope: &StatementScope<'_>, query: &Query, columns: &[Arc<str>
     }
     let env = printing(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
-    // What cannot be printed could not be dumped.
+    // Check that the query can be deparsed, since otherwise it could not be dumped.
     deparse_query(query, Some(columns), context)?;
     stored::store_view(query, scope.catalog())
 }
 
-/// Calls `analyze` with what a statement's expressions are analyzed against.
+/// Calls `analyze` with the analyzer context for the statement's expressions.
 pub fn with_analysis<T>(
     scope: &StatementScope<'_>,
     analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>,
@@ -99,7 +101,7 @@ pub fn with_analysis<T>(
     analysis_under(scope, &scope.path, analyze)
 }
 
-/// The same with another search path.
+/// Like [`with_analyze_context`], with a different search path.
 pub fn analysis_under<T>(
     scope: &StatementScope<'_>,
     path: &[Oid],
@@ -110,7 +112,7 @@ pub fn analysis_under<T>(
     analyze(AnalyzeContext { catalog: scope.catalog(), env: &env, path, params })
 }
 
-/// Reads an expression that is kept about a table.
+/// Reads a table's stored expression.
 pub fn read_expression(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Expr> {
     let raw = redoubt_sql::parse_expression(text)?;
     let shape = shape_of(table);
@@ -118,13 +120,13 @@ pub fn read_expression(scope: &StatementScope<'_>, text: &str, table: &Relation)
     analysis_under(scope, &path, |context| analyze_expression(&raw, Place::Other, Some(&shape), context))
 }
 
-/// Reads an expression that is kept about a domain or a function.
+/// Reads a stored expression of a domain or function.
 pub fn read_over(scope: &StatementScope<'_>, text: &str, shape: Option<&TableShape>) -> PgResult<Expr> {
     let raw = redoubt_sql::parse_expression(text)?;
     analysis_under(scope, &[PG_CATALOG], |context| analyze_expression(&raw, Place::Other, shape, context))
 }
 
-/// Reads the expression that a generated column is kept with, cast to the column's type.
+/// Reads a generated column's stored expression, cast to the column's type.
 pub fn read_generated(
     scope: &StatementScope<'_>,
     text: &str,
@@ -141,34 +143,34 @@ pub fn virtual_columns(scope: &StatementScope<'_>, table: &Relation) -> PgResult
     with_analysis(scope, |context| VirtualColumns::of(table, context))
 }
 
-/// Reads the query that a view is kept as.
+/// Reads a view's stored query.
 pub fn read_query(scope: &StatementScope<'_>, view: &Relation) -> PgResult<Query> {
     let dml = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
     let path = [PG_CATALOG, view.namespace];
     analysis_under(scope, &path, |context| analyze_for_names(&dml, context))
 }
 
-/// A constraint as ALTER TABLE ... ADD would say it; every name is qualified.
+/// Returns a constraint's definition as written in ALTER TABLE ... ADD, with all names qualified.
 pub fn definition_of_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<String> {
     let env = printing(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
     context.constraint_definition(row)
 }
 
-/// An index as the statement that makes it; every name is qualified.
+/// Returns the CREATE INDEX statement for an index, with all names qualified.
 pub fn definition_of_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<String> {
     let env = printing(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
     context.index_definition(index)
 }
 
-/// A routine's body as the catalogs keep it.
+/// Converts a routine's body to its stored form.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if a catalog page cannot be read.
 pub fn store_body(scope: &StatementScope<'_>, body: &redoubt_analyze::RoutineBody) -> PgResult<Arc<str>> {
     let env = printing(scope);
-    // What cannot be printed could not be dumped.
+    // Check that the body can be deparsed, since otherwise it could not be dumped.
     DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false }
         .routine_body(body, None)?;
     body.store(scope.catalog())

@@ -1,6 +1,7 @@
-//! `redoubt.strict`, and what it asks of the names of custom settings.
+//! `redoubt.strict`, and the rules that it imposes on the names of custom settings.
 //!
-//! Plans are kept for one state of the settings, so none that was made with it off runs with it on.
+//! A cached plan is valid for only one state of the settings, so a plan built with the setting off never runs with it
+//! on.
 
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
@@ -10,7 +11,8 @@ use redoubt_version::Leniency;
 const PLPGSQL_PREFIX: &str = "plpgsql.";
 
 impl Transaction<'_> {
-    /// Whether something is an error now. A stored definition that is made again stays accepted.
+    /// Whether the behavior that `leniency` describes is currently an error. It is still accepted while a stored
+    /// definition is being recreated.
     pub fn refuses(self, leniency: Leniency) -> bool {
         leniency.is_refused(self.settings.bool(Parameter::Strict) && !self.state.is_recreating.get())
     }
@@ -30,7 +32,7 @@ impl Transaction<'_> {
         Err(PgError::new(code::INVALID_NAME, invalid_name(name)).detail(detail))
     }
 
-    /// Notes a use of PL/pgSQL. The first one reserves the prefix of its settings.
+    /// Records a use of PL/pgSQL. The first use reserves the prefix of its settings.
     pub fn load_plpgsql(self) {
         if self.state.has_loaded_plpgsql.replace(true) || !self.refuses(Leniency::CustomSettingNames) {
             return;

@@ -1,9 +1,9 @@
-//! A session's temporary schema, `pg_temp_N`: ordinary catalog rows and ordinary pages of the volume, which only
-//! this session sees by name, and which go when it ends (PostgreSQL's namespace.c).
+//! A session's temporary schema, `pg_temp_N` (PostgreSQL's namespace.c). Its objects use ordinary catalog rows and
+//! ordinary pages of the volume. Only this session resolves them by name, and they are dropped when it ends.
 //!
-//! N is a number that no other session of the server has. The schema's row stays when the session ends, for the next
-//! that gets the number; what is in it is dropped, and the number is free again only if that worked, for those whose
-//! snapshots see it. After a crash it is dropped when the server starts, before anyone can connect
+//! N is unique among the server's sessions. When the session ends, the schema's row remains for the next session that
+//! gets the number, and its contents are dropped. The number is reused only if that succeeded, and only by sessions
+//! whose snapshots see the drop. After a crash, the contents are dropped at server start, before any client can connect
 //! (`Instance::sweep_temporary`).
 
 use crate::scope::StatementScope;
@@ -19,27 +19,27 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What the names of temporary schemas begin with.
+/// The name prefix of temporary schemas.
 pub const PREFIX: &str = "pg_temp_";
-/// The owner of temporary schemas, as PostgreSQL has it: the user that initdb made.
+/// The owner of temporary schemas: the bootstrap superuser, as in PostgreSQL.
 pub const SCHEMA_OWNER: Oid = 10;
 
-/// The numbers of temporary schemas: since which position each is empty, or nothing while a session has it.
+/// The allocator of temporary schema numbers. Each number maps to the LSN since which its schema has been empty, or to
+/// `None` while a session uses it.
 #[derive(Default)]
 pub struct TemporaryNumbers(parking_lot::Mutex<BTreeMap<u32, Option<Lsn>>>);
 
-/// What a session has to do with temporary objects.
+/// A session's state for temporary objects.
 #[derive(Default)]
 pub struct Temporary {
-    /// The number of the schema and its name, from the first use on.
+    /// The schema's number and name, assigned on first use.
     schema: RefCell<Option<(u32, Arc<str>)>>,
-    /// What ON COMMIT says of tables, in the order in which they were made. Tables that are gone are forgotten at
-    /// the next commit.
+    /// The ON COMMIT action of each table, in creation order. Entries of dropped tables are removed at the next commit.
     pub on_commit: RefCell<Vec<(Oid, OnCommit)>>,
 }
 
 impl TemporaryNumbers {
-    /// The smallest number that is free for who sees what was committed up to `seen`.
+    /// Allocates the smallest number that is free for a snapshot that sees commits up to LSN `seen`.
     fn take(&self, seen: Lsn) -> u32 {
         let mut numbers = self.0.lock();
         let is_free = |number: &u32| {
@@ -62,13 +62,13 @@ impl Temporary {
         self.schema.borrow().as_ref().map(|(_, name)| name.clone())
     }
 
-    /// Temporary objects do not move to another instance.
+    /// Fails if the session has a temporary schema, because temporary objects cannot move to another instance.
     pub(crate) fn check_may_move(&self) -> Result<(), &'static str> {
         let Temporary { schema, on_commit: _ } = self;
         if schema.borrow().is_some() { Err("temporary objects") } else { Ok(()) }
     }
 
-    /// Notes what is to happen to a table at commit.
+    /// Registers a table's ON COMMIT action.
     pub fn at_commit(&self, table: Oid, action: OnCommit) {
         if matches!(action, OnCommit::DeleteRows | OnCommit::Drop) {
             self.on_commit.borrow_mut().push((table, action));
@@ -77,10 +77,10 @@ impl Temporary {
 }
 
 impl Transaction<'_> {
-    /// The temporary schema, made if it is not there.
+    /// Returns the session's temporary schema, creating it if necessary.
     ///
     /// # Errors
-    /// `42501` when the role may have no temporary tables in the database.
+    /// `42501` if the role may not create temporary tables in the database.
     pub fn temporary_schema(self, scope: &StatementScope<'_>) -> PgResult<Oid> {
         self.check_may_make_temporary(scope)?;
         self.txn().note_temporary_use();
@@ -110,7 +110,7 @@ impl Transaction<'_> {
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
     }
 
-    /// Keeps every temporary schema of this database from being given to a session.
+    /// Prevents every existing temporary schema of this database from being assigned to a session.
     pub fn withhold_temporary_schemas(self) -> PgResult<()> {
         let schemas = StatementScope::current(self)?.catalog().scan::<PgNamespace>()?;
         let numbers = schemas.iter().filter_map(|row| row.nspname.strip_prefix(PREFIX)?.parse::<u32>().ok());
@@ -118,7 +118,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Frees the temporary schema, which a commit has emptied, for another session.
+    /// Releases the session's temporary schema, which a commit has emptied, for use by another session.
     pub fn release_temporary_schema(self, empty_since: Lsn) {
         if let Some((number, _)) = self.state.temporary.schema.take() {
             self.facts.shared.temporary_numbers.give_back(number, empty_since);
@@ -127,10 +127,10 @@ impl Transaction<'_> {
 }
 
 impl Transaction<'_> {
-    /// Refuses to read or write a table that is another session's own.
+    /// Rejects reading or writing another session's temporary table.
     ///
     /// # Errors
-    /// `0A000`.
+    /// `0A000` if the table belongs to another session.
     pub fn check_not_others_temporary(
         self,
         scope: &StatementScope<'_>,
@@ -160,7 +160,7 @@ mod tests {
         let numbers = TemporaryNumbers::default();
         assert_eq!((numbers.take(Lsn::new(5)), numbers.take(Lsn::new(5))), (1, 2));
         numbers.give_back(1, Lsn::new(9));
-        // Who looks at the catalogs as they were before would find the last session's tables there.
+        // An older snapshot would still see the previous session's tables in that schema.
         assert_eq!(numbers.take(Lsn::new(8)), 3);
         assert_eq!(numbers.take(Lsn::new(9)), 1);
     }

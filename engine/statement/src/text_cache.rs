@@ -1,8 +1,9 @@
-//! Plans of statements that come as text and differ from earlier ones in their values only.
+//! Caches plans for statements that are sent as text and differ from earlier ones only in their literal values.
 //!
-//! A statement is known by its shape (`redoubt_sql::normalise`). The second time a shape is met, its parse tree says
-//! which literals become parameters (`redoubt_sql::lift_literals`). The shape and the other literals are the key of a
-//! plan, which serves if it suits any values. Whatever fails on the way leaves the statement to be planned as it stands.
+//! A statement is identified by its shape, the text without its literals (`redoubt_sql::normalise`). The second time
+//! that a shape is seen, its parse tree determines which literals become parameters (`redoubt_sql::lift_literals`). The
+//! shape and the remaining literals form the key of a plan, which is used if it suits all values. If any step fails,
+//! the statement is planned as written.
 
 use crate::executor::Origin;
 use crate::plan_cache::{CachedPlan, Circumstances, MAX_PARTITIONS};
@@ -28,33 +29,34 @@ type Found<'s> = (Planned, StatementScope<'s>, Vec<Datum>);
 
 #[derive(Default)]
 pub(crate) struct TextCache {
-    /// By shape: a bit for each literal that is lifted. `None` if it was met once.
+    /// For each shape, a bit mask of the literals that become parameters. `None` if the shape has been seen only once.
     shapes: Remembered<Option<u128>>,
-    /// By shape and the literals that are not lifted.
+    /// The plans, keyed by shape and by the literals that do not become parameters.
     plans: Remembered<State>,
 }
 
 enum State {
-    /// Met once: most statements never come back.
+    /// Seen only once. Most statements never recur.
     Met,
     Planned(Box<LiftedPlan>),
-    /// Not to be planned with parameters as things stand.
+    /// The statement cannot be planned with parameters while these conditions hold.
     Refused(Circumstances),
 }
 
 struct LiftedPlan {
     cached: CachedPlan,
     lifted: Vec<Lifted>,
-    /// What the planner would compute of the literals. Its errors come before the statement runs, rows or no rows.
+    /// The expressions over the literals that the planner would have constant-folded. They are evaluated first, so that
+    /// their errors are raised even if the statement processes no rows.
     folded: Option<RowEvaluator>,
 }
 
 impl<'s> Transaction<'s> {
-    /// A plan for a statement that came as text; `None` when it has to be planned as it stands. The session must be in
-    /// a transaction.
+    /// Returns a cached plan for a statement sent as text, or `None` if it must be planned as written. The session must
+    /// be in a transaction.
     pub fn plan_of_text(self, text: &str, normalised: Normalised) -> PgResult<Option<Found<'s>>> {
         if self.datafusion_only() {
-            // A plan of unknown values might be one that DataFusion cannot run; and there only few are cheap.
+            // DataFusion might be unable to run a generic plan, and few of its queries are cheap enough to benefit.
             return Ok(None);
         }
         let mut cache = self.state.statements.borrow().texts.take();
@@ -81,7 +83,7 @@ impl<'s> Transaction<'s> {
         }
         let Some(bits) = *known else { return Ok(None) };
         for (_, literal) in literals.iter().enumerate().filter(|(at, _)| bits & (1 << at) == 0) {
-            // No statement contains a zero byte.
+            // A zero byte is a safe separator, since no statement contains one.
             key.extend(["\0", &literal.text]);
         }
         if parsed.is_some() {
@@ -102,7 +104,7 @@ impl<'s> Transaction<'s> {
                 let Some((statement, lifted)) = parsed.filter(|(_, lifted)| bits_of(lifted) == bits) else {
                     return Ok(None);
                 };
-                // What warns when it is analyzed must do so each time.
+                // Do not cache a statement whose analysis emits a notice, because it must do so on every execution.
                 self.state.dropped_notice.set(Some(false));
                 let plan = plan_lifted(&scope, &statement, lifted, &literals);
                 let is_quiet = self.state.dropped_notice.take() == Some(false);
@@ -168,7 +170,8 @@ fn plan_lifted(
         Params::variable(lifted.iter().map(|lifted| declared_type(literals[lifted.literal].kind)).collect());
     let analyzed = |params| analyze_statement(statement, AnalyzeContext { params, ..analysis(scope, &env) });
     if !tx.state.statements.borrow().facts.partitions.is_empty() {
-        // A trial that gives up before it opens thousands of partitions for a plan that would not be kept.
+        // A trial planning pass that stops early, to avoid opening thousands of partitions for a plan that would not be
+        // cached.
         let (query, mut settings) = (analyzed(params.clone())?.0, tx.planner_settings());
         settings.max_prunable_partitions = MAX_PARTITIONS;
         tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
@@ -196,7 +199,7 @@ fn plan_lifted(
     Ok(Some(Box::new(LiftedPlan { cached: CachedPlan::new(scope, made_under, planned), lifted, folded })))
 }
 
-/// The calls that depend on parameters alone and may fail, over a row of the parameters.
+/// Compiles the calls that depend only on parameters and may fail, for evaluation over a row of the parameter values.
 fn compile_folded(
     scope: &StatementScope<'_>,
     query: &Query,
@@ -235,7 +238,7 @@ fn compile_folded(
     Ok(Some(RowEvaluator::new(program)))
 }
 
-/// The lifted literals as values of the parameters' types.
+/// Converts the literals that became parameters to values of the parameters' types.
 fn values(
     scope: &StatementScope<'_>,
     types: &[Oid],

@@ -20,90 +20,93 @@ use redoubt_txn::{Isolation, Promotion, SerialOptions, Txn};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::Arc;
 
-/// A session's transaction, lent to a statement: whom it acts for, under which settings, with which locks.
+/// A statement's borrowed handle to its session's transaction: the user, the settings and the locks.
 ///
-/// It may not have begun yet ([`Transaction::ensure_transaction`]). Catalogs and tables are read through a
+/// The transaction may not have begun yet ([`Transaction::ensure_transaction`]). Catalogs and tables are read through a
 /// [`StatementScope`](crate::scope::StatementScope).
 #[derive(Clone, Copy)]
 pub struct Transaction<'a> {
-    /// The server, the database and the user.
+    /// Information about the server, the database and the user.
     pub facts: &'a SessionFacts,
     /// The settings, which savepoints and rollback restore.
     pub settings: &'a SessionSettings,
-    /// The catalogs with the transaction's own changes.
+    /// The session's catalog state, including the transaction's own changes.
     pub catalog: &'a SessionCatalog,
-    /// The transaction layer's part, once it has begun.
+    /// The underlying transaction, once it has begun.
     pub txn: &'a OnceCell<Txn>,
-    /// Whether it is in a transaction block.
+    /// The transaction block state.
     pub block: &'a Block,
-    /// What earlier statements have left.
+    /// The state that persists between the session's statements.
     pub state: &'a StatementState,
-    /// The layers above.
+    /// The callbacks into the layers above this crate.
     pub host: &'a dyn Host,
 }
 
-/// What this crate keeps from one statement of a session to the next.
+/// The per-session state of this crate, which persists between statements.
 pub struct StatementState {
-    /// Plans of statements that came as text.
+    /// The planning caches, including the plans of statements sent as text.
     pub(crate) statements: RefCell<StatementCache>,
     pub(crate) executions: RefCell<KeptExecutions>,
     pub(crate) open_tables: RefCell<crate::open::OpenTables>,
-    /// Plans of foreign keys' actions.
+    /// The cached plans of foreign key actions.
     pub(crate) internal_plans: RefCell<InternalPlans>,
     pub(crate) domain_checks: RefCell<DomainChecks>,
     pub(crate) described: RefCell<crate::changes::DescribedTables>,
-    /// Nothing unless `pgaudit` is preloaded.
+    /// The audit state. `None` unless `pgaudit` is preloaded.
     pub(crate) audit: Option<RefCell<crate::audit::AuditState>>,
-    /// The pages that `pg_buffercache` has last shown, in the order of their `bufferid`.
+    /// The pages that `pg_buffercache` last listed, in `bufferid` order.
     pub listed_buffers: RefCell<Vec<redoubt_page::PageId>>,
     pub(crate) path: RefCell<Option<KnownPath>>,
     pub(crate) roles: RefCell<ChosenRoles>,
     /// The relations whose row types the session has used.
     pub(crate) used_row_types: RefCell<rustc_hash::FxHashSet<Oid>>,
-    /// Where statements keep what they hold back.
+    /// The temporary file space to which statements spill data.
     pub work_space: WorkSpace,
-    /// How many of the running functions run as their owners.
+    /// The number of running functions that execute with their owner's privileges.
     pub(crate) definers: Cell<u32>,
-    /// A security-restricted operation runs, on a table of another role than the one that has asked for it.
+    /// Whether a security-restricted operation is running on a table owned by a role other than the one that requested
+    /// it.
     pub(crate) acts_for_another: Cell<bool>,
-    /// A stored definition is being made again from its SQL.
+    /// Whether a stored definition is being recreated from its SQL.
     pub is_recreating: Cell<bool>,
-    /// The call depth at which plans are being made that will not run.
+    /// The call depth at which plans are being built that will not be run, if any.
     pub(crate) only_plans_at: Cell<Option<u32>>,
-    /// While a statement is planned on trial, or after an eviction: whether a notice has been dropped.
+    /// `Some` while notices are suppressed, during trial planning or a rebuild after eviction. The value is whether a
+    /// notice has been suppressed.
     pub(crate) dropped_notice: Cell<Option<bool>>,
-    /// Set when a function reads something of the session other than its formats. See [`crate::analyzed`].
+    /// Set when a function reads session state other than the format settings. See [`crate::cached_analysis`].
     pub(crate) has_read_session: Cell<bool>,
-    /// How many functions are running inside each other.
+    /// The nesting depth of running function calls.
     pub call_depth: Cell<u32>,
     /// The statements that have been started and have not ended.
     pub(crate) running: crate::in_use::Register,
-    /// Whether one of them is computing rows right now.
+    /// Whether a running statement is currently inside the executor.
     pub is_in_executor: Cell<bool>,
-    /// The tables that commands are indexing, rewriting or filling, each with the command's call depth.
+    /// The tables that commands are indexing, rewriting or populating, each with the command's call depth.
     pub(crate) maintained: RefCell<Vec<(Oid, u32)>>,
-    /// `LOAD 'auto_explain'` has run.
+    /// Whether `LOAD 'auto_explain'` has run.
     pub has_loaded_auto_explain: Cell<bool>,
-    /// `LOAD 'pg_hint_plan'` has run.
+    /// Whether `LOAD 'pg_hint_plan'` has run.
     pub(crate) has_loaded_hint_plan: Cell<bool>,
-    /// Noted only while the hint table is in use.
+    /// The text of the client's statement. Recorded only while the hint table is in use.
     pub(crate) client_text: RefCell<Option<crate::hints::ClientText>>,
     /// Whether the session has loaded or compiled PL/pgSQL.
     pub(crate) has_loaded_plpgsql: Cell<bool>,
     /// The generator behind `random()`.
     pub random: RefCell<Prng>,
-    /// The temporary schema.
+    /// The session's temporary schema and ON COMMIT actions.
     pub temporary: Temporary,
-    /// Compiled conditions and deferred events.
+    /// Compiled trigger conditions and deferred trigger events.
     pub triggers: TriggerState,
-    /// Changed rows, for the statistics.
+    /// The transaction's row change counts and other statistics.
     pub ledger: RefCell<crate::statistics::ledger::Ledger>,
-    /// The schema that a CREATE SCHEMA with elements is making: it is searched, and filled, before all others.
+    /// The schema that a CREATE SCHEMA with subcommands is creating. It comes first in the search path and receives new
+    /// objects.
     pub schema_in_making: Cell<Option<Oid>>,
 }
 
 impl StatementState {
-    /// That of a new session.
+    /// Creates the state of a new session.
     pub fn new(settings: &Settings, process_id: i32) -> StatementState {
         StatementState {
             statements: RefCell::default(),
@@ -140,17 +143,18 @@ impl StatementState {
         }
     }
 
-    /// Forgets the plans of statements that came as text.
+    /// Discards the cached plans of statements sent as text.
     pub fn discard_plans(&self) {
         self.statements.take();
     }
 }
 
 impl<'s> Transaction<'s> {
-    /// SET TRANSACTION READ ONLY or READ WRITE. It ends with the subtransaction.
+    /// Implements SET TRANSACTION READ ONLY or READ WRITE. Inside a subtransaction, the mode lasts until that
+    /// subtransaction ends.
     ///
     /// # Errors
-    /// Those of SET.
+    /// Same as SET.
     pub fn set_access_mode(self, read_only: bool) -> PgResult<()> {
         let text = if read_only { "on" } else { "off" };
         if self.subtransactions() > 0 {
@@ -160,7 +164,7 @@ impl<'s> Transaction<'s> {
         Ok(())
     }
 
-    /// The transaction, started now if none runs.
+    /// Starts a transaction if none is running.
     #[inline]
     pub fn ensure_transaction(self) -> PgResult<()> {
         if self.txn.get().is_some() { Ok(()) } else { self.start_default_transaction() }
@@ -175,7 +179,7 @@ impl<'s> Transaction<'s> {
         self.start_transaction(&default)
     }
 
-    /// Starts a transaction of an isolation level.
+    /// Starts a transaction with the given isolation level.
     pub fn start_transaction(self, isolation: &str) -> PgResult<()> {
         self.settings.set_fact(Parameter::TransactionIsolation, isolation);
         self.reset_access_mode();
@@ -194,20 +198,21 @@ impl<'s> Transaction<'s> {
         if self.settings.bool(Parameter::InHotStandby) { self.host.catch_up() } else { Ok(()) }
     }
 
-    /// Gives `transaction_read_only` the value that a transaction begins with.
+    /// Resets `transaction_read_only` to the value with which a transaction begins.
     pub fn reset_access_mode(self) {
         let read_only = self.settings.bool(Parameter::DefaultTransactionReadOnly)
             || self.settings.bool(Parameter::InHotStandby);
         self.settings.set_fact(Parameter::TransactionReadOnly, if read_only { "on" } else { "off" });
     }
 
-    /// The transaction layer's part. It must have begun.
+    /// Returns the underlying transaction, which must have begun.
     #[inline]
     pub fn txn(self) -> &'s Txn {
         self.txn.get().expect("a statement runs inside a transaction")
     }
 
-    /// The same where it may take its first snapshot: a serializable transaction is told its modes then.
+    /// Like [`Transaction::txn`], for callers that may take the transaction's first snapshot. A serializable
+    /// transaction receives its modes at that point.
     pub fn before_snapshot(self) -> &'s Txn {
         let (txn, settings) = (self.txn(), self.settings);
         if txn.isolation() == Isolation::Serializable && !txn.has_read() {
@@ -217,7 +222,7 @@ impl<'s> Transaction<'s> {
             };
             let per_page = settings.int(Parameter::MaxPredLocksPerPage) as usize;
             txn.set_serial_options(SerialOptions {
-                // What a subtransaction has set may be rolled back.
+                // Ignore READ ONLY inside a subtransaction, since it may be rolled back.
                 read_only: settings.bool(Parameter::TransactionReadOnly) && txn.nesting() == 1,
                 deferrable: settings.bool(Parameter::TransactionDeferrable),
                 promotion: Promotion { per_page, per_relation: per_relation as usize },
@@ -226,12 +231,13 @@ impl<'s> Transaction<'s> {
         txn
     }
 
-    /// How many subtransactions are open, inside each other.
+    /// Returns the nesting depth of open subtransactions.
     pub fn subtransactions(self) -> usize {
         self.txn.get().map_or(0, |txn| txn.nesting().saturating_sub(1) as usize)
     }
 
-    /// Fails for what must not run inside a block or a function (`VACUUM`, `CREATE DATABASE`).
+    /// Fails inside a transaction block or a function. Called for statements that cannot run there (`VACUUM`, `CREATE
+    /// DATABASE`).
     pub fn check_outside(self, statement: &str) -> PgResult<()> {
         if self.state.call_depth.get() > 0 {
             return Err(not_from_inside(statement));
@@ -239,7 +245,8 @@ impl<'s> Transaction<'s> {
         self.block.check_outside(statement)
     }
 
-    /// The level whose rollback undoes a SET made now: 0 outside a block, one more for each subtransaction.
+    /// Returns the nesting level whose rollback would undo a SET made now: 0 outside a block, 1 inside one, and one
+    /// more for each subtransaction.
     pub fn setting_level(self) -> u32 {
         match self.subtransactions() {
             0 if self.block.status() == b'I' => 0,
@@ -247,12 +254,13 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    /// Whether a procedure that the client calls may end the transaction: inside a block that is the client's to do.
+    /// Whether a procedure called by the client may commit or roll back. Inside a transaction block, only the client
+    /// may.
     pub fn may_end_transactions(self) -> bool {
         !self.block.is_atomic() && self.state.call_depth.get() == 0
     }
 
-    /// Logs a notice or a warning and tells the client.
+    /// Logs a notice or warning and sends it to the client, unless notices are suppressed.
     pub fn notice(self, report: PgError) {
         match self.state.dropped_notice.get() {
             Some(_) => self.state.dropped_notice.set(Some(true)),
@@ -260,13 +268,13 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    /// `client_encoding`.
+    /// Returns the value of `client_encoding`.
     #[inline]
     pub fn client_encoding(self) -> redoubt_functions::Encoding {
         self.settings.borrow().client_encoding()
     }
 
-    /// Tells the client something that it may want to know.
+    /// Sends the client a message with severity NOTICE.
     pub fn note(self, code: redoubt_error::SqlState, message: String) {
         self.notice(PgError::report(Severity::Notice, code, message));
     }
@@ -288,7 +296,7 @@ impl<'s> Transaction<'s> {
     }
 }
 
-/// The level that a value of `transaction_isolation` stands for.
+/// Converts a `transaction_isolation` value to an isolation level.
 pub fn isolation_named(name: &str) -> Isolation {
     match name {
         "serializable" => Isolation::Serializable,
@@ -297,7 +305,7 @@ pub fn isolation_named(name: &str) -> Isolation {
     }
 }
 
-/// The refusal of a statement that only the client itself may give, where a function or another statement does.
+/// Builds the error for a top-level-only statement that is run from a function or another statement.
 pub fn not_from_inside(statement: &str) -> PgError {
     let message = format!("{statement} cannot be executed from a function");
     PgError::new(code::ACTIVE_SQL_TRANSACTION, message)

@@ -1,4 +1,4 @@
-//! Running triggers for the executor: their conditions, and their functions.
+//! Runs triggers for the executor: evaluates their WHEN conditions and calls their functions.
 
 mod deferred;
 
@@ -22,58 +22,59 @@ use rustc_hash::FxHashMap;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-/// What a session keeps for its triggers.
+/// A session's trigger state.
 #[derive(Default)]
 pub struct TriggerState {
-    /// The compiled conditions of those that it has met, by trigger and by the role that may compute them.
+    /// The cache of compiled WHEN conditions, keyed by trigger and by the role that was authorized to evaluate them.
     conditions: RefCell<FxHashMap<(Oid, Oid), (Circumstances, Condition)>>,
-    /// The rules of tables that have had deferred events.
+    /// The cached constraints and triggers of tables that have had deferred events.
     rules: RefCell<Option<deferred::KnownRules>>,
-    /// How many of their functions are running, inside each other.
+    /// The nesting depth of running trigger functions.
     pub depth: Cell<i32>,
-    /// The events that wait for the end of the transaction.
+    /// The events that are deferred until the end of the transaction.
     pub deferred: RefCell<DeferredEvents>,
-    /// The event that event triggers are running for, with the rows that its function returns.
+    /// The event for which event triggers are running, with the rows that the event's information function returns.
     pub event: RefCell<Option<Event>>,
 }
 
 type Event = (&'static str, Vec<Vec<Datum>>);
 
 impl TriggerState {
-    /// Nothing here moves to another instance: it is cached, or it ends with a transaction.
+    /// Fails if deferred events are pending, which prevents a move to another instance. The other state is either a
+    /// cache or ends with the transaction.
     pub(crate) fn check_may_move(&self) -> Result<(), &'static str> {
         let TriggerState { deferred, conditions: _, rules: _, depth: _, event: _ } = self;
         if deferred.borrow().is_empty() { Ok(()) } else { Err("deferred triggers") }
     }
 }
 
-/// A trigger that fires, as its function sees it.
+/// The data that a trigger function receives when its trigger fires (PostgreSQL's `TriggerData`).
 pub struct Occasion<'a> {
-    /// It sees the catalogs of now. Its snapshot and search path may be older.
+    /// The scope for the call. It sees the current catalogs, but its snapshot and search path may be older.
     pub scope: &'a StatementScope<'a>,
     /// The trigger.
     pub trigger: &'a PgTrigger,
-    /// The table that it is on.
+    /// The table that the trigger is on.
     pub table: &'a Relation,
-    /// `TG_OP`.
+    /// The event that fired the trigger (`TG_OP`).
     pub event: TriggerEvent,
-    /// Before a row is updated: the columns that the statement assigns.
+    /// For a BEFORE UPDATE row trigger, the columns that the statement assigns.
     pub assigned: &'a [i16],
-    /// `OLD`, or NULL.
+    /// The `OLD` row, or NULL.
     pub old: Datum,
-    /// `NEW`, or NULL.
+    /// The `NEW` row, or NULL.
     pub new: Datum,
-    /// Where the two are stored.
+    /// The physical locations of the `OLD` and `NEW` rows.
     pub places: RowPlaces,
-    /// The transition tables that the trigger has named. Each has the type of an array of the table's rows.
+    /// The transition tables that the trigger declares. Each has the type of an array of the table's rows.
     pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
 }
 
 impl Occasion<'_> {
-    /// `TG_TABLE_SCHEMA`.
+    /// Returns the name of the table's schema (`TG_TABLE_SCHEMA`).
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog page cannot be read.
     pub fn schema(&self) -> PgResult<Arc<str>> {
         let schema = self.scope.catalog().namespace_by_oid(self.table.namespace)?;
         Ok(schema.map_or_else(|| "".into(), |schema| schema.nspname.clone()))
@@ -81,15 +82,15 @@ impl Occasion<'_> {
 }
 
 impl Transaction<'_> {
-    /// Fires a trigger; gives the row to go on with, or nothing to leave the row alone.
+    /// Fires a trigger. Returns the row to continue with, or `None` to skip the operation on this row.
     ///
     /// # Errors
-    /// Those of the function.
+    /// Returns any error from the trigger function.
     pub fn fire_trigger(self, fired: &Fired<'_>) -> PgResult<Option<Vec<Datum>>> {
         self.fire_trigger_in(&StatementScope::current(self)?, fired)
     }
 
-    /// The same with a scope that sees the catalogs of now.
+    /// Like [`Transaction::fire_trigger`], in an existing scope that sees the current catalogs.
     pub(crate) fn fire_trigger_in(
         self,
         scope: &StatementScope<'_>,
@@ -131,7 +132,7 @@ impl Transaction<'_> {
         if !trigger.is_row() || trigger.timing() == TriggerTiming::After {
             return Ok(unchanged());
         }
-        // A row that comes back unchanged is then no longer shared, and is not copied.
+        // Drop these references so that a row returned unchanged is no longer shared, and need not be copied.
         drop(occasion);
         match result {
             Datum::Record(record) => Ok(Some(Arc::unwrap_or_clone(record).fields.into_vec())),
@@ -139,7 +140,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Whether a trigger's WHEN holds.
+    /// Evaluates a trigger's WHEN condition.
     pub(crate) fn trigger_condition(self, fired: &Fired<'_>) -> PgResult<bool> {
         let (scope, trigger) = (&StatementScope::current(self)?, fired.trigger);
         let table = &*scope.relation(trigger.tgrelid)?;
@@ -181,7 +182,8 @@ impl Transaction<'_> {
     }
 }
 
-/// A condition sees the values of virtual columns and of the stored ones that it names, though a trigger's function may not.
+/// Expands virtual columns in a WHEN condition. A condition sees the values of virtual columns and of the stored ones
+/// that it names, even where the trigger function does not.
 fn expand_virtual_columns(
     scope: &StatementScope<'_>,
     condition: &mut Expr,
@@ -213,21 +215,21 @@ fn expand_virtual_columns(
     Ok(())
 }
 
-/// A row of a table as one value.
+/// Converts a table's row to a record datum, or to NULL if there is no row.
 fn record(table: &Relation, values: Option<&[Datum]>) -> Datum {
     let Some(values) = values else { return Datum::Null };
     let (type_oid, desc) = (table.class.reltype, table.desc.clone());
     Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: values.into() }))
 }
 
-/// What a condition calls the rows that are its parameters. The last two hold the system columns of the first two.
+/// The names of a condition's row parameters. The last two contain the system columns of the first two.
 pub const ROWS: &[&str] = &["old", "new", "old", "new"];
 
 fn row_types(table: &Relation) -> Vec<Oid> {
     vec![table.class.reltype, table.class.reltype, RECORD, RECORD]
 }
 
-/// A compiled WHEN.
+/// A compiled WHEN condition.
 struct Condition {
     evaluator: RowEvaluator,
     reads_system_columns: bool,
@@ -252,10 +254,10 @@ pub fn system_rows(
     rows.into_iter().zip([places.old, places.new]).map(system_row).collect()
 }
 
-/// Analyzes the condition of a trigger: `old` and `new` are its parameters, two rows of the table.
+/// Analyzes a trigger's WHEN condition. Its parameters `old` and `new` are rows of the table.
 ///
 /// # Errors
-/// Those of the expression.
+/// Returns any error from analyzing the expression.
 pub fn analyze_when(
     raw: &ast::Expr,
     table: &Relation,
@@ -277,12 +279,12 @@ pub fn analyze_when(
     analyze_expression(raw, Place::TriggerWhen, None, context)
 }
 
-/// Reads a condition that the catalogs keep.
+/// Reads a WHEN condition from its stored form.
 pub fn read_condition(env: &StatementEnv<'_>, table: &Relation, text: &str) -> PgResult<Expr> {
     analyze_when(&redoubt_sql::parse_expression(text)?, table, env, &[crate::scope::PG_CATALOG])
 }
 
-/// A condition as `pg_get_triggerdef` shows it.
+/// Deparses a WHEN condition, as `pg_get_triggerdef` shows it.
 pub fn shown_condition(
     env: &StatementEnv<'_>,
     table: &Relation,

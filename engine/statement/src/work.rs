@@ -1,4 +1,4 @@
-//! How much a session's statements may hold, by its settings.
+//! The memory and temporary file limits of a session's statements, derived from its settings.
 
 use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
@@ -6,7 +6,7 @@ use redoubt_exec::{Work, WorkSpace};
 use redoubt_version::Leniency;
 use std::path::PathBuf;
 
-/// Where temporary files go: they have names for a moment only.
+/// Returns the directory for temporary files. The files are unlinked right after they are created.
 pub(crate) fn directory(settings: &Settings) -> PathBuf {
     match settings.text(Parameter::DataDirectory) {
         "" => std::env::temp_dir(),
@@ -14,7 +14,7 @@ pub(crate) fn directory(settings: &Settings) -> PathBuf {
     }
 }
 
-/// Removes temporary files that a server has left which died at the wrong moment.
+/// Removes temporary files left by a server that crashed before unlinking them.
 pub fn clean(settings: &Settings) {
     if settings.text(Parameter::DataDirectory).is_empty() {
         return;
@@ -25,13 +25,13 @@ pub fn clean(settings: &Settings) {
     }
 }
 
-/// A new session's space.
+/// Creates the temporary file space of a new session.
 pub(crate) fn space(settings: &Settings, process_id: i32) -> WorkSpace {
     WorkSpace::new(directory(settings), process_id)
 }
 
 impl Transaction<'_> {
-    /// What a statement that starts now may hold.
+    /// Returns the memory and temporary file limits for a statement that starts now.
     #[inline]
     pub fn work(self) -> Work {
         let settings = self.settings.borrow();
@@ -54,7 +54,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Release 0.5.0 keeps results in memory. Whatever fits there must therefore fit into their files.
+    /// Returns the limit for result files. Release 0.5.0 kept results in memory, so the limit must allow anything that
+    /// would have fit there.
     #[cold]
     fn result_file_bytes(self, temp_file_bytes: u64, memory_bytes: u64) -> Option<u64> {
         (!self.refuses(Leniency::StoredRowsBeyondFileLimit)).then_some(temp_file_bytes.max(memory_bytes))

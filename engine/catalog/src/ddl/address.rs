@@ -1,8 +1,8 @@
-//! Naming any object in a database, and how objects depend on each other.
+//! Object addresses and the kinds of dependency between objects.
 
 use redoubt_functions::Oid;
 
-/// Any object: its catalog, its OID, and for a column its number.
+/// Identifies a database object by its catalog, its OID and, for a column, its attribute number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ObjectAddress {
     /// OID of the catalog, see [`crate::ddl::class`].
@@ -14,27 +14,27 @@ pub struct ObjectAddress {
 }
 
 impl ObjectAddress {
-    /// An object as a whole.
+    /// Returns the address of a whole object.
     pub const fn new(class: Oid, object: Oid) -> Self {
         ObjectAddress { class, object, sub: 0 }
     }
 
-    /// A column.
+    /// Returns the address of a column.
     pub const fn column(relation: Oid, attnum: i16) -> Self {
         ObjectAddress { class: super::class::RELATION, object: relation, sub: attnum as i32 }
     }
 
-    /// A relation.
+    /// Returns the address of a relation.
     pub const fn relation(oid: Oid) -> Self {
         Self::new(super::class::RELATION, oid)
     }
 
-    /// A type.
+    /// Returns the address of a type.
     pub const fn type_(oid: Oid) -> Self {
         Self::new(super::class::TYPE, oid)
     }
 
-    /// The catalog that has its row.
+    /// Returns the catalog that contains the object's row.
     pub(crate) fn catalog(&self) -> redoubt_error::PgResult<&'static crate::SystemCatalog> {
         const LARGE_OBJECT_METADATA: Oid = 2995;
         let catalog =
@@ -44,10 +44,10 @@ impl ObjectAddress {
         crate::system_catalog(catalog).ok_or_else(unknown)
     }
 
-    /// Whether it is part of the system, which cannot lose it.
+    /// Whether this is a pinned system object, which cannot be dropped.
     pub fn is_pinned(&self) -> bool {
-        // The schema public and the databases are made by initdb for the user to drop.
-        // The OID of a large object is its maker's choice.
+        // initdb creates the schema `public` and the databases, but users may drop them. A large object's OID can be
+        // chosen by its creator.
         let exempt = matches!(self.class, super::class::DATABASE | super::class::LARGE_OBJECT)
             || (self.class == super::class::NAMESPACE && self.object == 2200);
         self.object < super::FIRST_UNPINNED_OID && !exempt
@@ -57,19 +57,19 @@ impl ObjectAddress {
 /// What happens to the dependent object when the referenced one is dropped (`pg_depend.deptype`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum DependencyKind {
-    /// It must be dropped first, or CASCADE said.
+    /// The dependent object must be dropped first, unless CASCADE is specified.
     Normal,
-    /// It goes without being asked for.
+    /// The dependent object is dropped automatically.
     Auto,
-    /// It is part of the referenced object, and cannot be dropped by itself.
+    /// The dependent object is part of the referenced object, and cannot be dropped by itself.
     Internal,
-    /// It belongs to a partition and to its partitioned parent: the latter's share.
+    /// The dependency of a partition's object on the corresponding object of the partitioned parent.
     PartitionPrimary,
-    /// The same: the partition's share.
+    /// The dependency of a partition's object on the partition itself.
     PartitionSecondary,
-    /// It belongs to the extension.
+    /// The dependent object is a member of the extension.
     Extension,
-    /// It goes with the extension, but may be dropped by itself.
+    /// The dependent object is dropped with the extension, but may also be dropped by itself.
     AutoExtension,
 }
 
@@ -87,7 +87,7 @@ impl DependencyKind {
         }
     }
 
-    /// What the letter stands for.
+    /// Returns the kind for a `deptype` letter.
     pub fn from_letter(letter: char) -> Option<Self> {
         Some(match letter {
             'n' => DependencyKind::Normal,

@@ -9,10 +9,10 @@ use redoubt_functions::Oid;
 const SHELL_IO: [Oid; 4] = [2398, 2399, 0, 0];
 
 impl Ddl<'_> {
-    /// Makes a type of which nothing is known but its name, and returns its OID.
+    /// Creates a shell type (a placeholder that has only a name) and returns its OID.
     ///
     /// # Errors
-    /// `42710` when there is a type of that name.
+    /// `42710` if a type with that name exists.
     pub fn create_shell_type(&self, namespace: Oid, name: &str, owner: Oid) -> PgResult<Oid> {
         self.check_type_name(namespace, name)?;
         let oid = self.allocate_oid()?;
@@ -29,10 +29,10 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
-    /// Makes a base type of the shell that has the row's OID, with an array type over it.
+    /// Turns the shell type with the row's OID into a base type, and creates its array type.
     ///
     /// # Errors
-    /// `42710` when no name is left for the array type; those of writing pages.
+    /// `42710` if no name is available for the array type. Also fails if a catalog page cannot be written.
     pub fn define_base_type(&self, row: &PgType) -> PgResult<()> {
         self.check_may_replace(ObjectAddress::type_(row.oid))?;
         let array = self.allocate_oid()?;
@@ -41,10 +41,11 @@ impl Ddl<'_> {
         self.create_array_type(array, &row)
     }
 
-    /// Changes a base type's functions and storage, and what its array and the domains over it have of them.
+    /// Changes a base type's functions and storage, and propagates the inherited properties to its array type and to
+    /// domains over it.
     ///
     /// # Errors
-    /// Those of changing the catalogs.
+    /// Fails if the catalogs cannot be updated.
     pub fn redefine_base_type(&self, row: &PgType) -> PgResult<()> {
         for class in [class::PROC, class::TYPE, class::COLLATION] {
             self.forget_dependencies(

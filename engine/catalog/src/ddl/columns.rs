@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// The most columns a table may have (PostgreSQL's `MaxHeapAttributeNumber`).
 const MAX_COLUMNS: usize = 1600;
 
-/// Name, type, length in bytes, by value, alignment of the system columns -1, -2, ...
+/// The system columns -1, -2, ...: name, type, length in bytes, pass-by-value flag and alignment.
 const SYSTEM_COLUMNS: [(&str, Oid, i16, bool, char); 6] = [
     ("ctid", t::TID, 6, false, 's'),
     ("xmin", t::XID, 4, true, 'i'),
@@ -22,18 +22,18 @@ const SYSTEM_COLUMNS: [(&str, Oid, i16, bool, char); 6] = [
     ("tableoid", t::OID, 4, true, 'i'),
 ];
 
-/// The type and attribute number of a system column.
+/// Returns the attribute number and type of the system column with this name.
 pub fn system_column(name: &str) -> Option<(i16, Oid)> {
     let at = SYSTEM_COLUMNS.iter().position(|column| column.0 == name)?;
     Some((-(at as i16) - 1, SYSTEM_COLUMNS[at].1))
 }
 
-/// A column to be made.
+/// The definition of a column to create.
 #[derive(Clone, Debug)]
 pub struct NewColumn {
-    /// Its name.
+    /// The column name.
     pub name: Arc<str>,
-    /// Its type.
+    /// The column's type.
     pub type_oid: Oid,
     /// Type modifier, -1 for none.
     pub typmod: i32,
@@ -43,23 +43,23 @@ pub struct NewColumn {
     pub dimensions: i32,
     /// NOT NULL.
     pub not_null: bool,
-    /// `attidentity`: `a`, `d` or NUL.
+    /// The `attidentity`: `a` for GENERATED ALWAYS, `d` for BY DEFAULT, or NUL if not an identity column.
     pub identity: char,
-    /// `attgenerated`: `s`, `v` or NUL.
+    /// The `attgenerated`: `s` for stored, `v` for virtual, or NUL if not a generated column.
     pub generated: char,
-    /// STORAGE, if not the type's own.
+    /// The STORAGE setting, if it overrides the type's default.
     pub storage: Option<char>,
     /// `attcompression`, or NUL.
     pub compression: char,
-    /// Defined here, not only inherited.
+    /// Whether the column is defined locally, rather than only inherited.
     pub is_local: bool,
-    /// How many parents have it.
+    /// The number of parents from which the column is inherited.
     pub inherited_count: i32,
     /// `attstattarget`.
     pub statistics_target: i32,
     /// `attoptions`.
     pub options: Option<Vec<Arc<str>>>,
-    /// The value that rows older than the column show; NULL if none.
+    /// The value for rows that predate the column (`attmissingval`). Without one, they read as NULL.
     pub missing: Option<Datum>,
 }
 
@@ -85,7 +85,7 @@ impl NewColumn {
         }
     }
 
-    /// The same column, NOT NULL.
+    /// Returns this column with NOT NULL set.
     pub fn not_null(mut self) -> Self {
         self.not_null = true;
         self
@@ -93,10 +93,10 @@ impl NewColumn {
 }
 
 impl Ddl<'_> {
-    /// Whether these may be the columns of a relation.
+    /// Checks that these are valid columns for a relation of this kind.
     ///
     /// # Errors
-    /// `54011` for too many, `42701` for names that collide, `42P16` for types that are none.
+    /// `54011` for too many columns, `42701` for conflicting names, `42P16` for a pseudo-type.
     pub(super) fn check_columns(&self, kind: char, columns: &[NewColumn]) -> PgResult<()> {
         if columns.len() > MAX_COLUMNS {
             return Err(too_many_columns());
@@ -143,7 +143,7 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Adds the `pg_attribute` rows of a new relation, with those of its system columns.
+    /// Inserts the `pg_attribute` rows of a new relation, including its system columns.
     pub(super) fn insert_columns(&self, relation: Oid, kind: char, columns: &[NewColumn]) -> PgResult<()> {
         for (at, column) in columns.iter().enumerate() {
             self.insert_column(relation, at as i16 + 1, column)?;
@@ -214,12 +214,10 @@ impl Ddl<'_> {
         })
     }
 
-    /// Adds a column at the end of a relation and returns its number. Rows that are there already show
-    /// `missing`.
+    /// Appends a column to a relation and returns its attribute number. Existing rows read as `missing`.
     ///
     /// # Errors
-    /// `42701` when there is a column of that name, `54011` for too many, `42P16` for types that are
-    /// none.
+    /// `42701` if a column with that name exists, `54011` for too many columns, `42P16` for a pseudo-type.
     pub fn add_column(&self, relation: Oid, column: &NewColumn) -> PgResult<i16> {
         let (_, class) = self.find_oid::<PgClass>(index::CLASS_OID, relation)?;
         self.check_new_column_name(relation, &class, &column.name)?;
@@ -247,10 +245,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Changes a column's `pg_attribute` row.
+    /// Updates a column's `pg_attribute` row.
     ///
     /// # Errors
-    /// `XX000` when there is no such column; those of writing pages.
+    /// `XX000` if there is no such column. Also fails if a catalog page cannot be written.
     pub fn change_column(
         &self,
         relation: Oid,
@@ -269,18 +267,17 @@ impl Ddl<'_> {
     /// Renames a column.
     ///
     /// # Errors
-    /// `42701` when there is a column of the new name.
+    /// `42701` if a column with the new name exists.
     pub fn rename_column(&self, relation: Oid, attnum: i16, name: &str) -> PgResult<()> {
         let (_, class) = self.find_oid::<PgClass>(index::CLASS_OID, relation)?;
         self.check_new_column_name(relation, &class, name)?;
         self.change_column(relation, attnum, |row| row.attname = name.into())
     }
 
-    /// Gives a column another type; whoever calls it rewrites the rows, and makes again what depends on the
-    /// column.
+    /// Changes a column's type. The caller must rewrite the rows and rebuild the objects that depend on the column.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn change_column_type(&self, relation: Oid, attnum: i16, column: &NewColumn) -> PgResult<()> {
         self.check_column_type(column)?;
         let fresh = self.attribute_row(relation, attnum, column)?;
@@ -306,10 +303,10 @@ impl Ddl<'_> {
         self.record_dependency(address, collation, DependencyKind::Normal)
     }
 
-    /// Sets a column's privileges (NULL: none of its own).
+    /// Sets a column's ACL. `None` means no column-level privileges.
     ///
     /// # Errors
-    /// `XX000` when there is no such column; those of writing pages.
+    /// `XX000` if there is no such column. Also fails if a catalog page cannot be written.
     pub fn set_column_acl(&self, relation: Oid, attnum: i16, acl: Option<Acl>) -> PgResult<()> {
         let (_, class) = self.find_oid::<PgClass>(index::CLASS_OID, relation)?;
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
@@ -317,8 +314,8 @@ impl Ddl<'_> {
         self.record_acl_roles(ObjectAddress::column(relation, attnum), class.relowner, &roles)
     }
 
-    /// Marks a column as dropped: the slot stays. [`Ddl::drop_objects`] calls it after what depends on
-    /// the column has gone.
+    /// Marks a column as dropped; its attribute number stays in use. [`Ddl::drop_objects`] calls this after dropping
+    /// the column's dependents.
     pub(super) fn remove_column(&self, relation: Oid, attnum: i16) -> PgResult<()> {
         self.change_column(relation, attnum, |row| {
             row.attisdropped = true;
@@ -336,11 +333,11 @@ impl Ddl<'_> {
         })
     }
 
-    /// Gives a column a default or a generation expression, which depends on `referenced`. A default that
-    /// is there already must be dropped first. Returns the OID of the `pg_attrdef` row.
+    /// Adds a default or generation expression to a column, with dependencies on `referenced`. Any existing default
+    /// must be dropped first. Returns the OID of the `pg_attrdef` row.
     ///
     /// # Errors
-    /// `XX000` when there is no such column; those of writing pages.
+    /// `XX000` if there is no such column. Also fails if a catalog page cannot be written.
     pub fn add_default(
         &self,
         relation: Oid,
@@ -362,7 +359,7 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
-    /// Removes a `pg_attrdef` row, and the column's mark that it has one.
+    /// Removes a `pg_attrdef` row and clears the column's `atthasdef`.
     pub(super) fn remove_default_row(&self, oid: Oid) -> PgResult<()> {
         let (id, row) = self.find_oid::<PgAttrdef>(index::ATTRDEF_OID, oid)?;
         self.remove(id, &row)?;

@@ -7,10 +7,10 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
 impl Ddl<'_> {
-    /// Sets or removes the comment on an object; one that belongs to no database has it in `pg_shdescription`.
+    /// Sets or removes the comment on an object. Comments on shared objects are stored in `pg_shdescription`.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_comment(&self, object: ObjectAddress, comment: Option<&str>) -> PgResult<()> {
         let shared = crate::system::system_catalog(object.class).is_some_and(|catalog| catalog.shared)
             && object.class != super::class::SUBSCRIPTION;
@@ -39,7 +39,7 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Removes the comments on an object that goes, and on its columns.
+    /// Removes the comments on a dropped object and on its columns.
     pub(super) fn remove_comments(&self, object: ObjectAddress) -> PgResult<()> {
         let mut key = vec![Datum::Oid(object.object), Datum::Oid(object.class)];
         if object.sub != 0 {

@@ -7,22 +7,23 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
-/// A constraint to be made.
+/// The definition of a constraint to create.
 #[derive(Clone, Debug)]
 pub struct NewConstraint {
-    /// Its name.
+    /// The constraint name.
     pub name: Arc<str>,
-    /// `c`heck, `n`ot null, `f`oreign key, `p`rimary key, `u`nique, `x` exclusion, constraint `t`rigger.
+    /// The `contype`: `c` check, `n` not null, `f` foreign key, `p` primary key, `u` unique, `x` exclusion, `t`
+    /// constraint trigger.
     pub kind: char,
-    /// Its schema: the table's or the domain's.
+    /// The schema of the table or domain.
     pub namespace: Oid,
-    /// The table, or 0.
+    /// The constrained table, or 0 for a domain constraint.
     pub relation: Oid,
-    /// The domain, or 0.
+    /// The constrained domain, or 0 for a table constraint.
     pub domain: Oid,
-    /// The index that enforces it, or that a foreign key refers to; 0 if it has none (yet).
+    /// The index that enforces the constraint, or that a foreign key references. 0 if there is none, or none yet.
     pub index: Oid,
-    /// Attribute numbers: the key's, or those that a CHECK mentions.
+    /// The attribute numbers of the key columns, or of the columns that a CHECK refers to.
     pub columns: Vec<i16>,
     /// DEFERRABLE.
     pub deferrable: bool,
@@ -32,28 +33,28 @@ pub struct NewConstraint {
     pub validated: bool,
     /// False for NOT ENFORCED.
     pub enforced: bool,
-    /// The last column is WITHOUT OVERLAPS, or a PERIOD.
+    /// Whether the last column is marked WITHOUT OVERLAPS or PERIOD.
     pub period: bool,
-    /// Defined here, not only inherited.
+    /// Whether the constraint is defined locally, rather than only inherited.
     pub is_local: bool,
-    /// How many parents have it.
+    /// The number of parents from which the constraint is inherited.
     pub inherited_count: i32,
     /// NO INHERIT.
     pub no_inherit: bool,
-    /// The parent's constraint that a partition's belongs to, or 0.
+    /// For a partition's constraint, the corresponding constraint of the parent table. Otherwise 0.
     pub parent: Oid,
     /// A CHECK's condition, in its stored form.
     pub expression: Option<Arc<str>>,
     /// An exclusion constraint's operators.
     pub exclusion_operators: Option<Vec<Oid>>,
-    /// What a foreign key refers to.
+    /// The foreign key details, if this is a foreign key.
     pub foreign: Option<NewForeignKey>,
     /// Objects that the condition refers to; columns of the table itself come from `columns`.
     pub referenced: Vec<ObjectAddress>,
 }
 
 impl NewConstraint {
-    /// A validated constraint of a table.
+    /// Returns the definition of a validated table constraint, with default options.
     pub fn new(kind: char, namespace: Oid, relation: Oid, name: impl Into<Arc<str>>) -> Self {
         NewConstraint {
             name: name.into(),
@@ -81,12 +82,12 @@ impl NewConstraint {
 }
 
 impl Ddl<'_> {
-    /// Adds a constraint and returns its OID. For a key, make the index afterwards, with
-    /// [`Ddl::create_index`], and give it to [`Ddl::set_constraint_index`]; for a foreign key, its
+    /// Creates a constraint and returns its OID. For a key constraint, the caller then creates the index with
+    /// [`Ddl::create_index`] and passes it to [`Ddl::set_constraint_index`]. For a foreign key, the caller creates the
     /// triggers with [`Ddl::create_action_triggers`] and [`Ddl::create_check_triggers`].
     ///
     /// # Errors
-    /// `42710` when the table or domain has one of that name.
+    /// `42710` if the table or domain already has a constraint with that name.
     pub fn create_constraint(&self, new: &NewConstraint) -> PgResult<Oid> {
         self.check_constraint_name(new.relation, new.domain, &new.name)?;
         let oid = self.allocate_oid()?;
@@ -130,10 +131,10 @@ impl Ddl<'_> {
         self.record_dependencies(address, &referenced, DependencyKind::Normal)
     }
 
-    /// Whether a table (or a domain, the other being 0) can have a constraint of this name.
+    /// Checks that a constraint name is unused on a table or domain. One of `relation` and `domain` is 0.
     ///
     /// # Errors
-    /// `42710` when it has one.
+    /// `42710` if the name is in use.
     pub fn check_constraint_name(&self, relation: Oid, domain: Oid, name: &str) -> PgResult<()> {
         if self.find_constraint(relation, domain, name)?.is_none() {
             return Ok(());
@@ -147,36 +148,37 @@ impl Ddl<'_> {
         Err(PgError::new(code::DUPLICATE_OBJECT, format!("constraint \"{name}\" for {of} already exists")))
     }
 
-    /// The constraint of this name of a table (or a domain, the other being 0).
+    /// Finds a constraint of a table or domain by name. One of `relation` and `domain` is 0.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn find_constraint(&self, relation: Oid, domain: Oid, name: &str) -> PgResult<Option<PgConstraint>> {
         let key = [Datum::Oid(relation), Datum::Oid(domain), Datum::text(name)];
         Ok(self.find(index::CONSTRAINT_CONRELID, &key)?.pop().map(|(_, row)| row))
     }
 
-    /// Names the index that enforces a new constraint.
+    /// Sets the index that enforces a new constraint.
     ///
     /// # Errors
-    /// `XX000` when there is no such constraint; those of writing pages.
+    /// `XX000` if there is no such constraint. Also fails if a catalog page cannot be written.
     pub fn set_constraint_index(&self, constraint: Oid, index: Oid) -> PgResult<()> {
         self.change_constraint(constraint, |row| row.conindid = index)?;
         self.add_recheck_trigger(&self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?.1)
     }
 
-    /// Changes a constraint's row.
+    /// Updates a constraint's row.
     ///
     /// # Errors
-    /// `XX000` when there is no such constraint; those of writing pages.
+    /// `XX000` if there is no such constraint. Also fails if a catalog page cannot be written.
     pub fn change_constraint(&self, oid: Oid, edit: impl FnOnce(&mut PgConstraint)) -> PgResult<()> {
         self.change(index::CONSTRAINT_OID, oid, edit)
     }
 
-    /// Renames a constraint, and the index that enforces it.
+    /// Renames a constraint and the index that enforces it.
     ///
     /// # Errors
-    /// `42710` when there is one of the new name, `42P07` for such an index.
+    /// `42710` if a constraint with the new name exists, `42P07` if the new name conflicts with an existing relation
+    /// when the index is renamed.
     pub fn rename_constraint(&self, oid: Oid, name: &str) -> PgResult<()> {
         let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, oid)?;
         if matches!(row.contype, 'p' | 'u' | 'x') && row.conindid != 0 {
@@ -191,7 +193,7 @@ impl Ddl<'_> {
         self.change_constraint(oid, |row| row.conname = name.into())
     }
 
-    /// Removes a constraint's row and its table's count of it.
+    /// Removes a constraint's row and, for a CHECK, decrements the table's `relchecks`.
     pub(super) fn remove_constraint_row(&self, oid: Oid) -> PgResult<()> {
         let (id, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, oid)?;
         if row.conrelid != 0 && row.contype == 'c' {

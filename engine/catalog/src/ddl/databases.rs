@@ -1,4 +1,5 @@
-//! Databases and settings of databases and roles: rows only; [`crate::copy_database`] makes the pages.
+//! Catalog rows for databases and for per-database and per-role settings. [`crate::copy_database`] creates a database's
+//! storage.
 
 use super::{Ddl, ObjectAddress, class};
 use crate::acl::Acl;
@@ -8,14 +9,14 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
-/// A database to be made.
+/// The definition of a database to create.
 #[derive(Clone, Debug)]
 pub struct NewDatabase {
-    /// Its name.
+    /// The database name.
     pub name: Arc<str>,
-    /// Its owner.
+    /// The owning role.
     pub owner: Oid,
-    /// The database it starts as a copy of.
+    /// The template database to copy.
     pub template: Oid,
     /// CONNECTION LIMIT, -1 for none.
     pub connection_limit: i32,
@@ -26,10 +27,10 @@ pub struct NewDatabase {
 }
 
 impl Ddl<'_> {
-    /// Adds a database's row and returns its OID.
+    /// Inserts a database's row and returns its OID.
     ///
     /// # Errors
-    /// `42P04` when there is one of that name.
+    /// `42P04` if a database with that name exists.
     pub fn create_database(&self, new: &NewDatabase) -> PgResult<Oid> {
         self.check_database_name(&new.name)?;
         let (_, template) = self.find_oid::<PgDatabase>(index::DATABASE_OID, new.template)?;
@@ -61,10 +62,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Changes a database's row.
+    /// Updates a database's row.
     ///
     /// # Errors
-    /// `XX000` when there is no such database; those of writing pages.
+    /// `XX000` if there is no such database. Also fails if a catalog page cannot be written.
     pub fn change_database(&self, oid: Oid, edit: impl FnOnce(&mut PgDatabase)) -> PgResult<()> {
         self.change(index::DATABASE_OID, oid, edit)
     }
@@ -72,16 +73,16 @@ impl Ddl<'_> {
     /// Renames a database.
     ///
     /// # Errors
-    /// `42P04` when there is one of the new name.
+    /// `42P04` if a database with the new name exists.
     pub fn rename_database(&self, oid: Oid, name: &str) -> PgResult<()> {
         self.check_database_name(name)?;
         self.change_database(oid, |row| row.datname = name.into())
     }
 
-    /// Gives a database to another role.
+    /// Changes a database's owner.
     ///
     /// # Errors
-    /// `XX000` when there is no such database; those of writing pages.
+    /// `XX000` if there is no such database. Also fails if a catalog page cannot be written.
     pub fn change_database_owner(&self, oid: Oid, owner: Oid) -> PgResult<()> {
         self.change_database(oid, |row| {
             row.datacl = row.datacl.as_ref().map(|acl| acl.with_owner(row.datdba, owner));
@@ -90,10 +91,10 @@ impl Ddl<'_> {
         self.change_owner_note(ObjectAddress::new(class::DATABASE, oid), owner)
     }
 
-    /// Sets a database's privileges (NULL: the default).
+    /// Sets a database's ACL. `None` means the default privileges.
     ///
     /// # Errors
-    /// `XX000` when there is no such database; those of writing pages.
+    /// `XX000` if there is no such database. Also fails if a catalog page cannot be written.
     pub fn set_database_acl(&self, oid: Oid, acl: Option<Acl>) -> PgResult<()> {
         let (_, old) = self.find_oid::<PgDatabase>(index::DATABASE_OID, oid)?;
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();
@@ -101,11 +102,10 @@ impl Ddl<'_> {
         self.record_acl_roles(ObjectAddress::new(class::DATABASE, oid), old.datdba, &roles)
     }
 
-    /// Removes a database's row, its settings, and what it noted about roles. Its pages are the caller's
-    /// to drop.
+    /// Removes a database's row, its settings and its dependencies on roles. The caller must drop its storage.
     ///
     /// # Errors
-    /// `42809` for a template, `55006` for the session's own.
+    /// `42809` for a template database, `55006` for the session's current database.
     pub fn drop_database(&self, oid: Oid) -> PgResult<()> {
         let (id, row) = self.find_oid::<PgDatabase>(index::DATABASE_OID, oid)?;
         if oid == self.view().database() {
@@ -122,11 +122,11 @@ impl Ddl<'_> {
         self.remove(id, &row)
     }
 
-    /// Sets what ALTER DATABASE or ALTER ROLE ... SET keeps (0 for all databases or all roles): `name=value`
-    /// texts, none of which removes the row.
+    /// Stores the settings of ALTER DATABASE ... SET or ALTER ROLE ... SET, as `name=value` strings. An OID of 0 means
+    /// all databases or all roles. An empty list removes the row.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_settings(&self, database: Oid, role: Oid, settings: &[Arc<str>]) -> PgResult<()> {
         let key = [Datum::Oid(database), Datum::Oid(role)];
         self.remove_all::<PgDbRoleSetting>(index::DB_ROLE_SETTING, &key)?;

@@ -1,4 +1,4 @@
-//! Privileges that objects get when they are made: ALTER DEFAULT PRIVILEGES (`pg_default_acl`).
+//! Default privileges for newly created objects: ALTER DEFAULT PRIVILEGES (`pg_default_acl`).
 
 use super::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
 use crate::acl::{Acl, AclItem, AclObject};
@@ -7,7 +7,7 @@ use crate::store::RowId;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
-/// `pg_default_acl_role_nsp_obj_index`.
+/// The OID of the system index `pg_default_acl_role_nsp_obj_index`.
 const ROLE_SCHEMA_KIND: Oid = 827;
 
 impl Ddl<'_> {
@@ -18,11 +18,11 @@ impl Ddl<'_> {
         }
     }
 
-    /// What a role has set for the objects of a kind (`pg_default_acl.defaclobjtype`) that it makes in a schema, or
-    /// with schema 0 in all of them.
+    /// Finds the default ACL for objects of kind `letter` (`pg_default_acl.defaclobjtype`) that `role` creates in
+    /// `schema`. Schema 0 means all schemas.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn find_default_acl(
         &self,
         role: Oid,
@@ -33,10 +33,10 @@ impl Ddl<'_> {
         Ok(rows.into_iter().find(|(_, row)| row.defaclobjtype == letter))
     }
 
-    /// Sets or removes what [`Ddl::find_default_acl`] finds.
+    /// Sets or removes the default ACL that [`Ddl::find_default_acl`] returns.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_default_acl(&self, role: Oid, schema: Oid, letter: char, acl: Option<Acl>) -> PgResult<()> {
         let known = self.find_default_acl(role, schema, letter)?;
         let address = |oid| ObjectAddress::new(class::DEFAULT_ACL, oid);
@@ -73,11 +73,11 @@ impl Ddl<'_> {
         }
     }
 
-    /// The privileges of a new object: those set for all schemas and those set for its own, together. `None` is the
-    /// kind's default.
+    /// Returns the initial ACL of a new object, merging the global default privileges with those of its schema. `None`
+    /// means the built-in default for its kind.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn acl_of_new(
         &self,
         letter: char,
@@ -113,7 +113,7 @@ impl Ddl<'_> {
     }
 }
 
-/// Whether two lists say the same, in whatever order.
+/// Whether two ACLs contain the same items, in any order.
 pub fn same_items(a: &Acl, b: &Acl) -> bool {
     a.0.len() == b.0.len() && a.0.iter().all(|item| b.0.contains(item))
 }

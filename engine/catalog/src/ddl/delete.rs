@@ -1,8 +1,8 @@
-//! Dropping objects with everything that depends on them.
+//! Drops objects together with everything that depends on them.
 //!
-//! As PostgreSQL does it (src/backend/catalog/dependency.c): first the whole set is found, depth first, so that
-//! every object comes after those that depend on it; then it is reported, and refused if RESTRICT forbids it;
-//! then it is removed in that order.
+//! This follows PostgreSQL (src/backend/catalog/dependency.c). A depth-first search collects the whole set, with every
+//! object after its dependents. The set is then reported, or rejected if RESTRICT forbids the drop, and finally deleted
+//! in that order.
 
 use super::describe::object_row;
 use super::{Ddl, DependencyKind, ObjectAddress, class};
@@ -15,32 +15,33 @@ use rustc_hash::{FxHashMap, FxHashSet};
 /// What happens to objects that depend on a dropped one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Behavior {
-    /// Their existence forbids the drop.
+    /// The drop fails if there are dependent objects.
     Restrict,
-    /// They are dropped too.
+    /// Dependent objects are dropped too.
     Cascade,
 }
 
-/// What was dropped.
+/// The result of a drop.
 #[derive(Debug, Default)]
 pub struct Dropped {
-    /// All objects, in the order in which they went.
+    /// All dropped objects, in deletion order.
     pub objects: Vec<ObjectAddress>,
-    /// What the client is to be told.
+    /// Notices to send to the client.
     pub notices: Vec<PgError>,
 }
 
 /// The most objects that one message lists.
 const MAX_REPORTED: usize = 100;
 
-/// How an object came into the set.
+/// Flags that describe why an object is in the set to drop.
 #[derive(Clone, Copy, Debug, Default)]
 struct Reached {
-    /// It was asked for.
+    /// The object was named in the drop request.
     original: bool,
-    /// Something in the set needs it to go along: no report, no refusal.
+    /// The object is dropped automatically with another object in the set, so it is not reported and RESTRICT does not
+    /// apply.
     silently: bool,
-    /// A whole relation that goes takes its columns along.
+    /// The object is a column whose whole relation is also being dropped.
     as_part: bool,
 }
 
@@ -48,50 +49,50 @@ struct Reached {
 struct Target {
     object: ObjectAddress,
     reached: Reached,
-    /// What it depends on that brought it in.
+    /// The object whose drop caused this one to be added to the set.
     because_of: Option<ObjectAddress>,
 }
 
 struct Search<'s> {
     targets: Vec<Target>,
-    /// Positions in `targets`, by class and OID: a relation's include its columns'.
+    /// Indexes into `targets`, by class and OID. A relation's entry also lists its columns.
     positions: FxHashMap<(Oid, Oid), Vec<usize>>,
-    /// Objects on the way from an original one to the current one.
+    /// The path of the depth-first search, from an original object to the current one.
     stack: Vec<(ObjectAddress, Reached)>,
     originals: &'s [ObjectAddress],
     locks: bool,
 }
 
 impl Ddl<'_> {
-    /// Drops objects, and what depends on them as `behavior` says.
+    /// Drops objects, and handles their dependents according to `behavior`.
     ///
     /// # Errors
-    /// `2BP01` when something depends on them, when one is part of another object, or when the
-    /// system needs one.
+    /// `2BP01` if other objects depend on them, if one is part of another object, or if one is required by the system.
     pub fn drop_objects(&self, objects: &[ObjectAddress], behavior: Behavior) -> PgResult<Dropped> {
         self.drop_set(objects, behavior, None, &FxHashSet::default())
     }
 
-    /// Drops what depends on objects, but not the objects themselves.
+    /// Drops an object's dependents, but not the object itself.
     ///
     /// # Errors
-    /// As for [`Ddl::drop_objects`].
+    /// Same as [`Ddl::drop_objects`].
     pub fn drop_dependents(&self, object: ObjectAddress, behavior: Behavior) -> PgResult<Dropped> {
         self.drop_set(&[object], behavior, Some(object), &FxHashSet::default())
     }
 
-    /// Fails as [`Ddl::drop_unlocked`] would.
+    /// Checks that [`Ddl::drop_unlocked`] would succeed, without dropping anything.
     ///
     /// # Errors
-    /// As for [`Ddl::drop_objects`].
+    /// Same as [`Ddl::drop_objects`].
     pub fn check_droppable(&self, object: ObjectAddress) -> PgResult<()> {
         self.search_unlocked(&[object]).map(drop)
     }
 
-    /// Drops a part of a table without taking locks. The caller keeps the part's users, and other DDL, away.
+    /// Drops an object that belongs to a table, without taking locks. The caller must exclude concurrent use of the
+    /// object and concurrent DDL.
     ///
     /// # Errors
-    /// As for [`Ddl::drop_objects`].
+    /// Same as [`Ddl::drop_objects`].
     pub fn drop_unlocked(&self, object: ObjectAddress) -> PgResult<()> {
         let originals = [object];
         let search = self.search_unlocked(&originals)?;
@@ -106,8 +107,9 @@ impl Ddl<'_> {
         Ok(search)
     }
 
-    /// Finds, locks and drops the set, but for `kept`. Whoever had one of the locks before may have changed it, so it is
-    /// looked for again until all of it was `locked` before the catalogs were read.
+    /// Finds, locks and drops the objects and their dependents, except `kept`. A previous holder of one of the locks
+    /// may have changed the set, so the search repeats until every object found was in `locked` before the catalogs
+    /// were read.
     fn drop_set(
         &self,
         objects: &[ObjectAddress],
@@ -144,14 +146,16 @@ impl Ddl<'_> {
         Ok(dropped)
     }
 
-    /// Event triggers will ask for the names when they are gone.
+    /// Records the identities of the objects to be dropped, because event triggers need their names after they are
+    /// gone.
     fn note_dropped(&self, search: &Search<'_>, set: &FxHashSet<ObjectAddress>) -> PgResult<()> {
         let Some(journal) = self.store.journal().filter(|journal| journal.lock().is_some()) else {
             return Ok(());
         };
         for &Target { object: address, reached, .. } in search.targets.iter().rev() {
             let Some(identity) = self.view().identify(address)? else { continue };
-            // PostgreSQL records a normal dependency of a check on its columns, beside the automatic one.
+            // PostgreSQL records a normal dependency of a CHECK constraint on its columns, in addition to the automatic
+            // one.
             let is_check = address.class == class::CONSTRAINT
                 && self.view().constraint_by_oid(address.object)?.is_some_and(|row| row.contype == 'c');
             let is_reason = |row: &PgDepend| {
@@ -196,7 +200,7 @@ impl Ddl<'_> {
             ));
         }
         if let Some(owner) = self.owner_to_drop_instead(object, because_of, search)? {
-            // The whole is dropped; this part, and why it was reached, follow from it.
+            // Drop the owning object instead. The search then reaches this object again as its dependent.
             let through = Reached { original: false, ..reached };
             if search.locks {
                 self.store.lock_for_drop(owner)?;
@@ -217,7 +221,7 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// The object that this one is a part of, when it is not that object that brought us here.
+    /// Returns the object that this one is a part of, unless the search came here from that object.
     fn owner_to_drop_instead(
         &self,
         object: ObjectAddress,
@@ -242,7 +246,7 @@ impl Ddl<'_> {
                         if search.originals.iter().copied().any(is_whole) {
                             return Ok(Some(owner));
                         }
-                        // Its partitioned parent is the better one to name.
+                        // Prefer to name the partitioned parent in the error, if there is one.
                         whole = whole.or(Some(owner));
                         continue;
                     }
@@ -274,13 +278,14 @@ impl Ddl<'_> {
         .hint(format!("You can drop {owner} instead.")))
     }
 
-    /// What depends on the object, newest first, with whether it goes without being mentioned.
+    /// Returns the object's direct dependents, newest first, each with whether it is dropped automatically, without
+    /// being reported.
     fn direct_dependents(&self, object: ObjectAddress) -> PgResult<Vec<(ObjectAddress, bool)>> {
         let mut found: Vec<(ObjectAddress, bool)> = Vec::new();
         for row in self.dependents_of(object)? {
             let dependent = ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid };
             if covers(object, dependent) {
-                // A table's columns depend on each other through it.
+                // Skip dependencies between columns of the same table.
                 continue;
             }
             found.push((dependent, row.deptype != DependencyKind::Normal.letter()));
@@ -293,7 +298,7 @@ impl Ddl<'_> {
         Ok(found)
     }
 
-    /// Refuses the drop, or says what it takes along.
+    /// Fails if RESTRICT forbids the drop. Otherwise adds a notice that lists the objects the drop cascades to.
     fn report(
         &self,
         search: &Search<'_>,
@@ -346,7 +351,7 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Removes one object's rows, and what is noted about it.
+    /// Removes one object's catalog rows and the metadata attached to it.
     fn drop_one(&self, object: ObjectAddress) -> PgResult<()> {
         match object.class {
             class::RELATION if object.sub != 0 => self.remove_column(object.object, object.sub as i16)?,
@@ -454,7 +459,8 @@ impl Ddl<'_> {
     }
 }
 
-/// Whether dropping `whole` drops `object` as it is: the same object, or the relation of a column.
+/// Whether dropping `whole` directly drops `object`: they are the same object, or `whole` is the relation of the column
+/// `object`.
 fn covers(whole: ObjectAddress, object: ObjectAddress) -> bool {
     (whole.class, whole.object) == (object.class, object.object)
         && (whole.sub == 0 || whole.sub == object.sub)
@@ -465,8 +471,8 @@ impl<'s> Search<'s> {
         Search { targets: Vec::new(), positions: FxHashMap::default(), stack: Vec::new(), originals, locks }
     }
 
-    /// Whether the object, or the relation of a column, is being looked at already. How it was reached this
-    /// time counts too.
+    /// Whether the object (or, for a column, its relation) is already on the search stack. If so, merges `reached` into
+    /// its flags.
     fn is_on_stack(&mut self, object: ObjectAddress, reached: Reached) -> bool {
         let Some((_, known)) = self.stack.iter_mut().find(|(other, _)| covers(*other, object)) else {
             return false;
@@ -480,8 +486,8 @@ impl<'s> Search<'s> {
         self.stack.iter().any(|(other, _)| covers(*other, object))
     }
 
-    /// Whether the object is in the set. A column of a relation that is there needs nothing more; a
-    /// relation makes parts of the columns of it that are there.
+    /// Whether the object is already in the set. A column counts as present if its relation is. If the object is a
+    /// relation, any of its columns in the set are marked as subobjects.
     fn is_target(&mut self, object: ObjectAddress, reached: Reached) -> bool {
         let mut known = false;
         for at in self.positions.get(&(object.class, object.object)).into_iter().flatten() {

@@ -1,4 +1,5 @@
-//! Recording who depends on whom: `pg_depend` within a database, `pg_shdepend` on roles and tablespaces.
+//! Records dependencies between objects: in `pg_depend` within a database, and in `pg_shdepend` for dependencies on
+//! roles and tablespaces.
 
 use super::describe::object_row;
 use super::{Ddl, DependencyKind, ObjectAddress, class};
@@ -10,14 +11,14 @@ use redoubt_txn::LockMode;
 
 /// `pg_shdepend.deptype` for the owner.
 const OWNER: char = 'o';
-/// `pg_shdepend.deptype` for a role in the object's privileges.
+/// `pg_shdepend.deptype` for a role that appears in the object's ACL.
 const ACL: char = 'a';
 
 impl Ddl<'_> {
-    /// Notes that `dependent` needs `referenced`. What the system itself consists of needs no note.
+    /// Records that `dependent` depends on `referenced`. Dependencies on pinned system objects are not recorded.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn record_dependency(
         &self,
         dependent: ObjectAddress,
@@ -38,7 +39,7 @@ impl Ddl<'_> {
         }
         if kind == DependencyKind::Normal && referenced.class != class::RELATION {
             self.hold(referenced)?;
-            // What may store values of a row type also keeps its attributes from changing.
+            // An object that may store values of a row type also locks the type against changes to its attributes.
             if referenced.class == class::TYPE && [class::RELATION, class::TYPE].contains(&dependent.class) {
                 self.store.lock_against_drop(referenced, LockMode::RowShare)?;
             }
@@ -55,7 +56,8 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Whoever drops an object does not see what open transactions have built on it: one of the two has to wait.
+    /// Locks a referenced object against being dropped, and fails if it was dropped concurrently. A DROP cannot see
+    /// dependencies recorded by uncommitted transactions, so one of the two must wait.
     fn hold(&self, object: ObjectAddress) -> PgResult<()> {
         if self.store.lock_against_drop(object, LockMode::AccessShare)?
             && let Some(newer) = self.store.newer()?
@@ -82,10 +84,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// As [`Ddl::record_dependency`] for several referenced objects, each noted once.
+    /// Like [`Ddl::record_dependency`], for several referenced objects. Duplicates are recorded only once.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn record_dependencies(
         &self,
         dependent: ObjectAddress,
@@ -95,7 +97,7 @@ impl Ddl<'_> {
         let mut unique = referenced.to_vec();
         unique.sort_unstable();
         unique.dedup();
-        // A column stands for its relation too.
+        // A dependency on a column makes one on its whole relation redundant.
         unique.dedup_by(|column, whole| {
             let is_covered =
                 column.class == class::RELATION && *whole == ObjectAddress::relation(column.object);
@@ -107,29 +109,29 @@ impl Ddl<'_> {
         unique.iter().try_for_each(|object| self.record_dependency(dependent, *object, kind))
     }
 
-    /// What an object's rows say that it depends on.
+    /// Returns the `pg_depend` rows in which `object` is the dependent.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn dependencies_of(&self, object: ObjectAddress) -> PgResult<Vec<PgDepend>> {
         let rows = self.find(index::DEPEND_DEPENDER, &object_key(object))?;
         Ok(rows.into_iter().map(|(_, row)| row).collect())
     }
 
-    /// The notes that say that something depends on the object, or on a column of it.
+    /// Returns the `pg_depend` rows that reference `object` or one of its columns.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn dependents_of(&self, object: ObjectAddress) -> PgResult<Vec<PgDepend>> {
         let rows = self.find(index::DEPEND_REFERENCE, &object_key(object))?;
         Ok(rows.into_iter().map(|(_, row)| row).collect())
     }
 
-    /// Forgets everything an object depends on (with its columns, if it is whole); with a `kind`, only
-    /// dependencies of that kind, and with a class only those on objects of that class.
+    /// Deletes the dependency records of `object`, including those of its columns if it is a whole relation. `kind` and
+    /// `referenced_class`, if given, restrict which records are deleted.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn forget_dependencies(
         &self,
         object: ObjectAddress,
@@ -146,10 +148,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Forgets that one object depends on another.
+    /// Deletes the record that `dependent` depends on `referenced`.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn forget_dependency(&self, dependent: ObjectAddress, referenced: ObjectAddress) -> PgResult<()> {
         for (id, row) in self.find::<PgDepend>(index::DEPEND_DEPENDER, &object_key(dependent))? {
             let to = ObjectAddress { class: row.refclassid, object: row.refobjid, sub: row.refobjsubid };
@@ -160,10 +162,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Makes dependencies on one object be dependencies on another.
+    /// Changes the dependencies of `dependent` on `from` into dependencies on `to`.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn move_dependency(
         &self,
         dependent: ObjectAddress,
@@ -190,27 +192,27 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Notes an object's owner.
+    /// Records an object's dependency on its owner.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn record_owner(&self, object: ObjectAddress, owner: Oid) -> PgResult<()> {
         self.record_role(object, owner, OWNER)
     }
 
-    /// Notes an object's new owner in place of the old.
+    /// Replaces an object's dependency on its old owner with one on `owner`.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn change_owner_note(&self, object: ObjectAddress, owner: Oid) -> PgResult<()> {
         self.forget_roles(object, Some(OWNER))?;
         self.record_owner(object, owner)
     }
 
-    /// Notes the roles that an object's privileges name, other than its owner.
+    /// Records an object's dependencies on the roles in its ACL, other than its owner.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn record_acl_roles(&self, object: ObjectAddress, owner: Oid, roles: &[Oid]) -> PgResult<()> {
         self.forget_roles(object, Some(ACL))?;
         let mut roles: Vec<Oid> = roles.iter().copied().filter(|role| *role != 0 && *role != owner).collect();
@@ -219,10 +221,10 @@ impl Ddl<'_> {
         roles.iter().try_for_each(|role| self.record_role(object, *role, ACL))
     }
 
-    /// Notes the roles that a policy applies to, in place of those before.
+    /// Records a policy's dependencies on the roles it applies to, replacing the previous ones.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn record_policy_roles(&self, policy: ObjectAddress, roles: &[Oid]) -> PgResult<()> {
         self.forget_roles(policy, None)?;
         let roles: std::collections::BTreeSet<Oid> =
@@ -230,19 +232,19 @@ impl Ddl<'_> {
         roles.into_iter().try_for_each(|role| self.record_role(policy, role, 'r'))
     }
 
-    /// Puts a relation into a tablespace, 0 being its database's. Only the catalogs change.
+    /// Sets a relation's tablespace; 0 means the database's default. Only the catalogs change; no data is moved.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_tablespace(&self, relation: Oid, tablespace: Oid) -> PgResult<()> {
         self.change_relation(relation, |row| row.reltablespace = tablespace)?;
         self.record_tablespace(ObjectAddress::relation(relation), tablespace)
     }
 
-    /// The same for a database.
+    /// Sets a database's default tablespace. Only the catalogs change; no data is moved.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_database_tablespace(&self, database: Oid, tablespace: Oid) -> PgResult<()> {
         self.change_database(database, |row| row.dattablespace = tablespace)?;
         self.record_tablespace(ObjectAddress::new(class::DATABASE, database), tablespace)
@@ -276,11 +278,11 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Forgets the roles that an object depends on: all of it, with its columns, or only what one letter
-    /// stands for, of exactly this object.
+    /// Deletes an object's `pg_shdepend` rows. Without `deptype`, deletes all of them, including those of its columns.
+    /// With it, deletes only that type, for exactly this object.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub(crate) fn forget_roles(&self, object: ObjectAddress, deptype: Option<char>) -> PgResult<()> {
         let mut key = vec![Datum::Oid(self.database_of(object))];
         key.extend(object_key(object));
@@ -292,14 +294,15 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// The database that `pg_shdepend` files the object under: 0 for what is shared itself.
+    /// Returns the `pg_shdepend.dbid` for an object: the current database, or 0 for a shared object.
     fn database_of(&self, object: ObjectAddress) -> Oid {
         let shared = crate::system::system_catalog(object.class).is_some_and(|catalog| catalog.shared);
         if shared { 0 } else { self.view().database() }
     }
 }
 
-/// The leading columns of both indexes of `pg_depend` for an object: a whole one includes its columns.
+/// Returns the search key for an object in either `pg_depend` index. The key of a whole relation also matches its
+/// columns.
 fn object_key(object: ObjectAddress) -> Vec<Datum> {
     let mut key = vec![Datum::Oid(object.class), Datum::Oid(object.object)];
     if object.sub != 0 {

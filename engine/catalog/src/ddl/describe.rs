@@ -1,4 +1,4 @@
-//! Objects in words, as messages about dependencies name them (`pg_describe_object`).
+//! Human-readable object descriptions, as used in dependency messages and by `pg_describe_object`.
 
 use super::{Ddl, ObjectAddress, class};
 use crate::index_oids as index;
@@ -13,7 +13,7 @@ use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 
-/// How the objects of a catalog are called that have a name.
+/// Describes a catalog whose objects have names: what messages call such an object, and which columns name it.
 pub(super) struct Named {
     pub(super) class: Oid,
     pub(super) word: &'static str,
@@ -23,7 +23,7 @@ pub(super) struct Named {
     pub(super) schema: Option<&'static str>,
 }
 
-/// How objects of a class are named, if they are.
+/// Returns the naming information for an object class, or `None` if it is not in the table of named classes.
 pub(super) fn named_class(class: Oid) -> Option<&'static Named> {
     NAMED.iter().find(|named| named.class == class)
 }
@@ -67,21 +67,21 @@ static NAMED: &[Named] = named! {
 };
 
 impl Ddl<'_> {
-    /// The object in words.
+    /// Returns a human-readable description of the object.
     ///
     /// # Errors
-    /// As for [`CatalogView::describe_object`].
+    /// Same as [`CatalogView::describe_object`].
     pub fn describe(&self, object: ObjectAddress) -> PgResult<String> {
         self.view().describe_object(object, self.path)
     }
 }
 
 impl CatalogView<'_> {
-    /// The object in words: `table s.t`, `column a of table t`, `function f(integer)`. Names are qualified
-    /// when they are not found along `path`.
+    /// Returns a human-readable description of the object: `table s.t`, `column a of table t`, `function f(integer)`.
+    /// Names are schema-qualified unless they are visible in the search path `path`.
     ///
     /// # Errors
-    /// `XX000` when there is no such object or its class is not known; those of reading pages.
+    /// `XX000` if the object does not exist or its class is unknown. Also fails if a catalog page cannot be read.
     pub fn describe_object(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
         let oid = object.object;
         Ok(match object.class {
@@ -189,10 +189,10 @@ impl CatalogView<'_> {
         })
     }
 
-    /// An operator with its argument types, as `regoperator` prints it: `+(integer,integer)`.
+    /// Formats an operator with its argument types, as `regoperator` does: `+(integer,integer)`.
     ///
     /// # Errors
-    /// `XX000` when there is no such operator; those of reading pages.
+    /// `XX000` if there is no such operator. Also fails if a catalog page cannot be read.
     pub fn operator_signature(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {
         let row: PgOperator = self.one(index::OPERATOR_OID, oid)?;
         let same = |other: &PgOperator| {
@@ -265,7 +265,7 @@ impl CatalogView<'_> {
     }
 }
 
-/// The row of any object that its catalog has an OID for.
+/// Fetches the catalog row of any object whose catalog is indexed by OID.
 pub(super) fn object_row(
     store: &dyn Store,
     object: ObjectAddress,

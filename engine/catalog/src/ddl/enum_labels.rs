@@ -1,4 +1,4 @@
-//! The labels of enums.
+//! Adds and renames the labels of enum types.
 
 use super::{Ddl, NewEnumLabel};
 use crate::enum_positions::{self, number_between, pairs_between};
@@ -21,7 +21,8 @@ impl Ddl<'_> {
     /// Adds a label to an enum type.
     ///
     /// # Errors
-    /// `42710` when it is there already, `22023` when the neighbour is not, `54000` when there is no room for it.
+    /// `42710` if the label exists, `22023` if the BEFORE or AFTER label does not, `54000` if no sort position is left
+    /// at that point.
     pub fn add_enum_label(&self, type_oid: Oid, label: &str, place: NewEnumLabel<'_>) -> PgResult<()> {
         let members = self.view().enum_members(type_oid)?;
         if members.iter().any(|member| &*member.enumlabel == label) {
@@ -61,7 +62,7 @@ impl Ddl<'_> {
         }
         let value = self.value_between(neighbours(values, at).map(|member| member.copied()), &kept)?;
         if !kept.is_empty() {
-            // The change of `pg_enum` that follows invalidates what is cached of this row.
+            // The `pg_enum` change below also invalidates the cached copy of this row.
             kept.push(value);
             self.remove_all::<PgSeclabel>(index::SECLABEL_OBJECT, &key)?;
             self.insert(&enum_positions::to_row(type_oid, &kept))?;
@@ -75,7 +76,7 @@ impl Ddl<'_> {
     /// Renames a label of an enum type.
     ///
     /// # Errors
-    /// `22023` when it is not there, `42710` when the new one is.
+    /// `22023` if the old label does not exist, `42710` if the new one does.
     pub fn rename_enum_label(&self, type_oid: Oid, from: &str, to: &str) -> PgResult<()> {
         let rows = self.find::<PgEnum>(index::ENUM_TYPE, &[Datum::Oid(type_oid)])?;
         let Some((id, row)) = rows.iter().find(|(_, row)| &*row.enumlabel == from) else {
@@ -90,7 +91,7 @@ impl Ddl<'_> {
         self.update(*id, row, &PgEnum { enumlabel: to.into(), ..row.clone() })
     }
 
-    /// The counter may come to an OID that [`Ddl::value_between`] has chosen.
+    /// Allocates an OID for a label, skipping any OID that [`Ddl::value_between`] has already chosen out of sequence.
     pub(super) fn allocate_label_oid(&self) -> PgResult<Oid> {
         loop {
             let oid = self.allocate_oid()?;
@@ -104,7 +105,8 @@ impl Ddl<'_> {
         Ok(self.find::<PgEnum>(index::ENUM_OID, &[Datum::Oid(oid)])?.is_empty())
     }
 
-    /// The value of a new label. `earlier` are those of the others, the oldest first.
+    /// Chooses the value of a new label that sorts between `neighbours`. `earlier` lists the values of the existing
+    /// labels, oldest first.
     fn value_between(
         &self,
         neighbours: [Option<EnumValue>; 2],
@@ -125,10 +127,10 @@ impl Ddl<'_> {
             .hint("Create a type with all the labels, and change the columns to it."))
     }
 
-    /// Gives labels, which are in order, the numbers from 1.
+    /// Renumbers the labels' `enumsortorder` from 1. `rows` must be in sort order.
     fn renumber_labels(&self, rows: &[PgEnum]) -> PgResult<()> {
         let numbered = || rows.iter().enumerate().map(|(at, row)| (row, at as f32 + 1.0));
-        // In this order no two have the same number at any time.
+        // Updating in this order ensures that no two labels ever have the same number.
         let falling = numbered().filter(|(row, number)| *number < row.enumsortorder);
         let rising = numbered().rev().filter(|(row, number)| *number > row.enumsortorder);
         falling.chain(rising).try_for_each(|(row, number)| {
@@ -137,7 +139,7 @@ impl Ddl<'_> {
     }
 }
 
-/// The items on both sides of a new one that goes before index `at`.
+/// Returns the items before and after a new item inserted at index `at`.
 fn neighbours<T>(items: &[T], at: usize) -> [Option<&T>; 2] {
     [at.checked_sub(1).and_then(|before| items.get(before)), items.get(at)]
 }

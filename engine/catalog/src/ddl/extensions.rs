@@ -1,4 +1,4 @@
-//! Members of extensions, and what is different while an extension's script runs.
+//! Extension membership, and the special rules that apply while an extension's script runs.
 
 use super::describe::{named_class, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
@@ -8,7 +8,8 @@ use crate::rows::{PgClass, PgDepend, PgExtension, PgInitPrivs, PgLanguage, PgNam
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 
-/// Objects of other catalogs are parts of these, or belong to no database.
+/// The object classes that can be extension members. Objects of other classes are parts of these, or are shared between
+/// databases.
 const MEMBER_CLASSES: &[Oid] = &[
     class::ACCESS_METHOD,
     class::CAST,
@@ -32,16 +33,16 @@ const MEMBER_CLASSES: &[Oid] = &[
     class::TYPE,
 ];
 
-/// A running statement of an extension's script (PostgreSQL's `creating_extension`).
+/// The state of a running statement of an extension's script (PostgreSQL's `creating_extension`).
 #[derive(Clone, Debug)]
 pub struct ExtensionScript {
     extension: Oid,
-    /// Some may have been dropped or rolled back since.
+    /// The objects that the statement has created. Some may have been dropped or rolled back since.
     created: Vec<ObjectAddress>,
 }
 
 impl ExtensionScript {
-    /// One that has created nothing yet.
+    /// Creates the state for a statement that has not created any objects yet.
     pub fn of(extension: Oid) -> Self {
         ExtensionScript { extension, created: Vec::new() }
     }
@@ -54,15 +55,15 @@ impl ExtensionScript {
 }
 
 impl Ddl<'_> {
-    /// The OID of an extension that every new database has.
+    /// Returns the OID of the named extension if it is preinstalled in every new database.
     pub fn initial_extension(name: &str) -> Option<Oid> {
         facts::typed::<PgExtension>().iter().find(|row| &*row.extname == name).map(|row| row.oid)
     }
 
-    /// Gives such an extension its functions and languages back after it was dropped, under their old OIDs.
+    /// Recreates the functions and languages of a preinstalled extension that was dropped, with their original OIDs.
     ///
     /// # Errors
-    /// `23505` if one of them is there; those of writing pages.
+    /// `23505` if one of them already exists. Also fails if a catalog page cannot be written.
     pub fn restore_initial_members(&self, extension: Oid) -> PgResult<()> {
         let members = facts::members_of(extension);
         for row in facts::typed::<PgProc>().iter().filter(|row| members.contains(&row.oid)) {
@@ -82,10 +83,10 @@ impl Ddl<'_> {
         self.store.extension_script()?.lock().as_ref().map(|script| script.extension)
     }
 
-    /// Makes members of what the script's statement has created so far.
+    /// Records the objects created so far by the script's statement as members of the extension.
     ///
     /// # Errors
-    /// `42501` for a relation in `pg_catalog`; those of writing pages.
+    /// `42501` for a relation in `pg_catalog`. Also fails if a catalog page cannot be written.
     pub fn record_new_members(&self) -> PgResult<()> {
         let Some(script) = self.store.extension_script().and_then(|script| script.lock().clone()) else {
             return Ok(());
@@ -116,7 +117,7 @@ impl Ddl<'_> {
             }
             _ => false,
         };
-        // The end of the session would drop the extension along with a temporary member.
+        // A temporary object must not be a member: dropping it at session end would drop the extension too.
         let schema =
             if object.class == class::NAMESPACE { Some(object.object) } else { self.schema_of(object)? };
         let schema = schema.map(|oid| self.view().row_by_oid::<PgNamespace>(oid)).transpose()?;
@@ -125,10 +126,10 @@ impl Ddl<'_> {
         Ok(!is_part && !is_temporary && !has(DependencyKind::Extension))
     }
 
-    /// The schema of an object that can be a member, if its kind lies in schemas.
+    /// Returns the schema of a potential extension member, or `None` if objects of its kind have no schema.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn schema_of(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
         Ok(match object.class {
             class::RELATION => Some(self.view().row_by_oid::<PgClass>(object.object)?.relnamespace),
@@ -143,28 +144,29 @@ impl Ddl<'_> {
         })
     }
 
-    /// The extension that an object is a member of.
+    /// Returns the extension that an object is a member of, if any.
     ///
     /// # Errors
-    /// As for [`Ddl::record_new_members`].
+    /// Same as [`Ddl::record_new_members`].
     pub fn extension_of(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
         self.record_new_members()?;
         let rows = self.dependencies_of(object)?;
         Ok(rows.iter().find(|row| row.deptype == DependencyKind::Extension.letter()).map(|row| row.refobjid))
     }
 
-    /// OR REPLACE has found an object. A script must not build on one that somebody else has put there, and still owns.
+    /// Checks that CREATE OR REPLACE may replace an existing object. An extension script must not reuse an object that
+    /// another user created and still owns.
     ///
     /// # Errors
-    /// `55000` in the script of an extension that the object is no member of.
+    /// `55000` in an extension's script, if the object is not a member of that extension.
     pub fn check_may_replace(&self, object: ObjectAddress) -> PgResult<()> {
         self.check_member(object, "An extension is not allowed to replace an object that it does not own.")
     }
 
-    /// The same for IF NOT EXISTS.
+    /// Like [`Ddl::check_may_replace`], for an existing object found by IF NOT EXISTS.
     ///
     /// # Errors
-    /// As for [`Ddl::check_may_replace`].
+    /// Same as [`Ddl::check_may_replace`].
     pub fn check_may_skip(&self, object: ObjectAddress) -> PgResult<()> {
         let detail = "An extension may only use CREATE ... IF NOT EXISTS to skip object creation if the conflicting \
                       object is one that it already owns.";
@@ -181,10 +183,11 @@ impl Ddl<'_> {
         Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).detail(detail))
     }
 
-    /// ALTER EXTENSION ADD. The object's privileges count as the extension's own from now on.
+    /// Implements ALTER EXTENSION ADD. The object's current privileges are recorded as its initial privileges
+    /// (`pg_init_privs`).
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn add_to_extension(&self, extension: Oid, member: ObjectAddress) -> PgResult<()> {
         self.record_dependency(
             member,
@@ -199,10 +202,10 @@ impl Ddl<'_> {
             .try_for_each(|sub| self.record_initial_privileges(ObjectAddress { sub, ..member }))
     }
 
-    /// ALTER EXTENSION DROP.
+    /// Implements ALTER EXTENSION DROP.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn remove_from_extension(&self, extension: Oid, member: ObjectAddress) -> PgResult<()> {
         if let Some(script) = self.store.extension_script() {
             script.lock().iter_mut().for_each(|script| script.created.retain(|object| *object != member));
@@ -217,10 +220,11 @@ impl Ddl<'_> {
         self.forget_dependency(member, ObjectAddress::new(class::EXTENSION, extension))
     }
 
-    /// Says which rows of a configuration table `pg_dump` writes; without a condition it is no such table.
+    /// Marks `table` as a configuration table of the extension, with the condition that selects the rows `pg_dump`
+    /// writes. `None` removes the mark.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_dump_condition(&self, extension: Oid, table: Oid, condition: Option<&str>) -> PgResult<()> {
         self.change::<PgExtension>(index::EXTENSION_OID, extension, |row| {
             let (tables, conditions) = (row.extconfig.take(), row.extcondition.take());
@@ -235,10 +239,11 @@ impl Ddl<'_> {
         })
     }
 
-    /// GRANT or REVOKE has changed an object or a column. `pg_dump` leaves out what a script has done so.
+    /// Called after GRANT or REVOKE changes an object or column. In an extension's script, records the result as the
+    /// initial privileges, which `pg_dump` omits.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn note_granted(&self, object: ObjectAddress) -> PgResult<()> {
         match self.creating_extension() {
             Some(_) if MEMBER_CLASSES.contains(&object.class) => self.record_initial_privileges(object),

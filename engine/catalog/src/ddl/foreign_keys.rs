@@ -1,4 +1,4 @@
-//! Foreign keys: what they refer to, and the triggers that enforce them.
+//! Foreign key definitions, and the triggers that enforce them.
 
 use super::{Behavior, Ddl, DependencyKind, ObjectAddress, class};
 use crate::index_oids as index;
@@ -8,26 +8,26 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
-/// What a foreign key refers to, and how.
+/// The referenced table, referential actions and operators of a foreign key to create.
 #[derive(Clone, Debug)]
 pub struct NewForeignKey {
     /// The referenced table.
     pub table: Oid,
-    /// Its columns.
+    /// The attribute numbers of the referenced columns.
     pub columns: Vec<i16>,
-    /// ON UPDATE: `a` no action, `r`estrict, `c`ascade, set `n`ull, set `d`efault.
+    /// The ON UPDATE action: `a` no action, `r` restrict, `c` cascade, `n` set null, `d` set default.
     pub on_update: char,
-    /// ON DELETE: the same.
+    /// The ON DELETE action, with the same codes as `on_update`.
     pub on_delete: char,
-    /// MATCH: `f`ull or `s`imple.
+    /// The MATCH type: `f` full or `s` simple.
     pub match_type: char,
     /// Columns that ON DELETE SET NULL or SET DEFAULT sets, if not all.
     pub set_columns: Option<Vec<i16>>,
-    /// `=` from referenced to referencing column, one for each.
+    /// For each column, the equality operator that compares a referenced value with a referencing value.
     pub pk_fk_operators: Vec<Oid>,
-    /// `=` among referenced columns.
+    /// For each column, the equality operator that compares two referenced values.
     pub pk_pk_operators: Vec<Oid>,
-    /// `=` among referencing columns.
+    /// For each column, the equality operator that compares two referencing values.
     pub fk_fk_operators: Vec<Oid>,
 }
 
@@ -37,7 +37,8 @@ const INSERT: i16 = 4;
 const DELETE: i16 = 8;
 const UPDATE: i16 = 16;
 
-/// The function for an action on delete; the one for update follows it.
+/// Returns the OID of the trigger function for an ON DELETE action. The function for the same ON UPDATE action has the
+/// next OID.
 fn action_function(action: char) -> PgResult<Oid> {
     Ok(match action {
         'c' => 1646,
@@ -50,10 +51,10 @@ fn action_function(action: char) -> PgResult<Oid> {
 }
 
 impl Ddl<'_> {
-    /// Adds a foreign key's two triggers on the referenced table, unless it is NOT ENFORCED.
+    /// Creates a foreign key's two action triggers on the referenced table, unless the key is NOT ENFORCED.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn create_action_triggers(&self, constraint: Oid) -> PgResult<()> {
         let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?;
         if !row.conenforced {
@@ -66,10 +67,10 @@ impl Ddl<'_> {
         self.change_relation(row.confrelid, |class| class.relhastriggers = true)
     }
 
-    /// Adds its two on the referencing table.
+    /// Creates a foreign key's two check triggers on the referencing table, unless the key is NOT ENFORCED.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn create_check_triggers(&self, constraint: Oid) -> PgResult<()> {
         let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?;
         if !row.conenforced {
@@ -80,11 +81,11 @@ impl Ddl<'_> {
         self.change_relation(row.conrelid, |class| class.relhastriggers = true)
     }
 
-    /// The foreign keys that refer to a table, with their parts for it as a partition, in order of OID. The copies in
-    /// the partitions of a referencing table are left out.
+    /// Returns the foreign keys that reference a table, in OID order. This includes constraints derived for it as a
+    /// partition of a referenced table, but not the copies in the partitions of a referencing table.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn foreign_keys_to(&self, table: Oid) -> PgResult<Vec<Arc<PgConstraint>>> {
         let (view, mut keys) = (self.view(), Vec::new());
         for row in self.dependents_of(ObjectAddress::relation(table))? {
@@ -102,10 +103,10 @@ impl Ddl<'_> {
         Ok(keys)
     }
 
-    /// Drops some of a foreign key's triggers.
+    /// Drops those triggers of a foreign key for which `which` is true.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn drop_key_triggers(&self, constraint: Oid, which: fn(&PgTrigger) -> bool) -> PgResult<()> {
         for trigger in self.triggers_of(constraint)?.into_iter().filter(which) {
             let address = ObjectAddress::new(class::TRIGGER, trigger.oid);
@@ -115,10 +116,11 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Makes the triggers on a partition's side belong to those of its parent's constraint; to none if that is 0.
+    /// Links the triggers of a partition's constraint to the matching triggers of the `parent` constraint, or unlinks
+    /// them if `parent` is 0.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_parent_triggers(&self, constraint: Oid, parent: Oid) -> PgResult<()> {
         let others = if parent == 0 { Vec::new() } else { self.triggers_of(parent)? };
         for trigger in self.triggers_of(constraint)? {
@@ -128,10 +130,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Says when a foreign key is checked, in its row and in those of its triggers.
+    /// Sets the DEFERRABLE and INITIALLY DEFERRED flags of a foreign key and of its triggers.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_deferrability(&self, constraint: Oid, deferrable: bool, deferred: bool) -> PgResult<()> {
         self.change_constraint(constraint, |row| {
             (row.condeferrable, row.condeferred) = (deferrable, deferred)
@@ -159,7 +161,7 @@ impl Ddl<'_> {
         event: i16,
         action: char,
     ) -> PgResult<()> {
-        // Only "no action" waits for the end of the transaction.
+        // Only NO ACTION can be deferred to the end of the transaction.
         let deferrable = action == 'a' && row.condeferrable;
         let trigger = trigger_row(row, function, event, deferrable);
         let trigger = PgTrigger { tgrelid: row.confrelid, tgconstrrelid: row.conrelid, ..trigger };
@@ -172,7 +174,8 @@ impl Ddl<'_> {
         self.add_constraint_trigger(row.oid, trigger, "RI_ConstraintTrigger_c")
     }
 
-    /// Adds the trigger of a unique or exclusion constraint, if it is deferrable and has its index.
+    /// Creates the recheck trigger of a unique or exclusion constraint, if the constraint is deferrable and its index
+    /// has been set.
     pub(super) fn add_recheck_trigger(&self, row: &PgConstraint) -> PgResult<()> {
         if !row.condeferrable || row.conindid == 0 || !matches!(row.contype, 'p' | 'u' | 'x') {
             return Ok(());
@@ -195,10 +198,10 @@ impl Ddl<'_> {
         )
     }
 
-    /// Adds a trigger (its `oid` is filled in) and returns its OID.
+    /// Creates a trigger with a newly allocated OID and returns that OID.
     ///
     /// # Errors
-    /// `23505` when the table has one of that name; those of writing pages.
+    /// `23505` if the table already has a trigger with that name. Also fails if a catalog page cannot be written.
     pub fn create_trigger(&self, trigger: &PgTrigger, referenced: &[ObjectAddress]) -> PgResult<Oid> {
         let oid = self.allocate_oid()?;
         self.insert(&PgTrigger { oid, ..trigger.clone() })?;
@@ -209,7 +212,7 @@ impl Ddl<'_> {
             self.record_dependency(address, ObjectAddress::relation(table), DependencyKind::Auto)?;
         }
         if trigger.tgconstraint != 0 {
-            // The constraint is made for a constraint trigger, and goes with it.
+            // A constraint trigger's constraint exists only for the trigger, and is dropped with it.
             self.record_dependency(
                 ObjectAddress::new(class::CONSTRAINT, trigger.tgconstraint),
                 address,
@@ -221,10 +224,10 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
-    /// Changes a trigger's row.
+    /// Updates a trigger's row.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn change_trigger(&self, oid: Oid, edit: impl FnOnce(&mut PgTrigger)) -> PgResult<()> {
         self.change(index::TRIGGER_OID, oid, edit)
     }

@@ -7,32 +7,34 @@ use crate::rows::{PgAggregate, PgProc};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
-/// A function to be made, or to take the place of one.
+/// The definition of a function to create or replace.
 #[derive(Clone, Debug)]
 pub struct NewFunction {
-    /// Its row; `oid` is filled in for a new one.
+    /// The `pg_proc` row. Its `oid` is assigned on creation.
     pub row: PgProc,
-    /// What makes it an aggregate; `aggfnoid` is filled in.
+    /// The `pg_aggregate` row, if this is an aggregate. Its `aggfnoid` is assigned on creation.
     pub aggregate: Option<PgAggregate>,
-    /// Objects that its body or its defaults refer to.
+    /// The objects that the function's body or argument defaults refer to.
     pub referenced: Vec<ObjectAddress>,
 }
 
 impl Ddl<'_> {
-    /// The function of this name with these argument types, in this schema, unless it gives way to a new one.
+    /// Finds a function by schema, name and argument types. Ignores built-in functions that a user's function may
+    /// displace.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn find_function(&self, schema: Oid, name: &str, arguments: &[Oid]) -> PgResult<Option<Oid>> {
         let procs = self.view().procs_by_name(name)?;
         let found = procs.iter().find(|row| row.pronamespace == schema && row.proargtypes == arguments);
         Ok(found.map(|row| row.oid).filter(|oid| !PgProc::gives_way(*oid)))
     }
 
-    /// Before a function is made: a built-in one that gives way frees its name in this schema. What calls it by OID keeps it.
+    /// Frees a name for a new function by renaming any displaceable built-in function with that name in the schema.
+    /// References to the built-in function by OID stay valid.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     fn free_function_name(&self, schema: Oid, name: &str) -> PgResult<()> {
         let procs = self.view().procs_by_name(name)?;
         procs.iter().filter(|row| row.pronamespace == schema && PgProc::gives_way(row.oid)).try_for_each(
@@ -44,11 +46,12 @@ impl Ddl<'_> {
         )
     }
 
-    /// Makes a function, or puts it in the place of `replaces`, and returns its OID. Whether it may
-    /// take that place is the caller's to check.
+    /// Creates a function, or replaces the function `replaces`, and returns its OID. The caller must check that the
+    /// replacement is allowed.
     ///
     /// # Errors
-    /// `23505` when the schema has one with the same arguments; those of writing pages.
+    /// `23505` if the schema has a function with the same name and argument types. Also fails if a catalog page cannot
+    /// be written.
     pub fn create_function(&self, new: &NewFunction, replaces: Option<Oid>) -> PgResult<Oid> {
         let oid = match replaces {
             Some(oid) => {
@@ -115,10 +118,10 @@ impl Ddl<'_> {
         self.record_dependencies(ObjectAddress::new(class::PROC, oid), &referenced, DependencyKind::Normal)
     }
 
-    /// Changes a function's row.
+    /// Updates a function's row.
     ///
     /// # Errors
-    /// `XX000` when there is no such function; those of writing pages.
+    /// `XX000` if there is no such function. Also fails if a catalog page cannot be written.
     pub fn change_function(&self, oid: Oid, edit: impl FnOnce(&mut PgProc)) -> PgResult<()> {
         self.change(index::PROC_OID, oid, edit)
     }

@@ -1,4 +1,5 @@
-//! Objects for machines to read, as `pg_identify_object` and event triggers show them: the same under any search path.
+//! Machine-readable object identities, as returned by `pg_identify_object` and event triggers. They do not depend on
+//! the search path.
 
 use super::describe::{named_class, object_row};
 use super::{ObjectAddress, PG_CATALOG, class};
@@ -9,28 +10,28 @@ use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 
-/// How an object is identified.
+/// The machine-readable identity of an object.
 #[derive(Debug, Default)]
 pub struct Identity {
-    /// `table`, `view column`, `aggregate`.
+    /// The object type, such as `table`, `view column` or `aggregate`.
     pub kind: String,
-    /// Its schema, if its catalog has one; any temporary one is `pg_temp`.
+    /// The object's schema, if it has one. Every temporary schema is shown as `pg_temp`.
     pub schema: Option<String>,
-    /// Its name, if that and the schema are enough to find it.
+    /// The object's name, if the name and schema identify it uniquely.
     pub name: Option<String>,
-    /// All that is needed to find it, as one text.
+    /// The complete identity as a single string.
     pub text: String,
-    /// The same as `pg_get_object_address` takes it.
+    /// The identity in the form of the `object_names` argument of `pg_get_object_address`.
     pub names: Vec<String>,
-    /// Likewise.
+    /// The matching `object_args` argument of `pg_get_object_address`.
     pub args: Vec<String>,
 }
 
 impl Identity {
-    /// What objects of a catalog are called when nothing else is known.
+    /// Returns the generic object type name for a catalog, used when the specific object is unknown.
     ///
     /// # Errors
-    /// `22023` for what is no catalog of objects.
+    /// `22023` if the OID is not that of an object catalog.
     pub fn kind_of(catalog: Oid) -> PgResult<&'static str> {
         let unknown =
             || PgError::new(code::INVALID_PARAMETER_VALUE, format!("unrecognized object class: {catalog}"));
@@ -66,10 +67,10 @@ impl Identity {
 }
 
 impl CatalogView<'_> {
-    /// The identity of an object, if it exists.
+    /// Returns the identity of an object, or `None` if it does not exist.
     ///
     /// # Errors
-    /// As for [`Identity::kind_of`]; those of reading pages.
+    /// Same as [`Identity::kind_of`]. Also fails if a catalog page cannot be read.
     pub fn identify(&self, object: ObjectAddress) -> PgResult<Option<Identity>> {
         let kind = Identity::kind_of(object.class)?;
         let Some((_, row)) = object_row(self.store(), object)? else { return Ok(None) };
@@ -109,7 +110,7 @@ impl CatalogView<'_> {
         Ok(Some(identity))
     }
 
-    /// A user mapping or a member of a publication in words.
+    /// Describes a user mapping or a publication member.
     pub(super) fn describe_pair(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
         let Identity { names, args, .. } = self.known(object.class, object.object)?;
         let member = match object.class {
@@ -146,7 +147,7 @@ impl CatalogView<'_> {
         Ok(Identity { schema, name: Some(name.into()), ..Identity::of(text, names, Vec::new()) })
     }
 
-    /// Only the types that the grammar has words for go without their schema.
+    /// Returns a type's schema-qualified name. Only types that are keywords in the SQL grammar are left unqualified.
     fn full_type_name(&self, oid: Oid) -> PgResult<String> {
         let row = &self.type_must(oid)?.row;
         if let Some(element) = self.array_element(oid)?.filter(|_| row.typstorage != 'p') {
@@ -244,7 +245,8 @@ impl CatalogView<'_> {
         Ok(self.known(class::RELATION, table)?.part(&name))
     }
 
-    /// `pg_amop` and `pg_amproc` begin alike: OID, family, two types, a number.
+    /// Identifies a `pg_amop` or `pg_amproc` row. Both start with the same columns: OID, family, left and right type,
+    /// and a number.
     fn identify_member(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
         let word = if object.class == class::AMOP { "operator" } else { "function" };
         let (mut family, number) = (self.known(class::OPFAMILY, row[1].as_oid()?)?, row[4].as_int2()?);
@@ -274,7 +276,7 @@ impl CatalogView<'_> {
         Ok(Identity::of(format!("for role {text} on {objects}"), names, vec![row.defaclobjtype.into()]))
     }
 
-    /// Rows that tie two objects together, in their second and third columns.
+    /// Identifies a user mapping or a publication member, whose row links two objects in its second and third columns.
     fn identify_pair(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
         let (first, second) = (row[1].as_oid()?, row[2].as_oid()?);
         let (member, link, whole) = if object.class == class::USER_MAPPING {

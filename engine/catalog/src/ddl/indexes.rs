@@ -14,53 +14,53 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types as t};
 use std::sync::Arc;
 
-/// An index to be made. It starts empty: entries for rows that are there already are the caller's to add.
+/// The definition of an index to create. The index starts empty; the caller must add entries for existing rows.
 #[derive(Clone, Debug)]
 pub struct NewIndex {
-    /// Its name.
+    /// The index name.
     pub name: Arc<str>,
-    /// The table.
+    /// The indexed table.
     pub table: Oid,
     /// The access method.
     pub method: Oid,
-    /// Tablespace, 0 for the database's.
+    /// The tablespace, or 0 for the database's default.
     pub tablespace: Oid,
-    /// Key columns first, then included ones.
+    /// The index columns: key columns first, then INCLUDE columns.
     pub columns: Vec<NewIndexColumn>,
-    /// How many are key columns.
+    /// The number of key columns.
     pub key_columns: usize,
     /// UNIQUE.
     pub unique: bool,
     /// NULLS NOT DISTINCT.
     pub nulls_not_distinct: bool,
-    /// The primary key's.
+    /// Whether the index enforces the primary key.
     pub primary: bool,
-    /// An exclusion constraint's.
+    /// Whether the index enforces an exclusion constraint.
     pub exclusion: bool,
-    /// Checked at once, not at commit.
+    /// Whether the constraint is checked immediately rather than deferred (`indimmediate`).
     pub immediate: bool,
-    /// Good for queries; not yet, while it is built concurrently.
+    /// Whether queries may use the index. False during a concurrent build.
     pub valid: bool,
-    /// Maintained by writers; not yet, while it is built concurrently.
+    /// Whether writers maintain the index. False at the start of a concurrent build.
     pub ready: bool,
     /// A partial index's condition, in its stored form.
     pub predicate: Option<Arc<str>>,
     /// `reloptions`.
     pub options: Option<Vec<Arc<str>>>,
-    /// Columns that expressions and the condition refer to.
+    /// The table columns that the index expressions and predicate refer to.
     pub expression_columns: Vec<i16>,
-    /// Other objects that they refer to.
+    /// Other objects that the index expressions and predicate refer to.
     pub referenced: Vec<ObjectAddress>,
 }
 
-/// A column of an index to be made.
+/// The definition of one column of an index to create.
 #[derive(Clone, Debug)]
 pub struct NewIndexColumn {
-    /// Its name in the index.
+    /// The column's name in the index.
     pub name: Arc<str>,
-    /// The table's attribute number, 0 for an expression.
+    /// The attribute number of the table column, or 0 for an expression.
     pub attnum: i16,
-    /// The expression, in its stored form, its type and type modifier.
+    /// For an expression column: the stored expression, its type and its type modifier.
     pub expression: Option<(Arc<str>, Oid, i32)>,
     /// Operator class; 0 for an included column.
     pub opclass: Oid,
@@ -70,17 +70,17 @@ pub struct NewIndexColumn {
     pub descending: bool,
     /// NULLS FIRST.
     pub nulls_first: bool,
-    /// Those of the operator class, as `name=value`.
+    /// The operator class options, as `name=value` strings.
     pub options: Option<Vec<Arc<str>>>,
 }
 
 impl Ddl<'_> {
-    /// Makes an index and returns its OID. With a `constraint` it is that constraint's part, and depends
-    /// on nothing else.
+    /// Creates an index and returns its OID. With a `constraint`, the index depends internally on that constraint
+    /// instead of on the table's columns.
     ///
     /// # Errors
-    /// `42P07` when the table's schema has a relation of that name; `0A000` for access methods other than
-    /// btree, hash and gist; those of writing pages.
+    /// `42P07` if the table's schema has a relation with that name, `0A000` for an unsupported access method. Also
+    /// fails if a catalog page cannot be written.
     pub fn create_index(&self, new: &NewIndex, constraint: Option<Oid>) -> PgResult<Oid> {
         let table = self.view().relation_by_oid(new.table)?.ok_or_else(|| {
             PgError::new(code::UNDEFINED_TABLE, format!("relation with OID {} does not exist", new.table))
@@ -115,7 +115,7 @@ impl Ddl<'_> {
         }
         self.insert(&index_row(new, oid))?;
         if !table.class.relhasindex {
-            // Only a hint, and indexes may be made side by side.
+            // `relhasindex` is only a hint, and several indexes may be created concurrently.
             self.note_in_relation(table.oid, |row| row.relhasindex = true)?;
         }
         match constraint {
@@ -126,7 +126,7 @@ impl Ddl<'_> {
             )?,
             None => self.record_column_dependencies(new, oid)?,
         }
-        // A constraint names its key columns only, but goes with any column that its index reads.
+        // A constraint lists only its key columns, but must be dropped with any column that its index reads.
         if let Some(constraint) = constraint {
             let others = new.columns[new.key_columns..]
                 .iter()
@@ -143,7 +143,7 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
-    /// How an access method's entries lie on pages.
+    /// Returns the on-disk index structure that an access method uses.
     pub(super) fn index_kind(&self, method: Oid) -> PgResult<IndexKind> {
         if let Some(kind) = IndexMethod::by_oid(method).and_then(IndexMethod::kind) {
             return Ok(kind);
@@ -153,8 +153,8 @@ impl Ddl<'_> {
         Err(PgError::unsupported(format!("index access method \"{name}\"")))
     }
 
-    /// The columns that an index stores: a class may store something else than the column's type, and a hash index
-    /// has hash codes.
+    /// Returns the columns that an index stores. An operator class may store a type other than the column's, and a hash
+    /// index stores hash codes.
     fn index_columns(&self, new: &NewIndex, table: &Relation) -> PgResult<Vec<NewColumn>> {
         let view = self.view();
         let mut columns = Vec::with_capacity(new.columns.len());
@@ -210,7 +210,7 @@ impl Ddl<'_> {
         for column in &new.columns {
             referenced.push(ObjectAddress::new(class::COLLATION, column.collation));
             referenced.push(ObjectAddress::new(class::OPCLASS, column.opclass));
-            // The order of the keys is read from these.
+            // The key order is derived from these family members, so the index depends on them.
             if new.method == BTREE
                 && let Some(row) = self.view().opclass_by_oid(column.opclass)?
                 && let Some(order) = self.view().borrowed_order(row.opcfamily, row.opcintype)?
@@ -221,18 +221,19 @@ impl Ddl<'_> {
         self.record_dependencies(ObjectAddress::relation(oid), &referenced, DependencyKind::Normal)
     }
 
-    /// Changes an index's `pg_index` row.
+    /// Updates an index's `pg_index` row.
     ///
     /// # Errors
-    /// `XX000` when there is no such index; those of writing pages.
+    /// `XX000` if there is no such index. Also fails if a catalog page cannot be written.
     pub fn change_index(&self, oid: Oid, edit: impl FnOnce(&mut PgIndex)) -> PgResult<()> {
         self.change(index::INDEX_INDEXRELID, oid, edit)
     }
 
-    /// Makes an index that is there already a part of a constraint, which takes over what it depends on.
+    /// Attaches an existing index to a constraint. The index then depends on the constraint instead of on the table's
+    /// columns.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn give_index_to_constraint(&self, index: Oid, constraint: Oid) -> PgResult<()> {
         let address = ObjectAddress::relation(index);
         self.forget_dependencies(address, Some(DependencyKind::Auto), Some(class::RELATION))?;
@@ -240,10 +241,10 @@ impl Ddl<'_> {
         self.record_dependency(address, owner, DependencyKind::Internal)
     }
 
-    /// Makes a partition's index a part of the partitioned table's.
+    /// Attaches a partition's index to the partitioned index `parent`.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn add_index_to(&self, index: Oid, parent: Oid, partition: Oid) -> PgResult<()> {
         self.insert(&PgInherits {
             inhrelid: index,
@@ -262,10 +263,10 @@ impl Ddl<'_> {
         )
     }
 
-    /// The constraint that an index enforces, if it is one's part.
+    /// Returns the constraint that owns an index, if any.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn constraint_of_index(&self, oid: Oid) -> PgResult<Option<Oid>> {
         let rows = self.dependencies_of(ObjectAddress::relation(oid))?;
         let found = rows.iter().find(|row| row.refclassid == class::CONSTRAINT && row.deptype == 'i');
@@ -305,7 +306,8 @@ fn index_row(new: &NewIndex, oid: Oid) -> PgIndex {
 }
 
 impl NewIndex {
-    /// A plain index over columns of a table, a btree unless the caller says otherwise.
+    /// Returns the definition of a plain index on columns of a table. The access method is btree unless the caller
+    /// overrides it.
     pub fn btree(name: impl Into<Arc<str>>, table: Oid, columns: Vec<NewIndexColumn>) -> Self {
         NewIndex {
             name: name.into(),

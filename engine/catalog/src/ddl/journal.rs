@@ -1,31 +1,31 @@
-//! What a statement has done to the catalogs, noted while event triggers may ask.
+//! A record of a statement's catalog changes, kept for event triggers.
 
 use super::{Identity, ObjectAddress};
 
-/// The objects that one statement has made, changed and dropped.
+/// The objects that one statement has created, altered and dropped.
 #[derive(Debug, Default)]
 pub struct Journal {
     /// The statement's command tag.
     pub tag: String,
-    /// Objects whose own rows were written, in order, and whether they are new.
+    /// The objects whose catalog rows were written, in order, each with whether it was newly created.
     pub written: Vec<(ObjectAddress, bool)>,
-    /// Each object before those that depended on it.
+    /// The dropped objects, each listed before its dependents.
     pub dropped: Vec<DroppedObject>,
     /// The indexes that REINDEX has rebuilt.
     pub reindexed: Vec<ObjectAddress>,
-    /// What the elements of CREATE SCHEMA have done, with the command tags.
+    /// The objects affected by the subcommands of CREATE SCHEMA, each with its command tag.
     pub elements: Vec<(String, ObjectAddress)>,
 }
 
-/// An object that is gone.
+/// A dropped object, as reported to event triggers.
 #[derive(Debug)]
 pub struct DroppedObject {
-    /// Which it was.
+    /// The object's address.
     pub address: ObjectAddress,
-    /// What it was called.
+    /// The object's identity, captured before the drop.
     pub identity: Identity,
-    /// The statement named it.
+    /// Whether the statement named the object directly.
     pub original: bool,
-    /// A normal dependency led to it.
+    /// Whether the object was reached through a normal dependency.
     pub normal: bool,
 }

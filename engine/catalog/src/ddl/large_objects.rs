@@ -1,5 +1,5 @@
-//! Large objects: a row of `pg_largeobject_metadata`, and their bytes in rows of `pg_largeobject`. A piece may be short
-//! or missing; what is missing before the end reads as zeros.
+//! Large objects. Each has a row in `pg_largeobject_metadata`, and its data is stored in chunks, as rows of
+//! `pg_largeobject`. A chunk may be short or missing; holes before the end read as zeros.
 
 use super::{Ddl, ObjectAddress, class};
 use crate::index_oids as index;
@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 
 const PIECE_BYTES: u64 = 2048;
-/// Pieces are numbered by an `integer`.
+/// The maximum size of a large object. It follows from the chunk number being an `integer`.
 pub const MAX_LARGE_OBJECT_BYTES: u64 = i32::MAX as u64 * PIECE_BYTES;
 
 fn key(oid: Oid, piece: u64) -> [Datum; 2] {
@@ -18,30 +18,30 @@ fn key(oid: Oid, piece: u64) -> [Datum; 2] {
 }
 
 impl CatalogView<'_> {
-    /// A large object's owner and privileges.
+    /// Returns a large object's owner and privileges.
     ///
     /// # Errors
-    /// `42704` if there is none.
+    /// `42704` if the large object does not exist.
     pub fn large_object(&self, oid: Oid) -> PgResult<PgLargeobjectMetadata> {
         let found = self.probe(index::LARGEOBJECT_METADATA_OID, &[Datum::Oid(oid)])?.pop();
         found
             .ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("large object {oid} does not exist")))
     }
 
-    /// Where a large object ends. All its pieces are looked at.
+    /// Returns the size of a large object. This scans all of its chunks.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn large_object_bytes(&self, oid: Oid) -> PgResult<u64> {
         let Some(last) = self.pieces(oid)?.into_iter().max() else { return Ok(0) };
         Ok(last * PIECE_BYTES + self.piece(oid, last)?.len() as u64)
     }
 
-    /// Up to `length` bytes from `start` on. `reached` is an offset that the object is known to reach; it is raised,
-    /// so that the end is not looked for at every hole.
+    /// Reads up to `length` bytes at offset `start`. `known_size` is a lower bound on the object's size. It is updated,
+    /// so that the size need not be computed again at every hole.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn read_large_object(
         &self,
         oid: Oid,
@@ -85,13 +85,13 @@ impl CatalogView<'_> {
 }
 
 impl Ddl<'_> {
-    /// Makes an empty large object, with any free OID if `oid` is 0.
+    /// Creates an empty large object. If `oid` is 0, a free OID is chosen.
     ///
     /// # Errors
-    /// `23505` if the OID is taken.
+    /// `23505` if the OID is in use.
     pub fn create_large_object(&self, mut oid: Oid, owner: Oid) -> PgResult<Oid> {
         while oid == 0 {
-            // A restored dump has brought its own numbers.
+            // Skip OIDs that are in use: large objects restored from a dump keep their original OIDs.
             let next = self.allocate_oid()?;
             if self
                 .find::<PgLargeobjectMetadata>(index::LARGEOBJECT_METADATA_OID, &[Datum::Oid(next)])?
@@ -112,7 +112,7 @@ impl Ddl<'_> {
     /// Overwrites or extends a large object.
     ///
     /// # Errors
-    /// `22023` beyond [`MAX_LARGE_OBJECT_BYTES`].
+    /// `22023` if the write would go beyond [`MAX_LARGE_OBJECT_BYTES`].
     pub fn write_large_object(&self, oid: Oid, mut at: u64, mut bytes: &[u8]) -> PgResult<()> {
         if at + bytes.len() as u64 > MAX_LARGE_OBJECT_BYTES {
             let message = format!("invalid large object write request size: {}", bytes.len());
@@ -130,10 +130,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Makes a large object end at `length`, which may be beyond its end.
+    /// Sets a large object's size to `length`, which may be greater than its current size.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn truncate_large_object(&self, oid: Oid, length: u64) -> PgResult<()> {
         self.remove_pieces(oid, length / PIECE_BYTES + 1)?;
         self.change_piece(oid, length / PIECE_BYTES, |data| data.resize((length % PIECE_BYTES) as usize, 0))

@@ -1,4 +1,5 @@
-//! The rows of NOT NULL constraints, also for tables and domains that were made without them.
+//! Creates `pg_constraint` rows for NOT NULL constraints, including for tables and domains that were created without
+//! such rows.
 
 use super::{Ddl, NewConstraint};
 use crate::Relation;
@@ -10,10 +11,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 impl Ddl<'_> {
-    /// Describes a valid, local NOT NULL constraint of a column. Without a name, one is chosen.
+    /// Returns the definition of a valid, local NOT NULL constraint on a column. A name is generated if none is given.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn new_not_null(
         &self,
         table: &Relation,
@@ -33,10 +34,10 @@ impl Ddl<'_> {
         })
     }
 
-    /// The names of the NOT NULL constraints that a column inherits, one for each parent that has one.
+    /// Returns the names of the NOT NULL constraints that a column inherits, one per parent that has such a constraint.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn inherited_not_nulls(&self, table: &Relation, column: &str) -> PgResult<Vec<Arc<str>>> {
         let mut names = Vec::new();
         for parent in &table.parents {
@@ -51,10 +52,11 @@ impl Ddl<'_> {
         Ok(names)
     }
 
-    /// As [`Ddl::new_not_null`], for one that the statement does not declare. It has its first parent's name if that is free.
+    /// Like [`Ddl::new_not_null`], for a constraint that the statement does not declare explicitly. It takes the name
+    /// of the first inherited constraint if that name is free.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn implied_not_null(&self, table: &Relation, column: &PgAttribute) -> PgResult<NewConstraint> {
         let inherited = self.inherited_not_nulls(table, &column.attname)?;
         let name = match inherited.first() {
@@ -68,10 +70,10 @@ impl Ddl<'_> {
         })
     }
 
-    /// Adds the row of a domain's NOT NULL constraint.
+    /// Creates the row for a domain's NOT NULL constraint.
     ///
     /// # Errors
-    /// `42710` when the name is taken.
+    /// `42710` if the name is in use.
     pub fn create_domain_not_null(&self, domain: &PgType, name: Option<Arc<str>>) -> PgResult<()> {
         let name = match name {
             Some(name) => name,
@@ -87,11 +89,11 @@ impl Ddl<'_> {
         .map(drop)
     }
 
-    /// For a major upgrade: gives users' NOT NULL columns and domains the constraints that they lack, and partitions
-    /// their parents' identity columns. Reads no table's rows.
+    /// During a major upgrade, creates the missing constraint rows for user-defined NOT NULL columns and domains, and
+    /// makes partitions inherit their parents' identity columns. No table data is read.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn name_not_null_constraints(&self) -> PgResult<()> {
         let mut classes = self.view().scan::<PgClass>()?;
         classes.retain(|row| !is_built_in(row.oid) && matches!(row.relkind, 'r' | 'p' | 'f'));
@@ -126,11 +128,11 @@ impl Ddl<'_> {
         self.create_constraint(&new).map(drop)
     }
 
-    /// Makes a table's columns identity columns as far as they are in the table that it is a partition of.
-    /// Those that have a sequence of their own, from before an upgrade, are left alone.
+    /// Copies the identity setting of each column from a partition's parent table. Columns that have their own identity
+    /// sequence, from before an upgrade, are left unchanged.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn inherit_identities(&self, table: Oid) -> PgResult<()> {
         let table = self.existing_table(table)?;
         let parent = table.parents.first().filter(|_| table.class.relispartition);

@@ -1,5 +1,5 @@
-//! Objects of the many kinds that need no more than a row and its dependencies: operators, casts, operator
-//! classes, collations, policies, extensions, text search objects, servers, publications.
+//! Generic DDL for objects that consist only of a catalog row and its dependencies: operators, casts, operator classes,
+//! collations, policies, extensions, text search objects, servers and publications.
 
 use super::describe::{Named, named_class, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, class};
@@ -10,26 +10,26 @@ use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 
-/// What a new object belongs to and needs.
+/// The schema, owner and dependencies of a new object.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ObjectTies<'a> {
-    /// Its schema, 0 if its kind has none.
+    /// The object's schema, or 0 if objects of its kind have none.
     pub namespace: Oid,
-    /// Its owner, 0 if its kind has none.
+    /// The object's owner, or 0 if objects of its kind have none.
     pub owner: Oid,
-    /// Objects that it needs: they cannot be dropped before it.
+    /// Normal dependencies: these objects cannot be dropped before the new object.
     pub needs: &'a [ObjectAddress],
-    /// Objects that it goes with.
+    /// Automatic dependencies: dropping one of these objects also drops the new object.
     pub goes_with: &'a [ObjectAddress],
-    /// The object that it is a part of.
+    /// An internal dependency: the object that the new object is a part of.
     pub part_of: Option<ObjectAddress>,
 }
 
 impl Ddl<'_> {
-    /// Adds an object's row, whose OID is `oid`, and notes its ties.
+    /// Inserts an object's row, whose OID is `oid`, and records its dependencies.
     ///
     /// # Errors
-    /// `23505` when a unique index forbids the row; those of writing pages.
+    /// `23505` if the row violates a unique index. Also fails if a catalog page cannot be written.
     pub fn create_object<R: CatalogRow>(&self, row: &R, oid: Oid, ties: &ObjectTies<'_>) -> PgResult<()> {
         self.insert(row)?;
         let address = ObjectAddress::new(R::CATALOG.oid, oid);
@@ -43,11 +43,11 @@ impl Ddl<'_> {
         if ties.owner == 0 { Ok(()) } else { self.record_owner(address, ties.owner) }
     }
 
-    /// Renames an object of a kind that has a name and perhaps a schema; relations, columns, constraints,
-    /// types, schemas, roles and databases have methods of their own.
+    /// Renames an object that has a name and possibly a schema. Relations, columns, constraints, types, schemas, roles
+    /// and databases have their own methods.
     ///
     /// # Errors
-    /// `42710` (`42723` for functions) when there is one of the new name; `XX000` when there is no such object.
+    /// `42710` (`42723` for a function) if the new name is in use, `XX000` if there is no such object.
     pub fn rename_object(&self, object: ObjectAddress, name: &str) -> PgResult<()> {
         let (catalog, named) = self.named(object)?;
         let row = self.row_of(object)?;
@@ -56,10 +56,10 @@ impl Ddl<'_> {
         self.set_object_column(object, named.name, Datum::text(name))
     }
 
-    /// Moves an object of such a kind to another schema.
+    /// Moves an object to another schema. Supports the same kinds of object as [`Ddl::rename_object`].
     ///
     /// # Errors
-    /// As for [`Ddl::rename_object`].
+    /// Same as [`Ddl::rename_object`].
     pub fn move_object(&self, object: ObjectAddress, namespace: Oid) -> PgResult<()> {
         let (catalog, named) = self.named(object)?;
         let row = self.row_of(object)?;
@@ -74,10 +74,10 @@ impl Ddl<'_> {
         self.move_dependency(object, schema(old), schema(namespace))
     }
 
-    /// Gives an object of such a kind to another role, with its privileges if it has any.
+    /// Changes an object's owner, and updates its ACL to match if it has one.
     ///
     /// # Errors
-    /// `XX000` when there is no such object, or its kind has no owner.
+    /// `XX000` if there is no such object, or if objects of its kind have no owner.
     pub fn change_object_owner(&self, object: ObjectAddress, owner: Oid) -> PgResult<()> {
         let catalog = object.catalog()?;
         let row = self.row_of(object)?;
@@ -100,10 +100,10 @@ impl Ddl<'_> {
         self.change_owner_note(object, owner)
     }
 
-    /// Sets the privileges on an object of such a kind (NULL: the default).
+    /// Sets an object's ACL. `None` means the default privileges.
     ///
     /// # Errors
-    /// `XX000` when there is no such object, or its kind has none.
+    /// `XX000` if there is no such object, or if objects of its kind have no ACL.
     pub fn set_object_acl(&self, object: ObjectAddress, acl: Option<Acl>) -> PgResult<()> {
         let catalog = object.catalog()?;
         let column = catalog.columns.columns.iter().find(|(name, _)| name.ends_with("acl"));
@@ -125,13 +125,13 @@ impl Ddl<'_> {
         self.record_acl_roles(object, owner, &roles)
     }
 
-    /// Changes one column of an object's row.
+    /// Sets one column of an object's row.
     ///
     /// # Errors
-    /// `XX000` when there is no such object; those of writing pages.
+    /// `XX000` if there is no such object, or an error from writing a catalog page.
     ///
     /// # Panics
-    /// If its catalog has no column of that name.
+    /// If the object's catalog has no column with that name.
     pub fn set_object_column(&self, object: ObjectAddress, column: &str, value: Datum) -> PgResult<()> {
         let catalog = object.catalog()?;
         let (id, old) = object_row(self.store, object)?.ok_or_else(|| lost(object))?;
@@ -152,7 +152,7 @@ impl Ddl<'_> {
         Ok(object_row(self.store, object)?.ok_or_else(|| lost(object))?.1)
     }
 
-    /// Whether another object of the kind has the name in the schema.
+    /// Fails if another object of the same kind has this name in the schema.
     fn check_object_name(
         &self,
         catalog: &'static SystemCatalog,
@@ -224,30 +224,30 @@ impl Ddl<'_> {
 }
 
 impl CatalogView<'_> {
-    /// The row with this OID, which must be there.
+    /// Returns the row with this OID, which must exist.
     ///
     /// # Errors
-    /// `XX000` when it is not.
+    /// `XX000` if it does not.
     pub fn row_by_oid<R: CatalogRow>(&self, oid: Oid) -> PgResult<R> {
         let object = ObjectAddress::new(R::CATALOG.oid, oid);
         R::from_datums(&object_row(self.store(), object)?.ok_or_else(|| lost(object))?.1)
     }
 
-    /// An object's privileges, if it has others than the default ones.
+    /// Returns an object's ACL, or `None` if it has the default privileges.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn object_acl(&self, object: ObjectAddress) -> PgResult<Option<Acl>> {
         let column = object.catalog()?.columns.columns.iter().position(|(name, _)| name.ends_with("acl"));
         let found = column.zip(object_row(self.store(), object)?);
         found.map_or(Ok(None), |(column, (_, row))| Option::<Acl>::from_datum(&row[column]))
     }
 
-    /// The object of a class whose objects have names: in a schema, or without one the first along `path`. Says too
-    /// what messages call such an object.
+    /// Looks up an object of a class by name, in `schema` or, if that is `None`, in the search path `path`. Also
+    /// returns the word that messages use for objects of the class.
     ///
     /// # Errors
-    /// Those of reading pages; `XX000` for a class whose objects have no names.
+    /// `XX000` if objects of the class have no names. Also fails if a catalog page cannot be read.
     pub fn object_named(
         &self,
         class: Oid,
@@ -286,10 +286,10 @@ impl CatalogView<'_> {
         Ok((found.map(|(_, oid)| oid), named.word))
     }
 
-    /// The owner of an object, if its kind has owners.
+    /// Returns the owner of an object, if objects of its kind have one.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn object_owner(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
         let Ok(catalog) = object.catalog() else { return Ok(None) };
         let column = catalog.columns.columns.iter().position(|(name, _)| name.ends_with("owner"));

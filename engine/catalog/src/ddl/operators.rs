@@ -8,12 +8,12 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use std::sync::Arc;
 
-/// An operator by what tells it from others.
+/// The schema, name and operand types that uniquely identify an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorKey {
-    /// Its schema.
+    /// The operator's schema.
     pub namespace: Oid,
-    /// Its symbol.
+    /// The operator's symbol.
     pub name: Arc<str>,
     /// Type of the left operand, 0 for a prefix operator.
     pub left: Oid,
@@ -21,33 +21,34 @@ pub struct OperatorKey {
     pub right: Oid,
 }
 
-/// An operator to be made.
+/// The definition of an operator to create.
 #[derive(Clone, Debug)]
 pub struct NewOperator {
-    /// What it is called and takes.
+    /// The operator's schema, name and operand types.
     pub key: OperatorKey,
-    /// The rest of its row; the links are filled in.
+    /// The rest of the `pg_operator` row. `oprcom` and `oprnegate` are set on creation.
     pub row: PgOperator,
-    /// Its commutator.
+    /// The operator's commutator, if any.
     pub commutator: Option<OperatorKey>,
-    /// Its negator.
+    /// The operator's negator, if any.
     pub negator: Option<OperatorKey>,
 }
 
 impl Ddl<'_> {
-    /// The operator or shell with this name and these operands.
+    /// Finds the operator or shell operator with this name and these operand types.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn find_operator(&self, key: &OperatorKey) -> PgResult<Option<Arc<PgOperator>>> {
         let found = self.view().operators_by_name(&key.name)?;
         Ok(found.iter().find(|row| &key_of(row) == key).cloned())
     }
 
-    /// Makes an operator, or fills in the shell that another one's definition has left.
+    /// Creates an operator, or completes the shell that another operator's definition created for it.
     ///
     /// # Errors
-    /// `42723` when there is such an operator, `42P13` when it is to be its own negator; those of writing pages.
+    /// `42723` if the operator exists, `42P13` if it would be its own negator. Also fails if a catalog page cannot be
+    /// written.
     pub fn create_operator(&self, new: &NewOperator) -> PgResult<Oid> {
         let shell = self.find_operator(&new.key)?;
         if shell.as_ref().is_some_and(|row| row.oprcode != 0) {
@@ -102,7 +103,7 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
-    /// An operator that is only named so far.
+    /// Returns the OID of the operator, creating a shell for it if it does not exist yet.
     fn operator_or_shell(&self, key: &OperatorKey, owner: Oid) -> PgResult<Oid> {
         if let Some(found) = self.find_operator(key)? {
             return Ok(found.oid);
@@ -137,7 +138,8 @@ impl Ddl<'_> {
         self.link(row.oid, row.oprnegate, "negator", |other| &mut other.oprnegate)
     }
 
-    /// Lets another operator point back, unless it points elsewhere.
+    /// Sets the commutator or negator link of `other` to point back to `oid`, unless it already points to another
+    /// operator.
     fn link(
         &self,
         oid: Oid,
@@ -165,10 +167,10 @@ impl Ddl<'_> {
         })
     }
 
-    /// Changes an operator's estimators and properties.
+    /// Changes an operator's selectivity estimators and properties.
     ///
     /// # Errors
-    /// `XX000` when there is no such operator; those of writing pages.
+    /// `XX000` if there is no such operator. Also fails if a catalog page cannot be written.
     pub fn alter_operator(&self, new: &PgOperator) -> PgResult<()> {
         let (oid, restrict, join) = (new.oid, new.oprrest, new.oprjoin);
         let address = ObjectAddress::new(class::OPERATOR, oid);
@@ -183,7 +185,7 @@ impl Ddl<'_> {
         self.record_dependencies(address, &needs, DependencyKind::Normal)
     }
 
-    /// Takes the links to an operator away that is about to go.
+    /// Clears the commutator and negator links to an operator that is being dropped.
     pub(super) fn unlink_operator(&self, oid: Oid) -> PgResult<()> {
         let (_, row) = self.find_oid::<PgOperator>(index::OPERATOR_OID, oid)?;
         for other in [row.oprcom, row.oprnegate] {

@@ -1,4 +1,5 @@
-//! Range types: each comes with a multirange type, the functions that make values of both, and a cast between them.
+//! Range types. Each is created with a multirange type, constructor functions for both, and a cast from range to
+//! multirange.
 
 use super::functions::NewFunction;
 use super::types::plain_row;
@@ -14,26 +15,26 @@ const MULTIRANGE_IO: [Oid; 4] = [4231, 4232, 4233, 4234];
 const RANGE_TYPANALYZE: Oid = 3916;
 const MULTIRANGE_TYPANALYZE: Oid = 4242;
 
-/// Who owns the functions that come with a range type.
+/// The owner of the constructor functions created with a range type.
 const BOOTSTRAP_SUPERUSER: Oid = 10;
 const INTERNAL_LANGUAGE: Oid = 12;
 
-/// A range type to be made.
+/// The definition of a range type to create.
 #[derive(Clone, Debug)]
 pub struct NewRange {
-    /// Its name.
+    /// The type name.
     pub name: Arc<str>,
-    /// Its schema.
+    /// The type's schema.
     pub namespace: Oid,
-    /// Its owner.
+    /// The owning role.
     pub owner: Oid,
-    /// Schema and name of the multirange type; none lets them follow from the range type's.
+    /// The schema and name of the multirange type. If `None`, they are derived from the range type's.
     pub multirange: Option<(Oid, Arc<str>)>,
-    /// What the range is over; the types' OIDs are filled in.
+    /// The `pg_range` row, which gives the subtype. The range and multirange OIDs are assigned on creation.
     pub range: PgRange,
 }
 
-/// `textmultirange` for `textrange`, `span_multirange` for `span`.
+/// Derives the default multirange type name: `textmultirange` for `textrange`, `span_multirange` for `span`.
 fn multirange_name(range: &str) -> String {
     let name = match range.find("range") {
         Some(at) => format!("{}multirange{}", &range[..at], &range[at + "range".len()..]),
@@ -50,10 +51,10 @@ fn multirange_name(range: &str) -> String {
 }
 
 impl Ddl<'_> {
-    /// Makes a range type with all that belongs to it, and returns its OID.
+    /// Creates a range type with its multirange type, array types, constructors and cast, and returns its OID.
     ///
     /// # Errors
-    /// `42710` when there is a type of one of the names; those of writing pages.
+    /// `42710` if one of the type names is in use. Also fails if a catalog page cannot be written.
     pub fn create_range(&self, new: &NewRange) -> PgResult<Oid> {
         self.check_type_name(new.namespace, &new.name)?;
         let subtype = self.view().type_must(new.range.rngsubtype)?;
@@ -119,7 +120,8 @@ impl Ddl<'_> {
         self.record_dependencies(address, &referenced, DependencyKind::Normal)
     }
 
-    /// The functions that make ranges of bounds, and multiranges of ranges; the cast is one of the latter.
+    /// Creates the range and multirange constructor functions, and the cast that uses the one-argument multirange
+    /// constructor.
     fn create_range_functions(&self, range: &PgType, multirange: &PgType, subtype: Oid) -> PgResult<()> {
         self.create_constructor(range, "range_constructor2", &[subtype, subtype], 0)?;
         self.create_constructor(range, "range_constructor3", &[subtype, subtype, types::TEXT], 0)?;
@@ -144,8 +146,8 @@ impl Ddl<'_> {
         self.record_dependencies(address, &parts_of, DependencyKind::Internal)
     }
 
-    /// A function that makes values of a type. `variadic` is the element type if its argument is an array whose
-    /// elements may be written one by one, or 0.
+    /// Creates a constructor function for `result_type`. `variadic` is the element type of its VARIADIC argument, or 0
+    /// if it has none.
     fn create_constructor(
         &self,
         made: &PgType,
@@ -167,7 +169,7 @@ impl Ddl<'_> {
             prokind: 'f',
             prosecdef: false,
             proleakproof: false,
-            // A range may lack a bound.
+            // Range constructors are not strict, because a NULL bound means unbounded.
             proisstrict: made.typtype == 'm',
             proretset: false,
             provolatile: 'i',

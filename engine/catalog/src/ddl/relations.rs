@@ -1,4 +1,4 @@
-//! Making and changing relations as a whole: the `pg_class` row and what comes with it.
+//! Creates and alters whole relations: the `pg_class` row and the objects that accompany it.
 
 use super::columns::NewColumn;
 use super::{Ddl, DependencyKind, ObjectAddress, class};
@@ -14,39 +14,39 @@ use std::sync::Arc;
 /// `pg_am.oid` of heap.
 const HEAP: Oid = 2;
 
-/// A relation to be made; its indexes, constraints and defaults follow.
+/// The definition of a relation to create. Its indexes, constraints and defaults are added separately.
 #[derive(Clone, Debug)]
 pub struct NewRelation {
-    /// Its OID, if one was set aside for it.
+    /// The relation's OID, if one was allocated in advance.
     pub oid: Option<Oid>,
-    /// Its name.
+    /// The relation name.
     pub name: Arc<str>,
-    /// Its schema.
+    /// The relation's schema.
     pub namespace: Oid,
     /// `pg_class.relkind`.
     pub kind: char,
-    /// Its owner.
+    /// The owning role.
     pub owner: Oid,
-    /// `p`, `u` or `t`.
+    /// The `relpersistence`: `p` permanent, `u` unlogged or `t` temporary.
     pub persistence: char,
-    /// Access method of a table or materialised view; 0 elsewhere.
+    /// The access method of a table or materialized view. 0 for other kinds.
     pub method: Oid,
-    /// Tablespace, 0 for the database's.
+    /// The tablespace, or 0 for the database's default.
     pub tablespace: Oid,
-    /// Its columns.
+    /// The relation's columns.
     pub columns: Vec<NewColumn>,
     /// `reloptions`.
     pub options: Option<Vec<Arc<str>>>,
     /// The composite type of a typed table, or 0.
     pub of_type: Oid,
-    /// A partition of something.
+    /// Whether the relation is a partition.
     pub is_partition: bool,
-    /// Its privileges, if not the default.
+    /// The relation's ACL, or `None` for the default privileges.
     pub acl: Option<Acl>,
 }
 
 impl NewRelation {
-    /// A permanent relation of a kind, with no columns.
+    /// Returns the definition of a permanent relation of the given kind, with no columns.
     pub fn new(kind: char, namespace: Oid, name: impl Into<Arc<str>>, owner: Oid) -> Self {
         NewRelation {
             oid: None,
@@ -66,17 +66,17 @@ impl NewRelation {
     }
 }
 
-/// What there is no row type for.
+/// Whether relations of this kind have a row type. Sequences, TOAST tables and indexes do not.
 fn has_row_type(kind: char) -> bool {
     !matches!(kind, 'S' | 't' | 'i' | 'I')
 }
 
 impl Ddl<'_> {
-    /// Makes a relation with its row type, columns, storage and dependencies, and returns its OID.
+    /// Creates a relation with its row type, columns, storage and dependencies, and returns its OID.
     ///
     /// # Errors
-    /// `42P07` when the schema has a relation of that name, `42710` when it has such a type, those of
-    /// checking columns.
+    /// `42P07` if the schema has a relation with that name, `42710` if it has a type with that name, or an error for
+    /// invalid columns.
     pub fn create_relation(&self, new: &NewRelation) -> PgResult<Oid> {
         self.check_columns(new.kind, &new.columns)?;
         self.check_relation_name(new.namespace, &new.name)?;
@@ -89,7 +89,8 @@ impl Ddl<'_> {
         if has_storage(new.kind) {
             self.store.create_storage(RelNode(oid), oid, None)?;
         }
-        // Of two that make a table of one name at once, the second fails at its row type, as in PostgreSQL.
+        // If two transactions concurrently create tables with the same name, the second fails on the row type, as in
+        // PostgreSQL.
         if row_type != 0 {
             self.create_row_type(new, oid, row_type, array)?;
         }
@@ -107,7 +108,7 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
-    /// What ALTER DEFAULT PRIVILEGES has said about such relations of such owners.
+    /// Returns the ACL that ALTER DEFAULT PRIVILEGES specifies for a new relation of this kind and owner.
     fn acl_of_new_relation(&self, new: &NewRelation) -> PgResult<Option<Acl>> {
         match new.kind {
             _ if new.acl.is_some() => Ok(None),
@@ -117,10 +118,10 @@ impl Ddl<'_> {
         }
     }
 
-    /// Whether a schema has a relation of this name.
+    /// Checks that a schema has no relation with this name.
     ///
     /// # Errors
-    /// `42P07` when it has.
+    /// `42P07` if it has one.
     pub fn check_relation_name(&self, namespace: Oid, name: &str) -> PgResult<()> {
         match self.view().relation_oid(namespace, name)? {
             Some(_) => {
@@ -150,7 +151,7 @@ impl Ddl<'_> {
         self.insert(&row)?;
         let address = ObjectAddress::type_(row_type);
         if new.kind == 'c' {
-            // A free-standing composite type is the object; the relation is its part.
+            // For a standalone composite type, the type is the main object and the relation depends on it internally.
             self.record_dependency(ObjectAddress::relation(relation), address, DependencyKind::Internal)?;
             self.record_dependency(
                 address,
@@ -185,26 +186,27 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Changes a relation's `pg_class` row.
+    /// Updates a relation's `pg_class` row.
     ///
     /// # Errors
-    /// `XX000` when there is no such relation; those of writing pages.
+    /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
     pub fn change_relation(&self, oid: Oid, edit: impl FnOnce(&mut PgClass)) -> PgResult<()> {
         self.change(index::CLASS_OID, oid, edit)
     }
 
-    /// Changes hints and statistics in a relation's `pg_class` row where it lies, for everybody and for good.
+    /// Updates hints and statistics in a relation's `pg_class` row in place. The change is visible to all transactions
+    /// and is not rolled back.
     ///
     /// # Errors
-    /// `XX000` when there is no such relation; those of writing pages.
+    /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
     pub fn note_in_relation(&self, oid: Oid, edit: impl FnOnce(&mut PgClass)) -> PgResult<()> {
         self.overwrite(index::CLASS_OID, oid, edit)
     }
 
-    /// Renames a relation, its row type, and an index's constraint.
+    /// Renames a relation and its row type. For an index, also renames the constraint that owns it.
     ///
     /// # Errors
-    /// `42P07` when the schema has a relation of the new name; `42710` when it has such a type.
+    /// `42P07` if the schema has a relation with the new name, `42710` if it has a type with that name.
     pub fn rename_relation(&self, oid: Oid, name: &str) -> PgResult<()> {
         let (_, old) = self.find_oid::<PgClass>(index::CLASS_OID, oid)?;
         self.check_relation_name(old.relnamespace, name)?;
@@ -220,11 +222,11 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Moves a relation to another schema, with its row type; indexes, constraints and owned sequences
-    /// are the caller's to move too.
+    /// Moves a relation and its row type to another schema. The caller must move its indexes, constraints and owned
+    /// sequences.
     ///
     /// # Errors
-    /// `42P07` when that schema has a relation of the name.
+    /// `42P07` if the target schema has a relation with the same name.
     pub fn move_relation(&self, oid: Oid, namespace: Oid) -> PgResult<()> {
         let (_, old) = self.find_oid::<PgClass>(index::CLASS_OID, oid)?;
         if self.view().relation_oid(namespace, &old.relname)?.is_some() {
@@ -249,10 +251,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Gives a relation and its row type to another role.
+    /// Changes the owner of a relation, and of its row type, indexes and TOAST table.
     ///
     /// # Errors
-    /// `XX000` when there is no such relation; those of writing pages.
+    /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
     pub fn change_relation_owner(&self, oid: Oid, owner: Oid) -> PgResult<()> {
         let (_, old) = self.find_oid::<PgClass>(index::CLASS_OID, oid)?;
         let acl = old.relacl.as_ref().map(|acl| acl.with_owner(old.relowner, owner));
@@ -279,32 +281,32 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Sets a relation's privileges (NULL: the default).
+    /// Sets a relation's ACL. `None` means the default privileges.
     ///
     /// # Errors
-    /// `XX000` when there is no such relation; those of writing pages.
+    /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
     pub fn set_relation_acl(&self, oid: Oid, acl: Option<Acl>) -> PgResult<()> {
         let (roles, mut owner) = (acl.as_ref().map(acl_roles).unwrap_or_default(), 0);
         self.change_relation(oid, |row| (row.relacl, owner) = (acl, row.relowner))?;
         self.record_acl_roles(ObjectAddress::relation(oid), owner, &roles)
     }
 
-    /// Gives a relation new, empty storage in the place of the old, and returns where it is: for TRUNCATE
-    /// and for whatever makes an index again.
+    /// Replaces a relation's storage with new, empty storage and returns the new relfilenode. Used by TRUNCATE and by
+    /// index rebuilds.
     ///
     /// # Errors
-    /// `XX000` when there is no such relation; those of writing pages.
+    /// `XX000` if there is no such relation. Also fails if a catalog page cannot be written.
     pub fn replace_storage(&self, oid: Oid) -> PgResult<RelNode> {
         let node = self.new_storage(oid)?;
         self.adopt_storage(oid, node)?;
         Ok(node)
     }
 
-    /// New, empty storage for a relation that keeps its old until [`Ddl::adopt_storage`]: for what reads the one while
-    /// it writes the other.
+    /// Creates new, empty storage for a relation, which keeps its old storage until [`Ddl::adopt_storage`]. Used by
+    /// rewrites that read the old storage while writing the new.
     ///
     /// # Errors
-    /// As for [`Ddl::replace_storage`].
+    /// Same as [`Ddl::replace_storage`].
     pub fn new_storage(&self, oid: Oid) -> PgResult<RelNode> {
         let relation = self.relation_must(oid)?;
         let node = RelNode(self.allocate_oid()?);
@@ -316,10 +318,10 @@ impl Ddl<'_> {
         Ok(node)
     }
 
-    /// Puts storage that [`Ddl::new_storage`] has made in the place of a relation's old, which is given up.
+    /// Switches a relation to storage created by [`Ddl::new_storage`], and drops its old storage.
     ///
     /// # Errors
-    /// As for [`Ddl::replace_storage`].
+    /// Same as [`Ddl::replace_storage`].
     pub fn adopt_storage(&self, oid: Oid, node: RelNode) -> PgResult<()> {
         let relation = self.relation_must(oid)?;
         self.store.pass_on_statistics(relation.node, node)?;
@@ -337,10 +339,10 @@ impl Ddl<'_> {
         relation.ok_or_else(|| PgError::internal(format!("could not open relation with OID {oid}")))
     }
 
-    /// Makes one table inherit from, or be a partition of, another.
+    /// Makes `child` an inheritance child or a partition of `parent`.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn add_inheritance(&self, child: Oid, parent: Oid, sequence: i32, partition: bool) -> PgResult<()> {
         self.insert(&PgInherits {
             inhrelid: child,
@@ -353,19 +355,19 @@ impl Ddl<'_> {
         self.change_relation(parent, |row| row.relhassubclass = true)
     }
 
-    /// What `pg_inherits` has of a table's parents.
+    /// Returns the `pg_inherits` rows that list a table's parents.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn parents_of(&self, child: Oid) -> PgResult<Vec<PgInherits>> {
         let rows = self.find::<PgInherits>(index::INHERITS_RELID, &[Datum::Oid(child)])?;
         Ok(rows.into_iter().map(|(_, row)| row).collect())
     }
 
-    /// Makes a table inherit no longer from, or be no partition of, another.
+    /// Removes the inheritance or partition link between `child` and `parent`.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn remove_inheritance(&self, child: Oid, parent: Oid) -> PgResult<()> {
         for (id, row) in self.find::<PgInherits>(index::INHERITS_RELID, &[Datum::Oid(child)])? {
             if row.inhparent == parent {
@@ -376,7 +378,7 @@ impl Ddl<'_> {
     }
 }
 
-/// The roles that a list of privileges names.
+/// Returns the roles that appear in an ACL, as grantee or grantor.
 pub(super) fn acl_roles(acl: &Acl) -> Vec<Oid> {
     acl.0.iter().flat_map(|item| [item.grantee, item.grantor]).collect()
 }

@@ -8,32 +8,32 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// An option of a membership that PostgreSQL 16 added. A cluster of 15 has no columns for them, so they lie in
-/// `pg_shseclabel`, under the member's OID and the class of memberships.
+/// A role membership option added in PostgreSQL 16. A version 15 cluster has no columns for these options, so they are
+/// stored in `pg_shseclabel`, keyed by the member's OID and the class of `pg_auth_members`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MembershipOption {
-    /// The member has the role's privileges. Without it, the member's `rolinherit` decides.
+    /// Whether the member inherits the role's privileges. If unset, the member's `rolinherit` applies.
     Inherit,
-    /// The member may SET ROLE. Without it, it may.
+    /// Whether the member may SET ROLE to the role. If unset, it may.
     Set,
 }
 
 impl MembershipOption {
-    /// Its `provider`, for a membership in this role.
+    /// Returns the `pg_shseclabel.provider` under which this option is stored for a membership in `role`.
     pub(crate) fn key(self, role: Oid) -> Arc<str> {
         format!("{} {role}", if self == MembershipOption::Inherit { "inherit" } else { "set" }).into()
     }
 }
 
-/// A role to be made.
+/// The definition of a role to create.
 #[derive(Clone, Debug)]
 pub struct NewRole {
-    /// Its row; `oid` is filled in.
+    /// The `pg_authid` row. Its `oid` is assigned on creation.
     pub row: PgAuthid,
 }
 
 impl NewRole {
-    /// A role that may nothing, not even log in.
+    /// Returns the definition of a role with no special attributes, not even LOGIN.
     pub fn new(name: impl Into<Arc<str>>) -> Self {
         NewRole {
             row: PgAuthid {
@@ -55,10 +55,10 @@ impl NewRole {
 }
 
 impl Ddl<'_> {
-    /// Makes a role and returns its OID.
+    /// Creates a role and returns its OID.
     ///
     /// # Errors
-    /// `42710` when there is one of that name, `42939` when the name is reserved.
+    /// `42710` if a role with that name exists, `42939` if the name is reserved.
     pub fn create_role(&self, new: &NewRole) -> PgResult<Oid> {
         self.check_role_name(&new.row.rolname)?;
         let oid = self.allocate_oid()?;
@@ -80,10 +80,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Changes a role's row.
+    /// Updates a role's row.
     ///
     /// # Errors
-    /// `XX000` when there is no such role; those of writing pages.
+    /// `XX000` if there is no such role. Also fails if a catalog page cannot be written.
     pub fn change_role(&self, oid: Oid, edit: impl FnOnce(&mut PgAuthid)) -> PgResult<()> {
         self.change(index::AUTHID_OID, oid, edit)
     }
@@ -91,16 +91,16 @@ impl Ddl<'_> {
     /// Renames a role.
     ///
     /// # Errors
-    /// As for [`Ddl::create_role`].
+    /// Same as [`Ddl::create_role`].
     pub fn rename_role(&self, oid: Oid, name: &str) -> PgResult<()> {
         self.check_role_name(name)?;
         self.change_role(oid, |row| row.rolname = name.into())
     }
 
-    /// Makes `member` a member of `role`, or changes the terms on which it is one.
+    /// Makes `member` a member of `role`, or updates the grantor and options of the existing membership.
     ///
     /// # Errors
-    /// `0LP01` when `role` is a member of `member`.
+    /// `0LP01` if `role` is a member of `member`.
     pub fn grant_role(&self, role: Oid, member: Oid, grantor: Oid, admin_option: bool) -> PgResult<()> {
         self.check_no_cycle(role, member)?;
         let row = PgAuthMembers {
@@ -132,10 +132,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Changes one grantor's grant of a role, or makes it if it has no OID yet.
+    /// Updates one grantor's grant of a role, or creates it if the row has no OID yet.
     ///
     /// # Errors
-    /// As for [`Ddl::grant_role`].
+    /// Same as [`Ddl::grant_role`].
     pub fn store_role_grant(&self, mut row: PgAuthMembers) -> PgResult<()> {
         if row.oid != 0 {
             return self.change(index::AUTH_MEMBERS_OID, row.oid, |old| *old = row);
@@ -149,16 +149,16 @@ impl Ddl<'_> {
     /// Removes one grantor's grant of a role.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn remove_role_grant(&self, oid: Oid) -> PgResult<()> {
         self.record_acl_roles(ObjectAddress::new(class::MEMBERSHIP, oid), 0, &[])?;
         self.remove_all::<PgAuthMembers>(index::AUTH_MEMBERS_OID, &[Datum::Oid(oid)])
     }
 
-    /// Ends the memberships in a role and those of it.
+    /// Removes all memberships in which `role` is either the granted role or the member.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn end_memberships(&self, role: Oid) -> PgResult<()> {
         for side in [index::AUTH_MEMBERS_ROLE, index::AUTH_MEMBERS_MEMBER] {
             for (_, row) in self.find::<PgAuthMembers>(side, &[Datum::Oid(role)])? {
@@ -172,10 +172,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Ends a membership, or only its admin option. False when there was none.
+    /// Revokes a membership, or only its admin option. Returns false if the membership does not exist.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn revoke_role(&self, role: Oid, member: Oid, only_admin_option: bool) -> PgResult<bool> {
         let key = [Datum::Oid(role), Datum::Oid(member)];
         let Some((id, old)) = self.find::<PgAuthMembers>(index::AUTH_MEMBERS_ROLE, &key)?.pop() else {
@@ -192,10 +192,10 @@ impl Ddl<'_> {
         Ok(true)
     }
 
-    /// Records an option of a membership, or forgets it.
+    /// Stores a membership option, or removes it if `value` is `None`.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_membership_option(
         &self,
         role: Oid,
@@ -214,7 +214,7 @@ impl Ddl<'_> {
     /// Removes a role, its memberships and its settings.
     ///
     /// # Errors
-    /// `2BP01` when something belongs to it or names it in its privileges.
+    /// `2BP01` if the role owns an object or appears in an ACL.
     pub fn drop_role(&self, oid: Oid) -> PgResult<()> {
         let (id, row) = self.find_oid::<PgAuthid>(index::AUTHID_OID, oid)?;
         if ObjectAddress::new(class::ROLE, oid).is_pinned() {
@@ -241,7 +241,8 @@ impl Ddl<'_> {
         self.remove(id, &row)
     }
 
-    /// One line for each object that needs a role, in order of object, and one for each other database.
+    /// Describes the objects that depend on a role: one line per object, in OID order, and one summary line per other
+    /// database.
     fn role_dependents(&self, role: Oid) -> PgResult<Vec<String>> {
         let key = [Datum::Oid(class::ROLE), Datum::Oid(role)];
         let mut rows: Vec<PgShdepend> =
@@ -251,7 +252,7 @@ impl Ddl<'_> {
         let (own, elsewhere): (Vec<_>, Vec<_>) =
             rows.into_iter().partition(|row| row.dbid == here || row.dbid == 0);
         let mut lines = Vec::new();
-        // A multirange type goes with its range type, so that only that is named.
+        // A multirange type is dropped with its range type, so list only the range type.
         let is_own_type = |row: &PgShdepend| (row.classid, row.deptype) == (class::TYPE, 'o');
         let mut implied = std::collections::BTreeSet::new();
         for row in own

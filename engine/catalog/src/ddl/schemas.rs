@@ -1,4 +1,4 @@
-//! Schemas.
+//! Creates and alters schemas.
 
 use super::{Ddl, ObjectAddress, class};
 use crate::acl::{Acl, AclObject};
@@ -8,11 +8,10 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 
 impl Ddl<'_> {
-    /// Makes a schema and returns its OID. Temporary schemas, which the system makes itself, may have
-    /// reserved names.
+    /// Creates a schema and returns its OID. Temporary schemas, which the system creates, may have reserved names.
     ///
     /// # Errors
-    /// `42P06` when there is one of that name, `42939` when the name is reserved.
+    /// `42P06` if a schema with that name exists, `42939` if the name is reserved.
     pub fn create_schema(&self, name: &str, owner: Oid, is_temporary: bool) -> PgResult<Oid> {
         self.check_schema_name(name, is_temporary)?;
         let oid = self.allocate_oid()?;
@@ -42,16 +41,16 @@ impl Ddl<'_> {
     /// Renames a schema.
     ///
     /// # Errors
-    /// As for [`Ddl::create_schema`].
+    /// Same as [`Ddl::create_schema`].
     pub fn rename_schema(&self, oid: Oid, name: &str) -> PgResult<()> {
         self.check_schema_name(name, false)?;
         self.change::<PgNamespace>(index::NAMESPACE_OID, oid, |row| row.nspname = name.into())
     }
 
-    /// Gives a schema to another role.
+    /// Changes a schema's owner.
     ///
     /// # Errors
-    /// `XX000` when there is no such schema; those of writing pages.
+    /// `XX000` if there is no such schema. Also fails if a catalog page cannot be written.
     pub fn change_schema_owner(&self, oid: Oid, owner: Oid) -> PgResult<()> {
         self.change::<PgNamespace>(index::NAMESPACE_OID, oid, |row| {
             row.nspacl = row.nspacl.as_ref().map(|acl| acl.with_owner(row.nspowner, owner));
@@ -60,10 +59,10 @@ impl Ddl<'_> {
         self.change_owner_note(ObjectAddress::new(class::NAMESPACE, oid), owner)
     }
 
-    /// Sets a schema's privileges (NULL: the default).
+    /// Sets a schema's ACL. `None` means the default privileges.
     ///
     /// # Errors
-    /// `XX000` when there is no such schema; those of writing pages.
+    /// `XX000` if there is no such schema. Also fails if a catalog page cannot be written.
     pub fn set_schema_acl(&self, oid: Oid, acl: Option<Acl>) -> PgResult<()> {
         let (_, old) = self.find_oid::<PgNamespace>(index::NAMESPACE_OID, oid)?;
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Sequences: a relation of one row, and its parameters.
+//! Sequences. Each consists of a single-row relation and its parameters in `pg_sequence`.
 
 use super::{Ddl, DependencyKind, NewColumn, NewRelation, ObjectAddress, class};
 use crate::index_oids as index;
@@ -6,20 +6,20 @@ use crate::rows::PgSequence;
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, types as t};
 
-/// A sequence to be made. Its row (last value, log count, whether called) is the caller's to write.
+/// The definition of a sequence to create. The caller must write its data row (`last_value`, `log_cnt`, `is_called`).
 #[derive(Clone, Debug)]
 pub struct NewSequence {
     /// The relation: kind `S`, without columns.
     pub relation: NewRelation,
-    /// Its parameters; `seqrelid` is filled in.
+    /// The `pg_sequence` row. Its `seqrelid` is assigned on creation.
     pub parameters: PgSequence,
 }
 
 impl Ddl<'_> {
-    /// Makes a sequence and returns its OID.
+    /// Creates a sequence and returns its OID.
     ///
     /// # Errors
-    /// Those of [`Ddl::create_relation`].
+    /// Same as [`Ddl::create_relation`].
     pub fn create_sequence(&self, new: &NewSequence) -> PgResult<Oid> {
         let column = |name: &str, type_oid| NewColumn::new(name, type_oid, -1, 0).not_null();
         let columns =
@@ -32,15 +32,15 @@ impl Ddl<'_> {
     /// Changes a sequence's parameters.
     ///
     /// # Errors
-    /// `XX000` when there is no such sequence; those of writing pages.
+    /// `XX000` if there is no such sequence. Also fails if a catalog page cannot be written.
     pub fn change_sequence(&self, oid: Oid, edit: impl FnOnce(&mut PgSequence)) -> PgResult<()> {
         self.change(index::SEQUENCE_SEQRELID, oid, edit)
     }
 
-    /// Makes a column own a sequence, or no column own it. An identity column's sequence is part of it.
+    /// Sets or clears the column that owns a sequence (OWNED BY). For an identity column the dependency is internal.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_sequence_owner_column(
         &self,
         sequence: Oid,
@@ -56,10 +56,10 @@ impl Ddl<'_> {
         self.record_dependency(address, ObjectAddress::column(relation, attnum), kind)
     }
 
-    /// The sequences that a table's column owns, with whether each is its identity's.
+    /// Returns the sequences that a column owns, each with whether it is the column's identity sequence.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn sequences_of_column(&self, relation: Oid, attnum: i16) -> PgResult<Vec<(Oid, bool)>> {
         let mut sequences = Vec::new();
         for row in self.dependents_of(ObjectAddress::column(relation, attnum))? {

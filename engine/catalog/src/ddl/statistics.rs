@@ -1,4 +1,4 @@
-//! What ANALYZE and VACUUM keep: statistics of columns, sizes of relations.
+//! Stores the results of ANALYZE and VACUUM: column statistics and relation sizes.
 
 use super::Ddl;
 use crate::index_oids as index;
@@ -10,10 +10,10 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
 impl Ddl<'_> {
-    /// Removes what ANALYZE has found about a column, alone and in statistics objects.
+    /// Removes a column's statistics, and the data of the extended statistics objects that use the column.
     ///
     /// # Errors
-    /// Those of changing the catalogs.
+    /// Fails if the catalogs cannot be updated.
     pub fn forget_statistics(&self, column: super::ObjectAddress) -> PgResult<()> {
         self.remove_all::<PgStatistic>(
             index::STATISTIC_RELID,
@@ -26,10 +26,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Puts a column's statistics in the place of its old ones.
+    /// Stores a column's statistics, replacing any previous ones.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn replace_statistics(&self, row: &PgStatistic) -> PgResult<()> {
         let key = [Datum::Oid(row.starelid), Datum::Int2(row.staattnum), Datum::Bool(row.stainherit)];
         match self.find::<PgStatistic>(index::STATISTIC_RELID, &key)?.pop() {
@@ -40,11 +40,11 @@ impl Ddl<'_> {
 }
 
 impl PageStore<'_> {
-    /// Notes a relation's size: pages, rows (-1 for "never counted") and pages that everybody sees all of.
-    /// As in PostgreSQL it belongs to no transaction and is not taken back (unless the row has to move). Nothing happens if it is known.
+    /// Records a relation's size: pages, rows (-1 if never counted) and all-visible pages. As in PostgreSQL, the update
+    /// is in place and is not rolled back, unless the row has to move. Does nothing if the values are unchanged.
     ///
     /// # Errors
-    /// Those of reading and writing pages.
+    /// Fails if a catalog page cannot be read or written.
     pub fn set_relation_size(
         &self,
         relation: Oid,

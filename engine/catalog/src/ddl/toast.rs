@@ -1,5 +1,5 @@
-//! TOAST tables and their indexes. Neither has storage of its own: the table names its owner's overflow fork, and the
-//! index stands for the links between that fork's pieces.
+//! TOAST tables and their indexes. Neither has storage of its own: the TOAST table represents its owning table's
+//! overflow fork, and the index represents the links between the chunks in that fork.
 
 use super::{Behavior, Ddl, DependencyKind, NewColumn, NewIndex, NewIndexColumn, NewRelation, ObjectAddress};
 use crate::index_oids as index;
@@ -16,10 +16,10 @@ const COLUMNS: [(&str, Oid); 3] =
     [("chunk_id", types::OID), ("chunk_seq", types::INT4), ("chunk_data", types::BYTEA)];
 
 impl Ddl<'_> {
-    /// Gives a table a TOAST table with these parameters.
+    /// Creates a TOAST table for `table`, with these storage parameters.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn create_toast_table(&self, table: &Relation, options: Option<Vec<Arc<str>>>) -> PgResult<()> {
         let new = NewRelation {
             persistence: table.persistence,
@@ -35,10 +35,10 @@ impl Ddl<'_> {
         self.change_relation(table.oid, |row| row.reltoastrelid = toast)
     }
 
-    /// Takes a table's TOAST table away, if it has one.
+    /// Drops a table's TOAST table, if it has one.
     ///
     /// # Errors
-    /// Those of dropping objects.
+    /// Same as [`Ddl::drop_objects`].
     pub fn drop_toast_table(&self, table: &Relation) -> PgResult<()> {
         if table.class.reltoastrelid == 0 {
             return Ok(());
@@ -49,14 +49,15 @@ impl Ddl<'_> {
         self.change_relation(table.oid, |row| row.reltoastrelid = 0)
     }
 
-    /// Gives columns and indexes to the TOAST tables of formats up to 5. Built-in ones have got theirs from the facts.
+    /// Adds the columns and indexes that TOAST tables lack in formats up to 5. Built-in TOAST tables already have
+    /// theirs from the initial data.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn complete_toast_tables(&self) -> PgResult<()> {
         let classes = self.view().scan::<PgClass>()?;
         for toast in classes.iter().filter(|class| class.relkind == 't' && !class.relhasindex) {
-            // In this transaction, unlike a new index's hint, so that a failure takes it back.
+            // Unlike for a new index, set `relhasindex` transactionally, so that a failure rolls it back.
             self.change_relation(toast.oid, |row| row.relhasindex = true)?;
             if toast.relnatts == 0 {
                 columns().iter().try_for_each(|column| self.add_column(toast.oid, column).map(drop))?;
@@ -83,16 +84,17 @@ impl Ddl<'_> {
 }
 
 impl CatalogView<'_> {
-    /// The table whose long values a TOAST table or its index stands for. Nothing for other relations.
+    /// Returns the table that owns a TOAST table or TOAST index, or `None` for other relations.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn owner_of_toast(&self, relation: &Relation) -> PgResult<Option<Arc<Relation>>> {
         if !relation.class.is_toast() {
             return Ok(None);
         }
         let owner: Option<Oid> = if relation.is_built_in() {
-            // These have no dependencies, and keep their names.
+            // Built-in TOAST relations have no dependency rows. They are never renamed, so the name gives the owner's
+            // OID.
             relation.name.split('_').find_map(|part| part.parse().ok())
         } else {
             let toast = self.index_by_oid(relation.oid)?.map_or(relation.oid, |index| index.table);

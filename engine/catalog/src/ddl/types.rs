@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use std::sync::Arc;
 
-/// OIDs of the I/O functions that whole kinds of type share.
+/// OIDs of the I/O functions shared by all arrays, composite types, enums and domains.
 mod io {
     pub(super) const ARRAY: [u32; 4] = [750, 751, 2400, 2401];
     pub(super) const RECORD: [u32; 4] = [2290, 2291, 2402, 2403];
@@ -19,18 +19,18 @@ mod io {
     pub(super) const ARRAY_SUBSCRIPT: u32 = 6179;
 }
 
-/// A domain to be made; its constraints follow.
+/// The definition of a domain to create. Its constraints are added separately.
 #[derive(Clone, Debug)]
 pub struct NewDomain {
-    /// Its name.
+    /// The domain name.
     pub name: Arc<str>,
-    /// Its schema.
+    /// The domain's schema.
     pub namespace: Oid,
-    /// Its owner.
+    /// The owning role.
     pub owner: Oid,
-    /// The type under it.
+    /// The base type.
     pub base: Oid,
-    /// That type's modifier, or -1.
+    /// The base type's modifier, or -1.
     pub typmod: i32,
     /// Declared number of dimensions of an array.
     pub dimensions: i32,
@@ -38,27 +38,28 @@ pub struct NewDomain {
     pub collation: Oid,
     /// NOT NULL.
     pub not_null: bool,
-    /// DEFAULT: in its stored form, and as SQL.
+    /// The DEFAULT expression, in its stored form and as SQL text.
     pub default: Option<(Arc<str>, Arc<str>)>,
 }
 
-/// Where a new label of an enum goes.
+/// The position at which to add an enum label.
 #[derive(Clone, Copy, Debug)]
 pub enum NewEnumLabel<'a> {
-    /// At the end.
+    /// After all existing labels.
     Last,
-    /// Before an existing one.
+    /// Before this existing label.
     Before(&'a str),
-    /// After an existing one.
+    /// After this existing label.
     After(&'a str),
 }
 
-/// The row of a composite type, without its relation and array type.
+/// Returns the `pg_type` row of a composite type, with `typrelid` and `typarray` not yet set.
 pub(super) fn composite_row(oid: Oid, name: &str, namespace: Oid, owner: Oid) -> PgType {
     PgType { typcategory: 'C', typtype: 'c', ..plain_row(oid, name, namespace, owner, io::RECORD) }
 }
 
-/// A row of a variable-length type aligned to eight bytes, to be completed.
+/// Returns a template `pg_type` row, for a variable-length type aligned to eight bytes. The caller overrides fields as
+/// needed.
 pub(super) fn plain_row(oid: Oid, name: &str, namespace: Oid, owner: Oid, io: [Oid; 4]) -> PgType {
     PgType {
         oid,
@@ -97,7 +98,7 @@ pub(super) fn plain_row(oid: Oid, name: &str, namespace: Oid, owner: Oid, io: [O
 }
 
 impl Ddl<'_> {
-    /// Whether a type of this name can be made. An array type that merely stands in the way is renamed.
+    /// Checks that a type name is available. A conflicting auto-generated array type is renamed to free the name.
     pub(super) fn check_type_name(&self, namespace: Oid, name: &str) -> PgResult<()> {
         let Some(found) = self.view().type_by_name(namespace, name)? else { return Ok(()) };
         if self.move_array_type_away(&found.row)? {
@@ -106,7 +107,7 @@ impl Ddl<'_> {
         Err(PgError::new(code::DUPLICATE_OBJECT, format!("type \"{name}\" already exists")))
     }
 
-    /// Adds a type's row and notes its schema and owner.
+    /// Inserts a type's row and records its dependencies on its schema and owner.
     pub(super) fn insert_type(&self, row: &PgType) -> PgResult<()> {
         self.insert(row)?;
         self.give_default_type_acl(row)?;
@@ -116,7 +117,7 @@ impl Ddl<'_> {
         self.record_owner(address, row.typowner)
     }
 
-    /// Makes the array type over a new type.
+    /// Creates the array type for a new type.
     pub(super) fn create_array_type(&self, oid: Oid, element: &PgType) -> PgResult<()> {
         let name = self.array_type_name(element.typnamespace, &element.typname)?;
         let align = if element.typalign == 'd' { 'd' } else { 'i' };
@@ -139,7 +140,8 @@ impl Ddl<'_> {
         )
     }
 
-    /// The element's name after as many underscores as it takes to be free.
+    /// Returns a name for an array type: the element's name, prefixed with as many underscores as are needed to make it
+    /// unique.
     fn array_type_name(&self, namespace: Oid, element: &str) -> PgResult<String> {
         for underscores in 1..super::MAX_NAME_BYTES {
             let long = format!("{}{element}", "_".repeat(underscores));
@@ -154,7 +156,8 @@ impl Ddl<'_> {
         ))
     }
 
-    /// Renames a type that was only made to be some other's array type. False for all others.
+    /// If `row` is an auto-generated array type, renames it to free its name and returns true. Returns false for any
+    /// other type.
     pub(super) fn move_array_type_away(&self, row: &PgType) -> PgResult<bool> {
         let view = self.view();
         let is_made = row.typelem != 0
@@ -167,11 +170,10 @@ impl Ddl<'_> {
         Ok(true)
     }
 
-    /// Makes an enum type and returns its OID.
+    /// Creates an enum type and returns its OID.
     ///
     /// # Errors
-    /// `42710` when there is a type of that name, `42602` for labels that are too long, `23505` for
-    /// one that comes twice.
+    /// `42710` if a type with that name exists, `42602` for a label that is too long, `23505` for a duplicate label.
     pub fn create_enum<S: AsRef<str>>(
         &self,
         namespace: Oid,
@@ -199,10 +201,10 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
-    /// Makes a domain and returns its OID.
+    /// Creates a domain and returns its OID.
     ///
     /// # Errors
-    /// `42710` when there is a type of that name.
+    /// `42710` if a type with that name exists.
     pub fn create_domain(&self, new: &NewDomain, referenced: &[ObjectAddress]) -> PgResult<Oid> {
         self.check_type_name(new.namespace, &new.name)?;
         let base = self.view().type_must(new.base)?;
@@ -239,10 +241,11 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
-    /// Sets or removes the default of a domain, in its stored form and as SQL. It refers to these objects.
+    /// Sets or removes a domain's default, given in its stored form and as SQL text. `referenced` lists the objects
+    /// that it refers to.
     ///
     /// # Errors
-    /// `XX000` when there is no such type; those of writing pages.
+    /// `XX000` if there is no such type. Also fails if a catalog page cannot be written.
     pub fn set_domain_default(
         &self,
         oid: Oid,
@@ -250,7 +253,7 @@ impl Ddl<'_> {
         referenced: &[ObjectAddress],
     ) -> PgResult<()> {
         let address = ObjectAddress::type_(oid);
-        // What a domain needs beside its base type, its collation and its schema, its default needs.
+        // Apart from its base type, collation and schema, all of a domain's dependencies come from its default.
         for class in [class::PROC, class::OPERATOR, class::RELATION] {
             self.forget_dependencies(address, Some(DependencyKind::Normal), Some(class))?;
         }
@@ -258,21 +261,21 @@ impl Ddl<'_> {
         self.record_dependencies(address, referenced, DependencyKind::Normal)
     }
 
-    /// Changes a type's row.
+    /// Updates a type's row.
     ///
     /// # Errors
-    /// `XX000` when there is no such type; those of writing pages.
+    /// `XX000` if there is no such type. Also fails if a catalog page cannot be written.
     pub fn change_type(&self, oid: Oid, edit: impl FnOnce(&mut PgType)) -> PgResult<()> {
         self.change(index::TYPE_OID, oid, edit)
     }
 
-    /// Renames a type, with its array type, and the relation of a composite one.
+    /// Renames a type, its array type and, for a composite type, its relation.
     ///
     /// # Errors
-    /// `42710` when there is a type of the new name.
+    /// `42710` if a type with the new name exists.
     pub fn rename_type(&self, oid: Oid, name: &str) -> PgResult<()> {
         let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
-        // A type may take the name that its own array type has, which has moved away then.
+        // A type may take the name of its own array type. The name check then renames the array type.
         let mut array_moved = false;
         if *old.typname != *name {
             let taken = self.view().type_by_name(old.typnamespace, name)?.map(|found| found.row.oid);
@@ -293,10 +296,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Moves a type, its array type, and a composite type's relation to another schema.
+    /// Moves a type, its array type and, for a composite type, its relation to another schema.
     ///
     /// # Errors
-    /// `42710` when that schema has a type of the name.
+    /// `42710` if the target schema has a type with the same name.
     pub fn move_type(&self, oid: Oid, namespace: Oid) -> PgResult<()> {
         let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
         self.move_type_rows(oid, namespace)?;
@@ -307,7 +310,7 @@ impl Ddl<'_> {
         self.move_dependency(ObjectAddress::type_(oid), schema(old.typnamespace), schema(namespace))
     }
 
-    /// The rows of a type and its array type.
+    /// Moves the `pg_type` rows of a type and of its array type to another schema.
     pub(super) fn move_type_rows(&self, oid: Oid, namespace: Oid) -> PgResult<()> {
         let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
         if self.view().type_by_name(namespace, &old.typname)?.is_some() {
@@ -325,10 +328,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Gives a type, its array type, and a composite type's relation to another role.
+    /// Changes the owner of a type, its array type and, for a composite type, its relation.
     ///
     /// # Errors
-    /// `XX000` when there is no such type; those of writing pages.
+    /// `XX000` if there is no such type. Also fails if a catalog page cannot be written.
     pub fn change_type_owner(&self, oid: Oid, owner: Oid) -> PgResult<()> {
         let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
         self.change_type_owner_rows(oid, owner)?;
@@ -351,10 +354,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Sets a type's privileges (NULL: the default).
+    /// Sets a type's ACL. `None` means the default privileges.
     ///
     /// # Errors
-    /// `XX000` when there is no such type; those of writing pages.
+    /// `XX000` if there is no such type. Also fails if a catalog page cannot be written.
     pub fn set_type_acl(&self, oid: Oid, acl: Option<Acl>) -> PgResult<()> {
         let (_, old) = self.find_oid::<PgType>(index::TYPE_OID, oid)?;
         let roles = acl.as_ref().map(super::relations::acl_roles).unwrap_or_default();

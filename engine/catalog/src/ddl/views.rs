@@ -10,11 +10,10 @@ use redoubt_functions::{Datum, Oid};
 const RETURN_RULE: &str = "_RETURN";
 
 impl Ddl<'_> {
-    /// Sets a view's (or materialised view's) query, in its stored form, with everything that it
-    /// refers to.
+    /// Sets the stored query of a view or materialized view, and records its dependencies on `referenced`.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn set_view_query(&self, view: Oid, query: &str, referenced: &[ObjectAddress]) -> PgResult<()> {
         let key = [Datum::Oid(view), Datum::text(RETURN_RULE)];
         if let Some((id, old)) = self.find::<PgRewrite>(index::REWRITE_EV_CLASS, &key)?.pop() {
@@ -39,10 +38,10 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Makes a view, as yet without a query, of a table that has no rows and no indexes.
+    /// Converts an empty table without indexes into a view. The view's query is set separately.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn turn_into_view(&self, table: &crate::Relation) -> PgResult<()> {
         self.store.drop_storage(table.node)?;
         for (id, column) in
@@ -61,10 +60,10 @@ impl Ddl<'_> {
         })
     }
 
-    /// Adds a rewrite rule (its `oid` is filled in) and returns its OID.
+    /// Creates a rewrite rule with a newly allocated OID and returns that OID.
     ///
     /// # Errors
-    /// Those of writing pages.
+    /// Fails if a catalog page cannot be written.
     pub fn create_rule(&self, rule: &PgRewrite, referenced: &[ObjectAddress]) -> PgResult<Oid> {
         let oid = self.allocate_oid()?;
         self.insert(&PgRewrite { oid, ..rule.clone() })?;

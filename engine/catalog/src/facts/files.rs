@@ -1,9 +1,10 @@
-//! The text of the facts: the oldest version's files, with those of later versions laid over them.
+//! The text of the initial data files. The oldest version's files are the base, and the files of later versions are
+//! applied as overlays.
 
 use redoubt_version::PostgresVersion;
 use rustc_hash::FxHashSet;
 
-/// Catalogs' names, each with the text of its file.
+/// Pairs of a catalog name and the text of its data file.
 type Files = &'static [(&'static str, &'static str)];
 
 macro_rules! files {
@@ -33,10 +34,10 @@ static FILES: &[(PostgresVersion, Files)] = &[
     ),
 ];
 
-/// Begins a line that has the key of a row which the version no longer has.
+/// The prefix of an overlay line that deletes the row with the given key.
 const REMOVED: &str = "-\t";
 
-/// The files that count for the current version, the oldest first.
+/// Returns the files that apply to the current version, oldest first.
 pub(super) fn in_use() -> impl Iterator<Item = &'static (&'static str, &'static str)> {
     FILES.iter().filter(|(since, _)| *since <= PostgresVersion::current()).flat_map(|(_, files)| *files)
 }
@@ -62,7 +63,7 @@ pub(crate) fn lines(catalog: &str) -> (&'static str, Vec<&'static str>) {
     (header, rows)
 }
 
-/// How many leading columns tell a catalog's facts apart.
+/// Returns the number of leading columns that uniquely identify a row in a catalog's data file.
 pub(crate) fn key_columns(catalog: &str) -> usize {
     match catalog {
         "pg_attribute" => 2,

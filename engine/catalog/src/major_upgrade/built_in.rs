@@ -1,4 +1,5 @@
-//! Built-in objects: what differs between two versions' facts is changed, and what users have changed stays.
+//! Upgrades the built-in objects: applies the differences between two versions' initial data, and preserves changes
+//! made by users.
 
 use super::conversion::{converted, earlier};
 use super::{rows_where, under};
@@ -19,20 +20,20 @@ use rustc_hash::{FxHashMap, FxHashSet};
 type Row = Vec<Datum>;
 type Key = Vec<u8>;
 
-/// The facts of one catalog that differ, all in the new columns.
+/// The initial rows of one catalog that differ between the two versions, all in the new column layout.
 pub(super) struct Difference {
     catalog: &'static SystemCatalog,
-    /// Old facts that change or go.
+    /// The old version's rows that are changed or removed.
     old: FxHashMap<Key, Row>,
-    /// New facts that change or come, in order.
+    /// The new version's rows that are changed or added, in order.
     new: Vec<(Key, Row)>,
-    /// The old version's objects that a user can drop.
+    /// The OIDs of the old version's built-in objects that a user can drop.
     unpinned: Vec<Oid>,
 }
 
 pub(super) fn differences(from: PostgresVersion) -> PgResult<Vec<Difference>> {
     let mut all = Vec::new();
-    // Memberships get their facts' OIDs when they are converted.
+    // Skip memberships: they get their initial-data OIDs during row conversion.
     for catalog in system_catalogs().iter().filter(|catalog| catalog.oid != class::MEMBERSHIP) {
         let (mut old, mut new, mut unpinned) = (FxHashMap::default(), Vec::new(), Vec::new());
         for row in under(from, || facts::rows(&earlier(from, catalog).columns)) {
@@ -53,14 +54,15 @@ pub(super) fn differences(from: PostgresVersion) -> PgResult<Vec<Difference>> {
     Ok(all)
 }
 
-/// Applies them to a database's catalogs or to the shared ones. Returns the users' objects that are in the way.
+/// Applies the differences to a database's catalogs or to the shared ones. Returns descriptions of the user objects
+/// that conflict with new built-in objects.
 pub(super) fn apply(store: &PageStore<'_>, all: &[Difference], shared: bool) -> PgResult<Vec<String>> {
     let all: Vec<&Difference> = all.iter().filter(|one| one.catalog.shared == shared).collect();
     let (absent, mut in_the_way) = (absent_objects(store, &all)?, Vec::new());
     for Difference { catalog, old, new, .. } in
         all.into_iter().filter(|one| one.old.len() + one.new.len() > 0)
     {
-        // All old rows go first, since columns take each other's numbers.
+        // Delete all old rows first, because a column may take over another column's number.
         let mut present = FxHashMap::default();
         for (id, row) in
             rows_where(store, catalog, |row| key_of(catalog, row).is_ok_and(|key| old.contains_key(&key)))?
@@ -92,7 +94,8 @@ pub(super) fn apply(store: &PageStore<'_>, all: &[Difference], shared: bool) -> 
         .collect()
 }
 
-/// Unless a user has made such a table their own, by emptying, extending or indexing it.
+/// Reloads the SQL conformance tables of `information_schema`, except those that a user has truncated, added columns to
+/// or indexed.
 pub(super) fn refill_feature_tables(store: &PageStore<'_>) -> PgResult<()> {
     for table in feature_tables() {
         let Some(found) = store.view().relation_by_oid(table.oid)? else { continue };
@@ -106,7 +109,7 @@ pub(super) fn refill_feature_tables(store: &PageStore<'_>) -> PgResult<()> {
     Ok(())
 }
 
-/// The built-in objects that were dropped, and the new ones that would need them.
+/// Returns the built-in objects that users have dropped, and the new built-in objects that would depend on them.
 fn absent_objects(store: &PageStore<'_>, all: &[&Difference]) -> PgResult<FxHashSet<Oid>> {
     let mut absent = FxHashSet::default();
     for Difference { catalog, unpinned, .. } in all.iter().filter(|one| !one.unpinned.is_empty()) {
@@ -132,7 +135,8 @@ fn own_oid(catalog: &SystemCatalog, row: &[Datum]) -> Option<Oid> {
     catalog.oid_index().and_then(|_| row[0].as_oid().ok())
 }
 
-/// A function's name is part of its key: PostgreSQL gives the OIDs of removed functions to new ones.
+/// Returns the key that identifies an initial row across versions. For a function it includes the name, because
+/// PostgreSQL reuses the OIDs of removed functions.
 fn key_of(catalog: &SystemCatalog, row: &[Datum]) -> PgResult<Key> {
     let (columns, mut key) =
         (if catalog.oid == class::PROC { 2 } else { key_columns(catalog.name) }, Key::new());
@@ -143,7 +147,8 @@ fn is_same(catalog: &SystemCatalog, at: usize, a: &[Datum], b: &[Datum]) -> bool
     compare::eq(catalog.desc.attrs[at].type_oid, &a[at], &b[at])
 }
 
-/// The present row, with the columns in which the facts differ. Privileges stay, and new grantees are added.
+/// Returns `row` with the columns that differ between the `old` and `new` initial rows updated. A user-modified ACL is
+/// preserved, with any new grantees added.
 fn merged(catalog: &SystemCatalog, mut row: Row, old: &[Datum], new: &[Datum]) -> PgResult<Row> {
     for at in (0..new.len()).filter(|at| !is_same(catalog, *at, old, new)) {
         if catalog.desc.attrs[at].type_oid != types::ACLITEM_ARRAY || is_same(catalog, at, &row, old) {
@@ -160,7 +165,7 @@ fn merged(catalog: &SystemCatalog, mut row: Row, old: &[Datum], new: &[Datum]) -
     Ok(row)
 }
 
-/// The user's object that has a row's key in a unique index.
+/// Returns the user object, if any, whose key in a unique index conflicts with `row`.
 fn namesake(store: &PageStore<'_>, catalog: &'static SystemCatalog, row: &[Datum]) -> PgResult<Option<Oid>> {
     let mut found = None;
     for index in catalog.indexes.iter().filter(|index| index.unique && catalog.oid_index().is_some()) {

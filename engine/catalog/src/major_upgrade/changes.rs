@@ -1,4 +1,4 @@
-//! The built-in relations and functions that change in ways that users' objects notice.
+//! Finds the built-in relations and functions whose changes between two versions affect user objects.
 
 use super::{MajorUpgrade, rows_where, under};
 use crate::ddl::{Ddl, ObjectAddress, PG_CATALOG, class};
@@ -12,14 +12,16 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_version::{PostgresVersion, is_built_in};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-/// Catalogs that name columns by number: the columns for the class, the relation and the number.
+/// The catalogs that refer to columns by number, each with the names of its class, relation and attribute number
+/// columns.
 const COLUMN_ADDRESSES: &[(&str, [&str; 3])] = &[
     ("pg_depend", ["refclassid", "refobjid", "refobjsubid"]),
     ("pg_description", ["classoid", "objoid", "objsubid"]),
     ("pg_shdepend", ["classid", "objid", "objsubid"]),
 ];
 
-/// What cannot follow a change: a catalog, the class of its first column, the class that it refers to, and by which columns.
+/// References that block the upgrade if their target changes. Each entry gives a catalog, the class of the object in
+/// its first column, the referenced class, and the referencing columns.
 const FIXED_REFERENCES: &[(&str, Oid, Oid, &str)] = &[
     ("pg_attribute", class::RELATION, class::TYPE, "atttypid"),
     ("pg_type", class::TYPE, class::TYPE, "typbasetype"),
@@ -36,21 +38,23 @@ const FIXED_REFERENCES: &[(&str, Oid, Oid, &str)] = &[
 ];
 
 pub(super) struct Changes {
-    /// Relations whose columns differ, their row types, and functions whose name, arguments or results differ.
+    /// The changed objects: relations whose columns differ, their row types, and functions whose name, arguments or
+    /// results differ.
     objects: FxHashSet<ObjectAddress>,
-    /// Of those functions, the ones whose result columns have moved.
+    /// The changed functions whose result columns were reordered.
     reordered: FxHashSet<Oid>,
-    /// By relation and old number: the new number of a column that moves, or none if it goes.
+    /// Maps a relation and old attribute number to the column's new number, or to `None` if the column is removed.
     numbers: FxHashMap<(Oid, i32), Option<i32>>,
 }
 
 impl MajorUpgrade {
-    /// Whether a definition that names this relation, type or function has to be analyzed again.
+    /// Whether a definition that refers to this relation, type or function must be analyzed again.
     pub fn changes(&self, object: ObjectAddress) -> bool {
         self.changes.objects.contains(&object)
     }
 
-    /// Whether a function's result columns have moved. SQL names them by position, so it would read others.
+    /// Whether a function's result columns were reordered. Deparsed SQL aliases them by position, so it would read the
+    /// wrong columns.
     pub fn reorders_results(&self, function: Oid) -> bool {
         self.changes.reordered.contains(&function)
     }
@@ -93,7 +97,8 @@ impl Changes {
         changes
     }
 
-    /// The objects of a database that are built on something that changes.
+    /// Describes the user objects in a database that block the upgrade because they depend on a built-in object that
+    /// changes.
     pub(super) fn blockers(&self, store: &PageStore<'_>) -> PgResult<Vec<String>> {
         let (mut blockers, describe) =
             (Vec::new(), |object| store.view().describe_object(object, &[PG_CATALOG]));
@@ -116,7 +121,7 @@ impl Changes {
         Ok(blockers)
     }
 
-    /// Makes dependencies and comments follow the columns that move, and drops those columns' statistics.
+    /// Updates dependencies and comments for renumbered columns, and drops the statistics of those columns.
     pub(super) fn renumber_columns(&self, store: &PageStore<'_>, shared: bool) -> PgResult<()> {
         for (name, columns) in COLUMN_ADDRESSES.iter().filter(|(name, _)| named(name).shared == shared) {
             let catalog = named(name);

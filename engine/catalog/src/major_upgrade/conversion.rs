@@ -1,4 +1,4 @@
-//! Rows in the new version's columns, with the meaning that they had.
+//! Converts catalog rows to the new version's column layout, preserving their meaning.
 
 use super::{MajorUpgrade, rows_where, under};
 use crate::acl::{Acl, AclItem, PARAMETER_OWNER, Privileges};
@@ -14,11 +14,11 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use redoubt_version::{Behavior, PostgresVersion};
 
-/// What ALL was on a table before there was MAINTAIN.
+/// The table privileges that ALL granted before MAINTAIN was added.
 const FORMER_ALL: Privileges = Privileges(0x7f);
 
 impl MajorUpgrade {
-    /// Replaces every row of the catalogs whose columns differ.
+    /// Rewrites every row of the catalogs whose column layout differs.
     pub(super) fn convert(&self, store: &PageStore<'_>, shared: bool) -> PgResult<()> {
         let database = if shared { 0 } else { store.session().database() };
         for catalog in system_catalogs().iter().filter(|catalog| catalog.shared == shared) {
@@ -43,12 +43,12 @@ impl MajorUpgrade {
     }
 }
 
-/// The catalog as an earlier version has it.
+/// Returns the definition of this catalog in an earlier version.
 pub(super) fn earlier(version: PostgresVersion, catalog: &SystemCatalog) -> &'static SystemCatalog {
     under(version, || system_catalog(catalog.oid)).expect("all versions have the same catalogs")
 }
 
-/// A row of an earlier version in the current one's columns.
+/// Converts a row of version `from` to the current version's column layout.
 pub(super) fn converted(
     from: PostgresVersion,
     catalog: &SystemCatalog,
@@ -78,8 +78,9 @@ pub(super) fn converted(
     }
 }
 
-/// Gives a membership its OID, and the options that were labels or the member's. As after `pg_upgrade`, the grantor is
-/// the bootstrap superuser: the recorded one may be gone, or lack the ADMIN that a grantor now needs.
+/// Assigns a membership its OID, and fills in the options that were stored as security labels or taken from the
+/// member's `rolinherit`. As with `pg_upgrade`, the grantor becomes the bootstrap superuser: the recorded grantor may
+/// have been dropped, or may lack the ADMIN option that is now required.
 fn with_options(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgAuthMembers> {
     let ddl = Ddl::new(store, &[]);
     let take_label = |option: MembershipOption| -> PgResult<Option<bool>> {
@@ -100,7 +101,7 @@ fn with_options(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgAuthMem
     })
 }
 
-/// Gives MAINTAIN to the owners of tables, who had it without an entry, and to those who had ALL.
+/// Grants MAINTAIN to table owners, who had it implicitly, and to roles that had ALL.
 pub(super) fn add_maintain(store: &PageStore<'_>) -> PgResult<()> {
     let ddl = Ddl::new(store, &[]);
     for (id, row) in scan_rows::<PgClass>(store)? {

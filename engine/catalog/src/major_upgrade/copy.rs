@@ -1,7 +1,7 @@
-//! A copy of all catalogs, on which an upgrade can be tried while the cluster runs.
+//! Exports and imports all catalogs, so that an upgrade can be tested on a copy while the cluster runs.
 //!
-//! It is a sequence of values as rows store them: a header, then for each catalog its database, its OID, the number of its
-//! rows, and their values. Only the program that wrote it reads it.
+//! The export is a sequence of values in row encoding: a header, then for each catalog its database, its OID, its row
+//! count and the rows' values. It is only read by the binary that wrote it.
 
 use super::rows_where;
 use crate::bootstrap::{CATALOG_VERSION, in_transaction, write_catalog};
@@ -19,13 +19,13 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_version::PostgresVersion;
 
-/// Tables whose names begin so hold data, and are copied empty.
+/// Tables whose names start with one of these prefixes contain data rather than definitions, and are exported empty.
 const DATA: [&str; 3] = ["pg_largeobject", "pg_statistic_ext_data", "sql_"];
 
-/// The catalogs of all databases as of now. The process must have the volume's version.
+/// Exports the current catalogs of all databases. The process's version must match the volume's.
 ///
 /// # Errors
-/// Those of reading pages.
+/// Fails if a catalog page cannot be read.
 pub fn export_catalogs(engine: &Engine) -> PgResult<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut put = |values: &[Datum]| values.iter().try_for_each(|value| encode(value, &mut bytes));
@@ -56,10 +56,11 @@ pub fn export_catalogs(engine: &Engine) -> PgResult<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Fills an empty volume from [`export_catalogs`], and gives the process its version. Users' tables get no storage.
+/// Fills an empty volume from the output of [`export_catalogs`], and switches the process to its version. No storage is
+/// created for user tables.
 ///
 /// # Errors
-/// The bytes are damaged; those of writing pages.
+/// Fails if the data is corrupt or a page cannot be written.
 pub fn import_catalogs(engine: &Engine, bytes: &[u8]) -> PgResult<()> {
     let (mut values, space) = (Values::new(bytes), engine.space());
     let mut number = || values.read()?.as_int8().map(i64::cast_unsigned);

@@ -1,4 +1,5 @@
-//! Columns that differ from their parents' in ways that the new version forbids. Their dump would not restore.
+//! Finds inherited columns that differ from the parent's column in ways that the new version forbids. A dump of such a
+//! table would fail to restore.
 
 use super::MajorUpgrade;
 use crate::ddl::{ObjectAddress, PG_CATALOG};

@@ -1,4 +1,4 @@
-//! What the whole cluster shares: databases, roles, tablespaces, and their dependencies.
+//! Rows of the shared catalogs: databases, roles, tablespaces, and their dependencies.
 
 use super::catalog_row;
 use crate::acl::Acl;

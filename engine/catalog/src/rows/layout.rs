@@ -1,4 +1,4 @@
-//! Which column holds which field of a row struct. The facts of the cluster's version decide.
+//! Maps the fields of a row struct to column positions, according to the initial data of the cluster's version.
 
 use super::{CATALOGS, CatalogColumns, Field};
 use crate::facts::files;
@@ -7,7 +7,7 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_version::PerVersion;
 use rustc_hash::FxHashMap;
 
-/// Fields, each with the name that its column has in earlier versions.
+/// Renamed columns: the field name, and the column's name in earlier versions.
 const RENAMED: [(&str, &str); 2] = [("colllocale", "colliculocale"), ("datlocale", "daticulocale")];
 
 /// The columns of a catalog in one version.
@@ -27,7 +27,7 @@ impl Layout {
         &LAYOUTS[&catalog.oid]
     }
 
-    /// Reads a field. `default` stands in for NULL, and for a column that the version lacks.
+    /// Reads a field from a row. `default` is used for NULL, and for a column that this version lacks.
     pub(crate) fn read<T: Field>(&self, row: &[Datum], field: usize, default: Option<T>) -> PgResult<T> {
         let position = self.positions[field];
         match (position.and_then(|at| row.get(at)).unwrap_or(&Datum::Null), default) {
@@ -44,14 +44,15 @@ impl Layout {
         let Some(at) = self.positions[field] else { return };
         let (name, type_oid) = self.columns[at];
         row[at] = match value.to_datum(type_oid) {
-            // Since statistics targets are `smallint`, the default is NULL.
+            // In versions where statistics targets are `smallint`, the default target is stored as NULL instead of -1.
             Datum::Int2(-1) if name.ends_with("stattarget") => Datum::Null,
             datum => datum,
         };
     }
 }
 
-/// Goes by the text: a row of `pg_attribute` cannot be read without its layout.
+/// Builds the layouts from the raw text of the `pg_attribute` data file, since its rows cannot be decoded without a
+/// layout.
 fn read_facts() -> FxHashMap<Oid, Layout> {
     let (header, lines) = files::lines("pg_attribute");
     let attnum = header.split('\t').position(|name| name == "attnum").expect("columns have numbers");

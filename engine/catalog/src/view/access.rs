@@ -18,20 +18,20 @@ pub const GIST: Oid = 783;
 /// `pg_am.oid` of spgist.
 pub const SPGIST: Oid = 4000;
 
-/// Strategy numbers of btree, and of hash's only operator.
+/// The strategy numbers of the btree operators, and of the hash equality operator.
 const LESS: i16 = 1;
 const EQUAL: i16 = 3;
 const GREATER: i16 = 5;
 const HASH_EQUAL: i16 = 1;
 
-/// The operators that sort and group values of a type; 0 where there is none.
+/// The operators used to sort and group values of a type. Each is 0 if the type has no such operator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SortOperators {
-    /// `<`
+    /// The `<` operator.
     pub less: Oid,
-    /// `=`, of the btree class or else of the hash class.
+    /// The `=` operator, from the btree operator class or else from the hash class.
     pub equal: Oid,
-    /// `>`
+    /// The `>` operator.
     pub greater: Oid,
     /// Whether values can be hashed consistently with `equal`.
     pub hashable: bool,
@@ -42,18 +42,18 @@ pub struct SortOperators {
 }
 
 impl CatalogView<'_> {
-    /// The access method with this OID.
+    /// Returns the access method with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn access_method_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgAm>>> {
         self.row(KeyRef::oid(Lookup::MethodByOid, oid), index::AM_OID, &[Datum::Oid(oid)])
     }
 
-    /// The access method with this name.
+    /// Returns the access method with this name.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn access_method_by_name(&self, name: &str) -> PgResult<Option<Arc<PgAm>>> {
         let oid = self.oid(KeyRef::name(Lookup::MethodByName, 0, name), |store| {
             let row: Option<PgAm> = probe_one(store, index::AM_NAME, &[Datum::text(name)])?;
@@ -62,61 +62,61 @@ impl CatalogView<'_> {
         oid.map_or(Ok(None), |oid| self.access_method_by_oid(oid))
     }
 
-    /// The operator class with this OID.
+    /// Returns the operator class with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn opclass_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgOpclass>>> {
         self.row(KeyRef::oid(Lookup::OpclassByOid, oid), index::OPCLASS_OID, &[Datum::Oid(oid)])
     }
 
-    /// All operator classes of an access method.
+    /// Returns all operator classes of an access method.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn opclasses_of(&self, method: Oid) -> PgResult<Arc<Vec<Arc<PgOpclass>>>> {
         let key = KeyRef::oid(Lookup::OpclassesByMethod, method);
         self.list(key, index::OPCLASS_METHOD, &[Datum::Oid(method)])
     }
 
-    /// The operator family with this OID.
+    /// Returns the operator family with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn opfamily_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgOpfamily>>> {
         self.row(KeyRef::oid(Lookup::OpfamilyByOid, oid), index::OPFAMILY_OID, &[Datum::Oid(oid)])
     }
 
-    /// The operators of a family.
+    /// Returns the operators of an operator family.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn operators_of_family(&self, family: Oid) -> PgResult<Arc<Vec<Arc<PgAmop>>>> {
         self.list(KeyRef::oid(Lookup::AmopsByFamily, family), index::AMOP_FAMILY, &[Datum::Oid(family)])
     }
 
-    /// The families that an operator belongs to, with its strategy in each.
+    /// Returns the families that an operator belongs to, with its strategy in each.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn families_of_operator(&self, operator: Oid) -> PgResult<Arc<Vec<Arc<PgAmop>>>> {
         let key = KeyRef::oid(Lookup::AmopsByOperator, operator);
         self.list(key, index::AMOP_OPERATOR, &[Datum::Oid(operator)])
     }
 
-    /// The support functions of a family.
+    /// Returns the support functions of an operator family.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn procs_of_family(&self, family: Oid) -> PgResult<Arc<Vec<Arc<PgAmproc>>>> {
         let key = KeyRef::oid(Lookup::AmprocsByFamily, family);
         self.list(key, index::AMPROC_FAMILY, &[Datum::Oid(family)])
     }
 
-    /// The operator of a family for two types and a strategy, or 0.
+    /// Returns a family's operator for the given operand types and strategy, or 0 if there is none.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn family_operator(&self, family: Oid, left: Oid, right: Oid, strategy: i16) -> PgResult<Oid> {
         let rows = self.operators_of_family(family)?;
         let found = rows.iter().find(|row| {
@@ -128,10 +128,10 @@ impl CatalogView<'_> {
         Ok(found.map_or(0, |row| row.amopopr))
     }
 
-    /// The support function of a family for two types and a number, or 0.
+    /// Returns a family's support function for the given types and support number, or 0 if there is none.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn family_proc(&self, family: Oid, left: Oid, right: Oid, number: i16) -> PgResult<Oid> {
         let rows = self.procs_of_family(family)?;
         let found = rows.iter().find(|row| {
@@ -140,20 +140,21 @@ impl CatalogView<'_> {
         Ok(found.map_or(0, |row| row.amproc))
     }
 
-    /// An operator's strategy in a family, if it is a search operator of it.
+    /// Returns the `pg_amop` row that gives an operator's strategy in a family, if it is a search operator of that
+    /// family.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn strategy_in_family(&self, operator: Oid, family: Oid) -> PgResult<Option<Arc<PgAmop>>> {
         let rows = self.families_of_operator(operator)?;
         Ok(rows.iter().find(|row| row.amopfamily == family && row.amoppurpose == 's').cloned())
     }
 
-    /// The class that an index method uses for a type when none is named: the one declared for the
-    /// type, or the only one for a type that it is binary-coercible to, preferred types first.
+    /// Returns the default operator class of an index method for a type. This is the class declared for the type
+    /// itself, or else the only one for a type that it is binary-coercible to. Preferred types take precedence.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn default_opclass(&self, method: Oid, type_oid: Oid) -> PgResult<Option<Arc<PgOpclass>>> {
         let type_oid = self.base_type(type_oid, -1)?.0;
         let category = self.type_info_must(type_oid)?.category;
@@ -175,11 +176,11 @@ impl CatalogView<'_> {
         Ok(if let [one] = candidates[..] { Some(one.clone()) } else { None })
     }
 
-    /// How values of a type are sorted and grouped. Arrays and composite types can be if their
-    /// elements and columns can.
+    /// Returns the operators that sort and group values of a type. An array or composite type supports an operation
+    /// only if its element or column types do.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn sort_operators(&self, type_oid: Oid) -> PgResult<SortOperators> {
         let mut operators = SortOperators::default();
         if let Some(class) = self.default_opclass(BTREE, type_oid)? {
@@ -212,8 +213,8 @@ impl CatalogView<'_> {
         Ok(operators)
     }
 
-    /// The types that values of a container type are compared by: an array's elements, a composite's
-    /// columns, a range's bounds.
+    /// Returns the component types through which a container type is compared: an array's element type, a composite's
+    /// column types, or a range's subtype.
     fn parts_of(&self, type_oid: Oid) -> PgResult<Vec<Oid>> {
         let base = self.base_type(type_oid, -1)?.0;
         let info = self.type_info_must(base)?;

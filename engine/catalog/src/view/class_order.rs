@@ -11,22 +11,24 @@ const LESS: i16 = 1;
 const EQUAL: i16 = 3;
 const GREATER: i16 = 5;
 
-/// A user's B-tree class that is made of its type's built-in operators. Its function has to agree with them.
+/// The order of a user-defined B-tree operator class that reuses its type's built-in operators. The class's comparison
+/// function must be consistent with those operators.
 #[derive(Debug)]
 pub struct BorrowedOrder {
     /// The family that the operators come from.
     pub family: Oid,
-    /// Its "less" is that family's "greater".
+    /// Whether the order is reversed: the class's "less than" is the built-in family's "greater than".
     pub is_reversed: bool,
-    /// Its "less" and its "equal".
+    /// The `pg_amop` rows of the class's "less than" and "equal" operators.
     pub members: [Arc<PgAmop>; 2],
 }
 
 impl CatalogView<'_> {
-    /// Whether a B-tree or hash family has the first support function that a type's values are built to agree with.
+    /// Whether a B-tree or hash family's support function 1 is the type's native one, so that the built-in comparison
+    /// or hashing of its values agrees with the family.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn is_native_family(&self, method: Oid, family: Oid, type_oid: Oid) -> PgResult<bool> {
         let symbol = |family: Oid, input: Oid| -> PgResult<Option<Arc<str>>> {
             Ok(self.proc_by_oid(self.family_proc(family, input, input, 1)?)?.map(|row| row.prosrc.clone()))
@@ -41,10 +43,10 @@ impl CatalogView<'_> {
         }
     }
 
-    /// The function by which a B-tree family compares values of a type, if it is a user's.
+    /// Returns a B-tree family's comparison function for a type, if it is not the type's native one.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn user_comparison(&self, family: Oid, type_oid: Oid) -> PgResult<Option<Oid>> {
         if is_built_in(family) && is_built_in(type_oid) {
             return Ok(None);
@@ -53,10 +55,11 @@ impl CatalogView<'_> {
         Ok((function != 0 && !self.is_native_family(BTREE, family, type_oid)?).then_some(function))
     }
 
-    /// The order of such a family, if its operators tell it.
+    /// Returns the order of a user-defined B-tree family with a non-native comparison function, if it can be derived
+    /// from the built-in operators that the family reuses.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn borrowed_order(&self, family: Oid, type_oid: Oid) -> PgResult<Option<BorrowedOrder>> {
         if is_built_in(family) || self.is_native_family(BTREE, family, type_oid)? {
             return Ok(None);

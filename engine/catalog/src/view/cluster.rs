@@ -1,4 +1,4 @@
-//! What all databases share: roles, databases, tablespaces.
+//! Lookups in the shared catalogs: roles, databases and tablespaces.
 
 use super::CatalogView;
 use crate::cache::{KeyRef, Lookup};
@@ -15,18 +15,18 @@ use std::sync::Arc;
 const DATABASE_OWNER: Oid = 6171;
 
 impl CatalogView<'_> {
-    /// The role with this OID.
+    /// Returns the role with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn role_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgAuthid>>> {
         self.row(KeyRef::oid(Lookup::RoleByOid, oid), index::AUTHID_OID, &[Datum::Oid(oid)])
     }
 
-    /// The role with this name.
+    /// Returns the role with this name.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn role_by_name(&self, name: &str) -> PgResult<Option<Arc<PgAuthid>>> {
         let oid = self.oid(KeyRef::name(Lookup::RoleByName, 0, name), |store| {
             let row: Option<PgAuthid> = probe_one(store, index::AUTHID_NAME, &[Datum::text(name)])?;
@@ -35,48 +35,49 @@ impl CatalogView<'_> {
         oid.map_or(Ok(None), |oid| self.role_by_oid(oid))
     }
 
-    /// The roles that this one is a direct member of.
+    /// Returns the direct memberships of `member` in other roles.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn memberships_of(&self, member: Oid) -> PgResult<Arc<Vec<Arc<PgAuthMembers>>>> {
         let key = KeyRef::oid(Lookup::MembershipsByMember, member);
         self.list(key, index::AUTH_MEMBERS_MEMBER, &[Datum::Oid(member)])
     }
 
-    /// The role and every role it is a member of, directly or not. `only_inherited` leaves out what
-    /// roles marked NOINHERIT must SET ROLE for.
+    /// Returns the role and every role that it is a direct or indirect member of. With `only_inherited`, omits roles
+    /// whose privileges are not inherited (NOINHERIT) and need SET ROLE.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn roles_of(&self, role: Oid, only_inherited: bool) -> PgResult<Vec<Oid>> {
         self.roles_through(role, only_inherited.then_some(MembershipOption::Inherit))
     }
 
-    /// Whether `role` may SET ROLE to `to`, and give it objects.
+    /// Whether `role` may SET ROLE to `to`, which also allows it to transfer objects to `to`.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn may_set_role(&self, role: Oid, to: Oid) -> PgResult<bool> {
         Ok(role == to
             || self.is_superuser(role)?
             || self.roles_through(role, Some(MembershipOption::Set))?.contains(&to))
     }
 
-    /// Whether `role` is an administrator or, through any memberships, has the admin option on `of`.
+    /// Whether `role` may administer the role `of`: it is a superuser or an RDS administrator, or it has the admin
+    /// option on `of` through any membership.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn is_admin_of(&self, role: Oid, of: Oid) -> PgResult<bool> {
         Ok(self.is_superuser(role)?
             || self.is_administrator(role)? && !self.would_open_server(of, role)?
             || self.first_admin(&self.roles_of(role, false)?, of)?.is_some())
     }
 
-    /// The first of some roles that has itself been granted the admin option on `of`.
+    /// Returns the first of `roles` that was directly granted the admin option on `of`.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn first_admin(&self, roles: &[Oid], of: Oid) -> PgResult<Option<Oid>> {
         for role in roles {
             if self.memberships_of(*role)?.iter().any(|row| row.roleid == of && row.admin_option) {
@@ -86,10 +87,10 @@ impl CatalogView<'_> {
         Ok(None)
     }
 
-    /// An option of a membership, if its GRANT has named it.
+    /// Returns the value of a membership option, if the GRANT specified it.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn membership_option(
         &self,
         role: Oid,
@@ -102,7 +103,7 @@ impl CatalogView<'_> {
         Ok(rows.iter().find(|row| row.provider == option.key(role)).map(|row| &*row.label == "true"))
     }
 
-    /// The role and those that it reaches through memberships with this option.
+    /// Returns the role and all roles reachable from it through memberships that have this option.
     fn roles_through(&self, role: Oid, option: Option<MembershipOption>) -> PgResult<Vec<Oid>> {
         let mut roles = vec![role];
         let (mut next, has_columns) = (0, Behavior::MembershipsByGrantor.is_on());
@@ -130,18 +131,18 @@ impl CatalogView<'_> {
         Ok(roles)
     }
 
-    /// The database with this OID.
+    /// Returns the database with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn database_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgDatabase>>> {
         self.row(KeyRef::oid(Lookup::DatabaseByOid, oid), index::DATABASE_OID, &[Datum::Oid(oid)])
     }
 
-    /// The database with this name.
+    /// Returns the database with this name.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn database_by_name(&self, name: &str) -> PgResult<Option<Arc<PgDatabase>>> {
         let oid = self.oid(KeyRef::name(Lookup::DatabaseByName, 0, name), |store| {
             let row: Option<PgDatabase> = probe_one(store, index::DATABASE_NAME, &[Datum::text(name)])?;
@@ -150,18 +151,18 @@ impl CatalogView<'_> {
         oid.map_or(Ok(None), |oid| self.database_by_oid(oid))
     }
 
-    /// The tablespace with this OID.
+    /// Returns the tablespace with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn tablespace_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgTablespace>>> {
         self.row(KeyRef::oid(Lookup::TablespaceByOid, oid), index::TABLESPACE_OID, &[Datum::Oid(oid)])
     }
 
-    /// The tablespace with this name.
+    /// Returns the tablespace with this name.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn tablespace_by_name(&self, name: &str) -> PgResult<Option<Arc<PgTablespace>>> {
         let oid = self.oid(KeyRef::name(Lookup::TablespaceByName, 0, name), |store| {
             let row: Option<PgTablespace> = probe_one(store, index::TABLESPACE_NAME, &[Datum::text(name)])?;

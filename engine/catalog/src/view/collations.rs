@@ -1,4 +1,4 @@
-//! Collations, ready for use.
+//! Builds runtime collations and collators from the catalogs.
 
 use super::CatalogView;
 use crate::rows::{PgCollation, PgDatabase, PgRange};
@@ -7,22 +7,22 @@ use redoubt_functions::collation::{self, Collation, Collator};
 use redoubt_functions::{Oid, builtin_type, quote_identifier, types};
 use redoubt_version::is_built_in;
 
-/// A part of a value that is neither an array nor a row, by what orders it.
+/// A scalar component of a value (neither an array nor a row), classified by how it is ordered.
 #[derive(Clone, Copy)]
 enum Part {
-    /// With its collation.
+    /// A collatable string, with the OID of its collation.
     Text(Oid),
     Citext(Oid),
     Jsonb,
-    /// Another type of an extension.
+    /// Any other extension type.
     Opaque,
 }
 
 impl PgCollation {
-    /// What the row describes.
+    /// Builds the collation that this row describes.
     ///
     /// # Errors
-    /// Those of its locale's name.
+    /// Fails if the locale name is invalid.
     pub fn collation(&self) -> PgResult<Collation> {
         match &self.colllocale {
             Some(locale) if self.collprovider == 'b' => Collation::builtin(locale),
@@ -37,10 +37,10 @@ impl PgCollation {
 }
 
 impl PgDatabase {
-    /// The database's default collation.
+    /// Builds the database's default collation.
     ///
     /// # Errors
-    /// Those of its locale's name.
+    /// Fails if the locale name is invalid.
     pub fn collation(&self) -> PgResult<Collation> {
         match &self.datlocale {
             Some(locale) if self.datlocprovider == 'b' => Collation::builtin(locale),
@@ -51,10 +51,10 @@ impl PgDatabase {
 }
 
 impl CatalogView<'_> {
-    /// What a collation does.
+    /// Returns the runtime collation for a collation OID.
     ///
     /// # Errors
-    /// `42704` when there is none; those of reading pages.
+    /// `42704` if there is no such collation. Also fails if a catalog page cannot be read.
     pub fn collation(&self, oid: Oid) -> PgResult<Collation> {
         match oid {
             collation::DEFAULT => {
@@ -65,10 +65,10 @@ impl CatalogView<'_> {
         }
     }
 
-    /// The collator of a column of an index or of a partition key, by its operator family, type and collation.
+    /// Returns the collator for an index or partition key column, given its operator family, type and collation.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn key_collator(
         &self,
         family: Oid,
@@ -82,10 +82,11 @@ impl CatalogView<'_> {
         }
     }
 
-    /// Whether a B-tree operator family orders by code point under every collation. That of `citext` has no fixed OID.
+    /// Whether a B-tree operator family orders by code point regardless of collation. The `citext` pattern family has
+    /// no fixed OID, so it is recognized by name.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn is_pattern_family(&self, family: Oid) -> PgResult<bool> {
         if is_built_in(family) {
             return Ok(collation::is_pattern_family(family));
@@ -93,15 +94,16 @@ impl CatalogView<'_> {
         Ok(self.opfamily_by_oid(family)?.is_some_and(|row| &*row.opfname == "citext_pattern_ops"))
     }
 
-    /// The collator of a range type's bounds.
+    /// Returns the collator for a range type's bounds.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn range_collator(&self, range: &PgRange) -> PgResult<Option<&'static Collator>> {
         let family = self.opclass_by_oid(range.rngsubopc)?.map_or(0, |class| class.opcfamily);
         match range.rngcollation {
             _ if self.is_pattern_family(family)? => Ok(None),
-            // Up to format 6, a database could get such a type from its template, and compared it by code point.
+            // Up to format 6, a database could inherit such a type from its template and compared it by code point, so
+            // keep that order.
             0 | collation::DEFAULT if self.collation(collation::DEFAULT)?.for_all_types().is_none() => {
                 Ok(None)
             }
@@ -110,17 +112,18 @@ impl CatalogView<'_> {
         }
     }
 
-    /// The collator of the strings in a value.
+    /// Returns the collator for the strings contained in values of a type.
     ///
     /// # Errors
-    /// As [`CatalogView::key_collator`].
+    /// Same as [`CatalogView::key_collator`].
     pub fn value_collator(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<&'static Collator>> {
         let mut is_mixed = false;
         let mut agree = |known: &mut Option<Option<&'static Collator>>,
                          collator: Option<&'static Collator>| {
             is_mixed |= *known.get_or_insert(collator) != collator;
         };
-        // A key knows no types, so one collator orders either all parts that are not text, or none of them.
+        // Keys carry no type information, so a single collator applies either to all non-text components or to none of
+        // them.
         let (mut of_text, mut of_others) = (None, None);
         self.each_part(type_oid, collation, &mut |part| {
             match part {
@@ -145,7 +148,7 @@ impl CatalogView<'_> {
         if is_mixed { self.collator_by_field(type_oid) } else { Ok(common) }
     }
 
-    /// The collator of a composite type, or of an array of one, that gives each field its own.
+    /// Returns a collator with a separate collator per field, for a composite type or an array of one.
     fn collator_by_field(&self, type_oid: Oid) -> PgResult<Option<&'static Collator>> {
         let info = self.type_info_must(self.base_type(type_oid, -1)?.0)?;
         if info.typtype != 'c' {
@@ -159,15 +162,16 @@ impl CatalogView<'_> {
         Ok(Collator::of_fields(fields))
     }
 
-    /// The warning that stored keys of this type and collation are of another version than this program's.
+    /// Returns a warning if the recorded collation version for keys of this type and collation differs from the version
+    /// that this binary implements.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn version_mismatch(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<PgError>> {
         let mut warning = None;
         self.each_part(type_oid, collation, &mut |part| {
             let (Part::Text(oid) | Part::Citext(oid)) = part else { return Ok(()) };
-            // Keys of the provider `builtin` are the strings themselves.
+            // Keys under the `builtin` provider are the strings themselves, so they do not depend on a version.
             let stored = match oid {
                 collation::DEFAULT => self
                     .database_by_oid(self.database())?
@@ -189,10 +193,11 @@ impl CatalogView<'_> {
         Ok(warning)
     }
 
-    /// ` COLLATE name` if a referencing column needs that to be compared as the referenced one is, else nothing.
+    /// Returns the ` COLLATE name` clause needed to compare a referencing column under the referenced column's
+    /// collation, or an empty string if none is needed.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn collate_clause(&self, referencing: Oid, referenced: Oid) -> PgResult<String> {
         if referencing == referenced || referencing == 0 || referenced == 0 {
             return Ok(String::new());
@@ -202,7 +207,7 @@ impl CatalogView<'_> {
         Ok(format!(" COLLATE {}.{}", quote_identifier(&schema.nspname), quote_identifier(&row.collname)))
     }
 
-    /// Visits a value, or the elements and fields in it.
+    /// Visits the scalar components of a type, recursing into array elements and composite fields.
     fn each_part(
         &self,
         type_oid: Oid,

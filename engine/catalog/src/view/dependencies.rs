@@ -1,8 +1,9 @@
-//! What a plan was made from, so that it outlives changes of anything else.
+//! Tracks the catalog lookups that a plan depends on, so that unrelated catalog changes do not invalidate it.
 //!
-//! Lookups of relations, types and schemas are recorded one by one. All other objects change seldom, and count as one.
-//! Who reads catalog rows past the lookups, or what the own transaction has changed, depends on all of the catalogs.
-//! A cache between a plan and the lookups keeps [`Dependencies`] too, and passes them on by [`CatalogView::reuses`].
+//! Lookups of relations, types and schemas are tracked individually. All other objects change rarely and are tracked as
+//! one group. Code that reads catalog rows directly, or reads the current transaction's own changes, depends on all of
+//! the catalogs. An intermediate cache between a plan and the lookups stores its own [`Dependencies`], and passes them
+//! on with [`CatalogView::reuse_if_valid`].
 
 use super::{CatalogState, CatalogView, SessionCatalog};
 use crate::cache::{Key, KeyRef, Lookup};
@@ -20,13 +21,14 @@ use rustc_hash::FxBuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// The lookups that something was made from. It is good while they have the same answers. For one session only.
+/// The catalog lookups from which a plan or other cached object was built. The object is valid while their results are
+/// unchanged. Only meaningful within one session.
 #[derive(Debug)]
 pub struct Dependencies {
     made_in: CatalogState,
-    /// `None` for all.
+    /// The keys that were looked up. `None` means a dependency on all of the catalogs.
     keys: Option<Arc<[Key]>>,
-    /// The two parts of the last state in which the answers were the same.
+    /// The two fields of the latest catalog state in which the results were verified to be unchanged.
     checked: [AtomicU64; 2],
 }
 
@@ -35,23 +37,23 @@ impl Dependencies {
         Dependencies { made_in, keys, checked: parts(made_in).map(AtomicU64::new) }
     }
 
-    /// On all of the catalogs.
+    /// Creates a dependency on all of the catalogs in this state.
     pub fn on_all(state: CatalogState) -> Dependencies {
         Dependencies::new(state, None)
     }
 
-    /// Whether they may be on what the own transaction has changed, and so end with it.
+    /// Whether the dependencies may include the current transaction's own changes, and so become invalid when it ends.
     pub fn include_own_changes(&self) -> bool {
         self.keys.is_none() && self.made_in.own_changes != 0
     }
 
-    /// Shares the list of lookups with other sessions that have the same one.
+    /// Interns the key list, so that sessions with the same list share one copy.
     pub fn intern(&mut self) {
         static KEYS: Interner<[Key]> = Interner::empty();
         self.keys.iter_mut().for_each(|keys| KEYS.intern(keys));
     }
 
-    /// The last change of the catalogs before they were recorded.
+    /// Returns the LSN of the last catalog change before the dependencies were recorded.
     pub fn version(&self) -> Lsn {
         self.made_in.version
     }
@@ -68,13 +70,14 @@ fn parts(state: CatalogState) -> [u64; 2] {
     [state.version.get(), state.own_changes]
 }
 
-/// A session's recordings. They nest: planning calls functions, which plan.
+/// A session's active dependency recordings. They can nest, because planning may call functions that plan their own
+/// queries.
 #[derive(Debug, Default)]
 pub(super) struct Recorder {
     is_on: AtomicBool,
-    /// Innermost last; `None` for one that depends on all.
+    /// The keys of each active recording, innermost last. `None` means a dependency on all of the catalogs.
     recordings: Mutex<Vec<Option<HashSet<Key, FxBuildHasher>>>>,
-    /// See [`SessionCatalog::noting_names`].
+    /// The relations collected by [`SessionCatalog::collect_named_relations`], while it runs.
     pub(super) named: Mutex<Option<Vec<Oid>>>,
 }
 
@@ -103,7 +106,8 @@ pub struct Recording<'a> {
 }
 
 impl Recording<'_> {
-    /// `None` if others were changing the catalogs when it began.
+    /// Returns the recorded dependencies, or `None` if another transaction was committing catalog changes when the
+    /// recording began.
     pub fn finish(self) -> Option<Dependencies> {
         let keys = self.session.recorder.recordings.lock().last_mut()?.take();
         let others =
@@ -122,14 +126,14 @@ impl Drop for Recording<'_> {
 }
 
 impl SessionCatalog {
-    /// Begins to record. `state` is [`CatalogView::state`] of the oldest view that will be asked.
+    /// Starts recording lookups. `state` is the [`CatalogView::state`] of the oldest view that will be used.
     pub fn record(&self, state: Option<CatalogState>) -> Recording<'_> {
         self.recorder.recordings.lock().push(Some(HashSet::default()));
         self.recorder.is_on.store(true, Relaxed);
         Recording { session: self, began_in: state }
     }
 
-    /// Runs something, and lists the relations that it has found by name or by row type, in that order.
+    /// Calls `run`, and also returns the relations that it looked up by name or by row type, in lookup order.
     pub fn noting_names<T>(&self, run: impl FnOnce() -> T) -> (T, Vec<Oid>) {
         let outer = self.recorder.named.lock().replace(Vec::new());
         let result = run();
@@ -145,12 +149,12 @@ impl SessionCatalog {
 }
 
 impl<'a> CatalogView<'a> {
-    /// Begins to record the lookups of this view and later ones.
+    /// Starts recording the lookups made through this view and later ones.
     pub fn record(&self) -> Recording<'a> {
         self.session.record(self.state())
     }
 
-    /// Whether the lookups still have the same answers.
+    /// Whether the recorded lookups still have the same results in this view.
     #[inline]
     pub fn satisfies(&self, dependencies: &Dependencies) -> bool {
         let state = self.state().map(parts);
@@ -171,7 +175,7 @@ impl<'a> CatalogView<'a> {
         true
     }
 
-    /// As [`CatalogView::satisfies`], and if so, what is being recorded depends on them too.
+    /// Like [`CatalogView::satisfies`]. If the dependencies are still valid, also adds them to the active recordings.
     pub fn reuses(&self, dependencies: &Dependencies) -> bool {
         let (recorder, is_good) = (&self.session.recorder, self.satisfies(dependencies));
         if is_good && recorder.is_on.load(Relaxed) {
@@ -183,16 +187,16 @@ impl<'a> CatalogView<'a> {
         is_good
     }
 
-    /// What is being recorded is good in this state of the catalogs only.
+    /// Makes the active recordings depend on all of the catalogs, so that any catalog change invalidates them.
     pub fn depend_on_all(&self) {
         self.session.recorder.add_all();
     }
 
-    /// The extension of the operator class that a row of `pg_amop` is a part of. Nothing is recorded: where a member
-    /// came from does not change.
+    /// Returns the extension that owns the operator class of a `pg_amop` row. No dependency is recorded, because a
+    /// member's origin never changes.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn extension_of_member(&self, member: Oid) -> PgResult<Option<Oid>> {
         let owner = |catalog: Oid, object: Oid, kind: DependencyKind| {
             let rows: Vec<PgDepend> =
@@ -205,10 +209,11 @@ impl<'a> CatalogView<'a> {
         Ok(owner(class.refclassid, class.refobjid, DependencyKind::Extension)?.map(|row| row.refobjid))
     }
 
-    /// As [`CatalogView::probe`], for rows that matter to plans only when the relation's description changes with them.
+    /// Like [`CatalogView::probe`], but records a dependency only on `relation`. For rows whose changes affect plans
+    /// only when the relation's descriptor changes too.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn probe_part_of<R: CatalogRow>(&self, relation: Oid, index: Oid, key: &[Datum]) -> PgResult<Vec<R>> {
         self.session.recorder.add(KeyRef::oid(Lookup::RelationByOid, relation));
         probe_list(self.store, index, key)

@@ -1,4 +1,4 @@
-//! From a foreign table to the wrapper that reads it.
+//! Lookups of foreign tables and their foreign-data wrappers.
 
 use super::CatalogView;
 use crate::index_oids as index;
@@ -7,27 +7,27 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 
 impl CatalogView<'_> {
-    /// A foreign table's server and options.
+    /// Returns a foreign table's `pg_foreign_table` row, with its server and options.
     ///
     /// # Errors
-    /// `XX000` for any other relation.
+    /// `XX000` if the relation is not a foreign table.
     pub fn foreign_table(&self, table: Oid) -> PgResult<PgForeignTable> {
         let found = self.probe(index::FOREIGN_TABLE_RELID, &[Datum::Oid(table)])?.pop();
         found.ok_or_else(|| PgError::internal(format!("cache lookup failed for foreign table {table}")))
     }
 
-    /// A server's wrapper.
+    /// Returns the foreign-data wrapper of a foreign server.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn wrapper_of(&self, server: Oid) -> PgResult<PgForeignDataWrapper> {
         self.row_by_oid(self.row_by_oid::<PgForeignServer>(server)?.srvfdw)
     }
 
-    /// The same for whoever is about to use it.
+    /// Returns the foreign-data wrapper of a foreign server, checking that it has a handler and so can be used.
     ///
     /// # Errors
-    /// `55000` if it has no handler.
+    /// `55000` if the wrapper has no handler.
     pub fn working_wrapper(&self, server: Oid) -> PgResult<PgForeignDataWrapper> {
         let wrapper = self.wrapper_of(server)?;
         if wrapper.fdwhandler != 0 {
@@ -37,19 +37,19 @@ impl CatalogView<'_> {
         Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
     }
 
-    /// Whether a server's wrapper has the handler of `postgres_fdw`.
+    /// Whether a server's wrapper uses the `postgres_fdw` handler.
     ///
     /// # Errors
-    /// As [`CatalogView::working_wrapper`].
+    /// Same as [`CatalogView::usable_wrapper`].
     pub fn is_postgres_server(&self, server: Oid) -> PgResult<bool> {
         let handler: PgProc = self.row_by_oid(self.working_wrapper(server)?.fdwhandler)?;
         Ok(&*handler.prosrc == "postgres_fdw:postgres_fdw_handler()")
     }
 
-    /// Only `postgres_fdw` can change a foreign table's rows.
+    /// Checks that a foreign table's rows can be modified, which only `postgres_fdw` supports.
     ///
     /// # Errors
-    /// `0A000` for any other wrapper; as [`CatalogView::working_wrapper`].
+    /// `0A000` for any other wrapper. Otherwise the same as [`CatalogView::usable_wrapper`].
     pub fn check_foreign_changes(&self, table: &crate::Relation, verb: &str) -> PgResult<()> {
         if self.is_postgres_server(self.foreign_table(table.oid)?.ftserver)? {
             return Ok(());

@@ -10,33 +10,35 @@ use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
 impl PgProc {
-    /// Whether a function is one of Aurora's that PostgreSQL and earlier releases lack, so that databases have their own.
+    /// Whether this is a built-in Aurora compatibility function that a user's function of the same name displaces.
+    /// PostgreSQL and earlier releases lack these functions, so a database may define its own.
     pub fn gives_way(function: Oid) -> bool {
         (8960..8980).contains(&function)
     }
 }
 
 impl CatalogView<'_> {
-    /// The function with this OID.
+    /// Returns the function with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn proc_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgProc>>> {
         self.row(KeyRef::oid(Lookup::ProcByOid, oid), index::PROC_OID, &[Datum::Oid(oid)])
     }
 
-    /// All functions of this name, in all schemas.
+    /// Returns all functions with this name, in all schemas.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn procs_by_name(&self, name: &str) -> PgResult<Arc<Vec<Arc<PgProc>>>> {
         self.list(KeyRef::name(Lookup::ProcsByName, 0, name), index::PROC_NAME, &[Datum::text(name)])
     }
 
-    /// The same for a search in these schemas: without a built-in function that gives way to a namesake in one of them.
+    /// Like [`CatalogView::procs_by_name`], but omits displaceable built-in functions if a schema in `path` has another
+    /// function with that name.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn procs_for_path(&self, name: &str, path: &[Oid]) -> PgResult<Arc<Vec<Arc<PgProc>>>> {
         let all = self.procs_by_name(name)?;
         let is_namesake = |row: &Arc<PgProc>| {
@@ -48,53 +50,52 @@ impl CatalogView<'_> {
         Ok(all)
     }
 
-    /// What makes a function an aggregate.
+    /// Returns the `pg_aggregate` row of a function, if it is an aggregate.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn aggregate(&self, proc: Oid) -> PgResult<Option<Arc<PgAggregate>>> {
         self.row(KeyRef::oid(Lookup::AggregateByProc, proc), index::AGGREGATE_FNOID, &[Datum::Oid(proc)])
     }
 
-    /// The operator with this OID.
+    /// Returns the operator with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn operator_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgOperator>>> {
         self.row(KeyRef::oid(Lookup::OperatorByOid, oid), index::OPERATOR_OID, &[Datum::Oid(oid)])
     }
 
-    /// All operators of this name, in all schemas, prefix ones included (`oprleft` 0).
+    /// Returns all operators with this name, in all schemas, including prefix operators (`oprleft` 0).
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn operators_by_name(&self, name: &str) -> PgResult<Arc<Vec<Arc<PgOperator>>>> {
         let key = KeyRef::name(Lookup::OperatorsByName, 0, name);
         self.list(key, index::OPERATOR_NAME, &[Datum::text(name)])
     }
 
-    /// The cast between two types; domains and binary-compatible pseudo-types are the caller's
-    /// business.
+    /// Returns the `pg_cast` row for two types. The caller must handle domains and binary-compatible pseudo-types.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn cast(&self, source: Oid, target: Oid) -> PgResult<Option<Arc<PgCast>>> {
         let key = KeyRef::pair(Lookup::CastByTypes, source, target);
         self.row(key, index::CAST_SOURCE_TARGET, &[Datum::Oid(source), Datum::Oid(target)])
     }
 
-    /// The language with this OID.
+    /// Returns the language with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn language_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgLanguage>>> {
         self.row(KeyRef::oid(Lookup::LanguageByOid, oid), index::LANGUAGE_OID, &[Datum::Oid(oid)])
     }
 
-    /// The language with this name.
+    /// Returns the language with this name.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn language_by_name(&self, name: &str) -> PgResult<Option<Arc<PgLanguage>>> {
         let oid = self.oid(KeyRef::name(Lookup::LanguageByName, 0, name), |store| {
             let row: Option<PgLanguage> = probe_one(store, index::LANGUAGE_NAME, &[Datum::text(name)])?;

@@ -1,15 +1,15 @@
-//! How a foreign key compares values, as SQL.
+//! Generates the SQL conditions with which foreign keys compare values.
 
 use super::CatalogView;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Attribute, Oid, quote_identifier, types};
 
 impl CatalogView<'_> {
-    /// A condition that applies exactly this operator, under the referenced column's collation. Each operand is its
-    /// text and the column whose type it has.
+    /// Returns a SQL condition that applies exactly this operator, under the referenced column's collation. Each
+    /// operand is given as its SQL text and the column that determines its type.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn key_comparison(
         &self,
         operator: Oid,
@@ -27,7 +27,8 @@ impl CatalogView<'_> {
         ))
     }
 
-    /// Without the cast, another operator of the same name might fit better.
+    /// Returns the operand's SQL text, cast to the operator's declared type if needed. Without the cast, another
+    /// operator with the same name might be chosen.
     fn key_operand(&self, (text, column): (&str, &Attribute), declared: Oid) -> PgResult<String> {
         let type_of = |oid| self.type_by_oid(oid)?.ok_or_else(|| missing("type", oid));
         let wanted = match declared {

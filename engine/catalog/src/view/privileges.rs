@@ -1,4 +1,4 @@
-//! Who may do what: privileges of a role on an object, with what it inherits.
+//! Privilege checks: the privileges that a role has on an object, including inherited ones.
 
 use super::CatalogView;
 use crate::acl::{Acl, AclObject, Privileges};
@@ -8,17 +8,17 @@ use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_version::{Behavior, is_built_in};
 
-/// The predefined roles that may read, and write, everything.
+/// The OIDs of the predefined roles `pg_read_all_data` and `pg_write_all_data`.
 const READ_ALL_DATA: Oid = 6181;
 const WRITE_ALL_DATA: Oid = 6182;
-/// `pg_maintain`.
+/// The OID of the predefined role `pg_maintain`.
 const MAINTAIN: Oid = 6337;
 
 impl CatalogView<'_> {
-    /// The rows of `pg_attribute` for a relation's system columns.
+    /// Returns the `pg_attribute` rows of a relation's system columns.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if a catalog page cannot be read.
     pub fn system_columns(&self, relation: Oid) -> PgResult<Vec<crate::rows::PgAttribute>> {
         let mut rows: Vec<crate::rows::PgAttribute> =
             self.probe(crate::index_oids::ATTRIBUTE_ATTNUM, &[redoubt_functions::Datum::Oid(relation)])?;
@@ -29,15 +29,15 @@ impl CatalogView<'_> {
     /// Whether the role is a superuser.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn is_superuser(&self, role: Oid) -> PgResult<bool> {
         Ok(self.role_by_oid(role)?.is_some_and(|row| row.rolsuper))
     }
 
-    /// Whether `role` has all that `of` has: it is the same, or inherits from it, or is a superuser.
+    /// Whether `role` has the privileges of the role `of`: it is that role, inherits from it, or is a superuser.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn has_privileges_of(&self, role: Oid, of: Oid) -> PgResult<bool> {
         Ok(role == of || self.is_superuser(role)? || self.roles_of(role, true)?.contains(&of))
     }
@@ -45,7 +45,7 @@ impl CatalogView<'_> {
     /// Whether a role may VACUUM, ANALYZE, REINDEX, CLUSTER and REFRESH a relation.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn may_maintain(&self, role: Oid, class: &PgClass) -> PgResult<bool> {
         let without_entry = Behavior::MaintainPrivilege.choose(MAINTAIN, class.relowner);
         Ok(self.has_privileges_of(role, without_entry)?
@@ -57,33 +57,33 @@ impl CatalogView<'_> {
     /// Whether a role has the privileges of `pg_maintain`.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn maintains_everything(&self, role: Oid) -> PgResult<bool> {
         Ok(Behavior::MaintainPrivilege.is_on() && self.has_privileges_of(role, MAINTAIN)?)
     }
 
-    /// What has been granted on a configuration parameter.
+    /// Returns the `pg_parameter_acl` row of a configuration parameter, if it has one.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn parameter_acl(&self, name: &str) -> PgResult<Option<PgParameterAcl>> {
         let key = [redoubt_functions::Datum::text(name.to_ascii_lowercase())];
         Ok(self.probe(crate::index_oids::PARAMETER_ACL_NAME, &key)?.pop())
     }
 
-    /// Whether `role` is a member of `of`, with whatever options, or is a superuser.
+    /// Whether `role` is a member of the role `of`, regardless of membership options, or is a superuser.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn is_member_of(&self, role: Oid, of: Oid) -> PgResult<bool> {
         Ok(role == of || self.is_superuser(role)? || self.roles_of(role, false)?.contains(&of))
     }
 
-    /// What a role may do with an object: all for superusers, else what the list (or its default) grants it
-    /// and the roles that it inherits from.
+    /// Returns a role's privileges on an object. Superusers have all privileges. Other roles have those that the ACL
+    /// (or the default ACL) grants to them and to the roles they inherit from.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn privileges(
         &self,
         role: Oid,
@@ -118,11 +118,11 @@ impl CatalogView<'_> {
         Ok(if reaches_all { held.union(Privileges::USAGE) } else { held })
     }
 
-    /// What a role may do with a table, view or sequence as a whole. System catalogs are written by nobody
-    /// but superusers.
+    /// Returns a role's relation-level privileges on a table, view or sequence. Only superusers may write to system
+    /// catalogs.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn privileges_on_relation(&self, role: Oid, relation: &Relation) -> PgResult<Privileges> {
         let kind = if relation.kind == 'S' { AclObject::Sequence } else { AclObject::Table };
         let acl = relation.class.relacl.as_ref();
@@ -152,10 +152,10 @@ impl CatalogView<'_> {
         Ok(held)
     }
 
-    /// What a role may do with one column, beyond what it may with the table.
+    /// Returns a role's column-level privileges on one column. Table-level privileges are not included.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn privileges_on_column(&self, role: Oid, relation: &Relation, attnum: i16) -> PgResult<Privileges> {
         let system = if attnum < 0 { self.system_columns(relation.oid)? } else { Vec::new() };
         let column = usize::try_from(attnum - 1).ok().and_then(|at| relation.attributes.get(at));

@@ -1,4 +1,4 @@
-//! Which publications a table is in.
+//! Lookups of the publications that include a table.
 
 use super::CatalogView;
 use crate::Relation;
@@ -12,14 +12,14 @@ use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 impl PgClass {
-    /// Whether a publication can have it.
+    /// Whether this relation can be part of a publication.
     pub fn is_publishable(&self) -> bool {
         matches!(self.relkind, 'r' | 'p') && self.relpersistence == 'p' && !is_built_in(self.oid)
     }
 }
 
 impl PgPublication {
-    /// The numbers of the columns that it has of a table without a column list.
+    /// Returns the attribute numbers of the columns that this publication sends for a table without a column list.
     pub fn default_columns(&self, table: &Relation) -> Vec<i16> {
         let is_sent = |generated| generated == 0 || char::from(generated) == self.pubgencols;
         let columns = (1..)
@@ -30,10 +30,10 @@ impl PgPublication {
 }
 
 impl CatalogView<'_> {
-    /// All publications of the database.
+    /// Returns all publications of the database.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn publications(&self) -> PgResult<Arc<Vec<PgPublication>>> {
         let found = self.object(KeyRef::oid(Lookup::Publications, 0), |store| {
             Ok(Some(scan_rows::<PgPublication>(store)?.into_iter().map(|(_, row)| row).collect::<Vec<_>>()))
@@ -41,11 +41,12 @@ impl CatalogView<'_> {
         Ok(found.unwrap_or_default())
     }
 
-    /// The table under whose name a publication has a table's changes, if it has them: the table itself, or the
-    /// topmost published table that it is a partition of.
+    /// Returns the table under whose name a publication sends the changes of `table`: the table itself or, with
+    /// `publish_via_partition_root`, its topmost published ancestor. Returns `None` if the publication does not include
+    /// the table.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn published_as(
         &self,
         publication: &PgPublication,
@@ -65,18 +66,18 @@ impl CatalogView<'_> {
         Ok(topmost.map(|topmost| if publication.pubviaroot { topmost } else { table.clone() }))
     }
 
-    /// The row that puts a table into a publication by name.
+    /// Returns the `pg_publication_rel` row that adds a table to a publication explicitly, if any.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn published_table(&self, publication: Oid, table: Oid) -> PgResult<Option<PgPublicationRel>> {
         Ok(self.probe(index::PUBLICATION_REL_PRRELID, &[table, publication].map(Datum::Oid))?.pop())
     }
 
-    /// The row that puts a schema's tables into a publication.
+    /// Returns the `pg_publication_namespace` row that adds a schema's tables to a publication, if any.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn published_schema(
         &self,
         publication: Oid,

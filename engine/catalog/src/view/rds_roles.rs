@@ -1,8 +1,8 @@
-//! The roles of Amazon RDS (`docs/aurora.md`).
+//! The special roles of Amazon RDS (`docs/aurora.md`).
 //!
-//! They are ordinary rows of `pg_authid`, and have their meaning only with the setting [`RdsRole::SETTING`], which dumps carry
-//! along. An *administrator* has the privileges of `rds_superuser`. It can make further roles and act as those, so what it must
-//! not reach is closed to all but superusers while that role exists.
+//! They are ordinary `pg_authid` rows, and are special only if they have the setting [`RdsRole::SETTING`], which dumps
+//! preserve. An *administrator* is a role with the privileges of `rds_superuser`. It can create other roles and act as
+//! them, so while `rds_superuser` exists, anything that administrators must not access is restricted to superusers.
 
 use super::CatalogView;
 use crate::acl::{Acl, AclItem, Privileges};
@@ -16,7 +16,7 @@ use redoubt_version::is_built_in;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// `pg_read_server_files`, `pg_write_server_files` and `pg_execute_server_program`.
+/// The OIDs of the roles `pg_read_server_files`, `pg_write_server_files` and `pg_execute_server_program`.
 const FILE_ROLES: [Oid; 3] = [4569, 4570, 4571];
 const FILE_FUNCTIONS: [&str; 6] =
     ["lo_export", "lo_import", "pg_ls_dir", "pg_read_binary_file", "pg_read_file", "pg_stat_file"];
@@ -24,7 +24,7 @@ const PATH_PARAMETERS: [&str; 4] =
     ["extension_control_path", "extension_destdir", "redoubt.extension_path", "redoubt.tsearch_data"];
 const PASSWORD_CATALOGS: [&str; 5] =
     ["pg_authid", "pg_shadow", "pg_statistic", "pg_subscription", "pg_user_mapping"];
-/// The functions that are closed to PUBLIC and open to administrators, by the beginnings of their symbols.
+/// Symbol prefixes of the functions that administrators may execute but PUBLIC may not.
 const ADMINISTRATIVE_SYMBOLS: [&str; 10] = [
     "amcheck:",
     "aws_s3:",
@@ -38,27 +38,28 @@ const ADMINISTRATIVE_SYMBOLS: [&str; 10] = [
     "redoubt_subscription_errors",
 ];
 
-/// A role that has a meaning on RDS.
+/// A role with special meaning on Amazon RDS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RdsRole {
-    /// Administers the cluster.
+    /// `rds_superuser`: may administer the cluster.
     Superuser,
-    /// Uses replication slots and connections.
+    /// `rds_replication`: may use replication slots and connections.
     Replication,
-    /// Changes passwords under `rds.restrict_password_commands`.
+    /// `rds_password`: may change passwords when `rds.restrict_password_commands` is on.
     Password,
-    /// Logs in by tokens.
+    /// `rds_iam`: logs in with IAM tokens.
     Iam,
 }
 
 impl RdsRole {
-    /// All of them.
+    /// All RDS roles.
     pub const ALL: [RdsRole; 4] = [Self::Superuser, Self::Replication, Self::Password, Self::Iam];
-    /// What tells such a role from a user's own of the same name. It has no dot: any role can store a name with one
-    /// on a server that does not know it, and an upgrade, a dump or an import would bring that here.
+    /// The role setting that distinguishes an RDS role from a user's role with the same name. The name deliberately has
+    /// no dot: on a server that does not know the setting, any role could store a dotted (custom) one, and an upgrade,
+    /// dump or import would carry it over.
     pub const SETTING: &str = "redoubt_rds_role";
 
-    /// Its name in SQL.
+    /// Returns the role's SQL name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Superuser => "rds_superuser",
@@ -68,20 +69,20 @@ impl RdsRole {
         }
     }
 
-    /// Whether a list of `name=value` turns [`Self::SETTING`] on.
+    /// Whether a list of `name=value` settings turns [`Self::SETTING`] on.
     pub fn is_set_in(list: &[Arc<str>]) -> bool {
         let mut settings = list.iter().filter_map(|one| one.split_once('='));
         settings.any(|(name, value)| name == Self::SETTING && parse_bool(value) == Some(true))
     }
 
-    /// The one of this name.
+    /// Returns the RDS role with this name.
     pub fn named(name: &str) -> Option<RdsRole> {
         Self::ALL.into_iter().find(|role| role.name() == name)
     }
 }
 
 impl CatalogView<'_> {
-    /// The role, if it exists and has its meaning.
+    /// Returns the OID of an RDS role, if it exists and has [`RdsRole::SETTING`] on.
     pub fn rds_role(&self, which: RdsRole) -> PgResult<Option<Oid>> {
         let Some(row) = self.role_by_name(which.name())? else { return Ok(None) };
         Ok(self.has_rds_setting(row.oid)?.then_some(row.oid))
@@ -110,17 +111,18 @@ impl CatalogView<'_> {
             || self.inherits_rds_role(role, RdsRole::Replication)?)
     }
 
-    /// Whether a role has the privileges of one of them.
+    /// Whether `role` has the privileges of the given RDS role.
     pub fn inherits_rds_role(&self, role: Oid, which: RdsRole) -> PgResult<bool> {
         self.rds_role(which)?.map_or(Ok(false), |found| self.has_privileges_of(role, found))
     }
 
-    /// Whether `role` inherits from `of` or may become it. The ADMIN option alone, which a role's creator gets, is not enough.
+    /// Whether `role` inherits from the role `of` or may SET ROLE to it. The ADMIN option alone, which a role's creator
+    /// receives, is not enough.
     pub fn may_act_as(&self, role: Oid, of: Oid) -> PgResult<bool> {
         Ok(self.has_privileges_of(role, of)? || self.may_set_role(role, of)?)
     }
 
-    /// Whether acting as `role` would give `user` a new way to a superuser or to the server's files.
+    /// Whether acting as `role` would give `user` new access to superuser privileges or to the server's files.
     pub fn would_open_server(&self, role: Oid, user: Oid) -> PgResult<bool> {
         for reached in self.roles_of(role, false)? {
             if self.reaches_server(reached)? && !self.may_set_role(user, reached)? {
@@ -130,7 +132,7 @@ impl CatalogView<'_> {
         Ok(false)
     }
 
-    /// A function's privileges, with those that administrators have without a grant.
+    /// Returns a function's ACL, extended with the EXECUTE privilege that administrators have implicitly.
     pub fn function_acl<'p>(&self, function: &'p PgProc) -> PgResult<Option<Cow<'p, Acl>>> {
         let Some(mut acl) = function.proacl.as_ref().map(Cow::Borrowed) else { return Ok(None) };
         if function.is_administrative()
@@ -143,19 +145,22 @@ impl CatalogView<'_> {
         Ok(Some(acl))
     }
 
-    /// Whether `pg_read_all_data` passes over a relation. The catalogs that PUBLIC cannot read hold superusers' passwords.
+    /// Whether `pg_read_all_data` does not apply to a relation. The catalogs that PUBLIC cannot read contain
+    /// superusers' passwords.
     pub(super) fn is_closed_to_readers(&self, relation: &Relation) -> PgResult<bool> {
         Ok(is_built_in(relation.oid) && self.has_administrators()?)
     }
 
-    /// The same for `pg_write_all_data`. A row of `cron.job` names the role that runs it.
+    /// Whether `pg_write_all_data` does not apply to a relation. This includes `cron.job`, whose rows name the role
+    /// that runs each job.
     pub(super) fn is_closed_to_writers(&self, relation: &Relation) -> PgResult<bool> {
         let has_jobs = &*relation.name == "job"
             && self.namespace_by_oid(relation.namespace)?.is_some_and(|schema| &*schema.nspname == "cron");
         Ok((has_jobs || is_built_in(relation.oid)) && self.has_administrators()?)
     }
 
-    /// By the role's own attributes and grants, in any database.
+    /// Whether a role's own attributes or grants, in any database, give it access to superuser privileges or to the
+    /// server's files.
     fn reaches_server(&self, role: Oid) -> PgResult<bool> {
         if FILE_ROLES.contains(&role) || self.is_superuser(role)? {
             return Ok(true);
@@ -187,7 +192,7 @@ impl CatalogView<'_> {
 }
 
 impl PgProc {
-    /// Whether administrators may call it, and let others.
+    /// Whether administrators may execute this function and grant that privilege to others.
     pub fn is_administrative(&self) -> bool {
         const INTERNAL_AND_C: [Oid; 2] = [12, 13];
         INTERNAL_AND_C.contains(&self.prolang)

@@ -12,19 +12,19 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 impl CatalogView<'_> {
-    /// The schema with this OID.
+    /// Returns the schema with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn namespace_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgNamespace>>> {
         let key = KeyRef::oid(Lookup::NamespaceByOid, oid);
         self.row(key, index::NAMESPACE_OID, &[Datum::Oid(oid)])
     }
 
-    /// The schema with this name.
+    /// Returns the schema with this name.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn namespace_by_name(&self, name: &str) -> PgResult<Option<Arc<PgNamespace>>> {
         let key = KeyRef::name(Lookup::NamespaceByName, 0, name);
         let oid = self.oid(key, |store| {
@@ -34,28 +34,28 @@ impl CatalogView<'_> {
         oid.map_or(Ok(None), |oid| self.namespace_by_oid(oid))
     }
 
-    /// The relation with this OID.
+    /// Returns the relation with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn relation_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<Relation>>> {
         let key = KeyRef::oid(Lookup::RelationByOid, oid);
         self.object(key, |store| Relation::load(store, self.database(), oid))
     }
 
-    /// The relation of this name in this schema.
+    /// Returns the relation with this name in this schema.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn relation_by_name(&self, schema: Oid, name: &str) -> PgResult<Option<Arc<Relation>>> {
         let oid = self.relation_oid(schema, name)?;
         oid.map_or(Ok(None), |oid| self.relation_by_oid(oid))
     }
 
-    /// The OID of the relation of this name in this schema.
+    /// Returns the OID of the relation with this name in this schema.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn relation_oid(&self, schema: Oid, name: &str) -> PgResult<Option<Oid>> {
         let found = self.oid(KeyRef::name(Lookup::RelationByName, schema, name), |store| {
             let key = [Datum::text(name), Datum::Oid(schema)];
@@ -68,10 +68,10 @@ impl CatalogView<'_> {
         Ok(found)
     }
 
-    /// The first relation of this name in the schemas of `path`, in order.
+    /// Returns the first relation with this name in the search path `path`.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn relation_in_path(&self, path: &[Oid], name: &str) -> PgResult<Option<Arc<Relation>>> {
         for schema in path {
             if let Some(oid) = self.relation_oid(*schema, name)? {
@@ -81,10 +81,10 @@ impl CatalogView<'_> {
         Ok(None)
     }
 
-    /// Whether the relation's bare name finds it along `path`.
+    /// Whether the relation's unqualified name resolves to it in the search path `path`.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn relation_is_visible(&self, path: &[Oid], relation: &Relation) -> PgResult<bool> {
         for schema in path {
             if let Some(oid) = self.relation_oid(*schema, &relation.name)? {
@@ -94,27 +94,28 @@ impl CatalogView<'_> {
         Ok(false)
     }
 
-    /// Whether the catalogs still describe the relation as `known` does: nothing in it changed.
+    /// Whether `known` is still the current descriptor of its relation, meaning that nothing in it has changed.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn is_current(&self, known: &Arc<Relation>) -> PgResult<bool> {
         Ok(self.relation_by_oid(known.oid)?.is_some_and(|now| Arc::ptr_eq(&now, known)))
     }
 
-    /// The index with this OID.
+    /// Returns the index with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn index_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<Index>>> {
         let key = KeyRef::oid(Lookup::IndexByOid, oid);
         self.object(key, |store| Index::load(store, self.database(), oid))
     }
 
-    /// All indexes of a relation, in order of OID.
+    /// Returns all indexes of a relation, in OID order.
     ///
     /// # Errors
-    /// Those of reading pages; `XX000` when one has gone, which its table's lock forbids.
+    /// `XX000` if an index no longer exists, which the table's lock should prevent. Also fails if a catalog page cannot
+    /// be read.
     pub fn indexes_of(&self, relation: &Relation) -> PgResult<Vec<Arc<Index>>> {
         let find = |oid: &Oid| {
             let missing = || PgError::internal(format!("cache lookup failed for index {oid}"));
@@ -123,19 +124,19 @@ impl CatalogView<'_> {
         relation.indexes.iter().map(find).collect()
     }
 
-    /// The constraint with this OID.
+    /// Returns the constraint with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn constraint_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgConstraint>>> {
         let key = KeyRef::oid(Lookup::ConstraintByOid, oid);
         self.row(key, index::CONSTRAINT_OID, &[Datum::Oid(oid)])
     }
 
-    /// The constraints that partitions have for this one, at all levels.
+    /// Returns the constraints derived from this one in partitions, at all levels.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn constraints_below(&self, constraint: Oid) -> PgResult<Vec<PgConstraint>> {
         let children = |oid| self.probe::<PgConstraint>(index::CONSTRAINT_PARENT, &[Datum::Oid(oid)]);
         let (mut found, mut next) = (children(constraint)?, 0);
@@ -146,11 +147,11 @@ impl CatalogView<'_> {
         Ok(found)
     }
 
-    /// Tables that inherit from, or are partitions of, this one; direct children only, in order of OID. A partition
-    /// whose detach is pending is left out.
+    /// Returns the direct inheritance children or partitions of a table, in OID order. Partitions with a pending detach
+    /// are omitted.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn children_of(&self, parent: Oid) -> PgResult<Arc<Vec<Arc<PgInherits>>>> {
         let mut children = self.all_children_of(parent)?;
         if children.iter().any(|row| row.inhdetachpending) {
@@ -159,10 +160,10 @@ impl CatalogView<'_> {
         Ok(children)
     }
 
-    /// Whether DETACH PARTITION CONCURRENTLY has begun with a table and not ended.
+    /// Whether a DETACH PARTITION CONCURRENTLY of this table has started but not finished.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn is_detach_pending(&self, table: &Relation) -> PgResult<bool> {
         let Some(parent) = table.parents.first() else { return Ok(false) };
         let children = self.all_children_of(*parent)?;
@@ -171,10 +172,10 @@ impl CatalogView<'_> {
             .is_ok_and(|at| children[at].inhdetachpending))
     }
 
-    /// As [`CatalogView::children_of`], with a partition whose detach is pending.
+    /// Like [`CatalogView::children_of`], but includes partitions with a pending detach.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn all_children_of(&self, parent: Oid) -> PgResult<Arc<Vec<Arc<PgInherits>>>> {
         let found = self.object(KeyRef::oid(Lookup::ChildrenByParent, parent), |store| {
             let mut rows: Vec<PgInherits> = probe_list(store, index::INHERITS_PARENT, &[Datum::Oid(parent)])?;
@@ -184,11 +185,11 @@ impl CatalogView<'_> {
         Ok(found.expect("a list is never absent"))
     }
 
-    /// Every table that inherits from this one, directly or not, level by level, with the number of its parents in
-    /// the tree (`find_all_inheritors`). The table itself comes first.
+    /// Returns `root` followed by all of its direct and indirect descendants, in breadth-first order, each with its
+    /// number of parents in the hierarchy (PostgreSQL's `find_all_inheritors`).
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn tree_of(&self, root: Oid) -> PgResult<Vec<(Oid, i32)>> {
         let mut found = vec![(root, 0)];
         let (mut next, mut positions) = (0, FxHashMap::default());

@@ -1,4 +1,4 @@
-//! Text search configurations and dictionaries, ready for use.
+//! Builds runtime text search configurations and dictionaries from the catalogs.
 
 use super::CatalogView;
 use crate::cache::{KeyRef, Lookup};
@@ -11,10 +11,10 @@ use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
 impl CatalogView<'_> {
-    /// The dictionaries that a configuration has for each token type.
+    /// Returns a configuration's dictionaries for each token type.
     ///
     /// # Errors
-    /// `42704` when there is no such configuration; those of reading pages.
+    /// `42704` if there is no such configuration. Also fails if a catalog page cannot be read.
     pub fn ts_mapping(&self, config: Oid) -> PgResult<Arc<TsMapping>> {
         let found = self.object(KeyRef::oid(Lookup::TsMapping, config), |store| {
             let key = [Datum::Oid(config)];
@@ -26,10 +26,11 @@ impl CatalogView<'_> {
         found.ok_or_else(|| missing("configuration", config))
     }
 
-    /// A dictionary.
+    /// Returns the text search dictionary with this OID, initialized from its options.
     ///
     /// # Errors
-    /// `42704` when there is none; those of its options and of reading pages.
+    /// `42704` if there is no such dictionary, or an error for invalid options. Also fails if a catalog page cannot be
+    /// read.
     pub fn ts_dictionary(&self, oid: Oid) -> PgResult<Arc<TsDictionary>> {
         let found = self.object(KeyRef::oid(Lookup::TsDictionary, oid), |store| {
             let row: Option<PgTsDict> = probe_one(store, index::TS_DICT_OID, &[Datum::Oid(oid)])?;
@@ -40,7 +41,8 @@ impl CatalogView<'_> {
     }
 }
 
-/// Sessions share a thesaurus, so no search path has a say in what it builds on.
+/// Resolves a thesaurus's subdictionary. Sessions share the thesaurus, so an unqualified name is looked up in
+/// `pg_catalog` and the thesaurus's own schema, not in a search path.
 fn subdictionary(store: &dyn Store, name: &str, own_schema: Oid) -> PgResult<TsDictionary> {
     let mut parts = crate::regnames::split_name(name)?;
     let last = Datum::text(parts.pop().unwrap_or_default());

@@ -19,12 +19,12 @@ use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// A type: its `pg_type` row, and the same as functions see it.
+/// A type's `pg_type` row, together with the `TypeInfo` derived from it.
 #[derive(Debug)]
 pub struct Type {
-    /// The row.
+    /// The `pg_type` row.
     pub row: PgType,
-    /// What functions need of it.
+    /// The type metadata that function implementations use.
     pub info: Arc<TypeInfo>,
 }
 
@@ -37,7 +37,8 @@ impl Deref for Type {
 }
 
 impl Type {
-    /// `input` is the symbol of a base type's input function, which tells what its values are.
+    /// Builds a type from its row. `input` is the symbol of a base type's input function, which determines how its
+    /// values are represented.
     fn new(row: PgType, input: Option<&str>) -> Self {
         let info = Arc::new(TypeInfo {
             oid: row.oid,
@@ -82,10 +83,10 @@ fn input_symbol(store: &dyn Store, row: &PgType) -> PgResult<Option<Arc<str>>> {
 }
 
 impl CatalogView<'_> {
-    /// The type with this OID.
+    /// Returns the type with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn type_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<Type>>> {
         self.object(KeyRef::oid(Lookup::TypeByOid, oid), |store| {
             let row: Option<PgType> = probe_one(store, index::TYPE_OID, &[Datum::Oid(oid)])?;
@@ -95,18 +96,18 @@ impl CatalogView<'_> {
         })
     }
 
-    /// The type with this OID, which something in the catalogs refers to.
+    /// Returns the type with this OID, which must exist because the catalogs refer to it.
     ///
     /// # Errors
-    /// `XX000` when there is none; those of reading pages.
+    /// `XX000` if it does not exist. Also fails if a catalog page cannot be read.
     pub fn type_must(&self, oid: Oid) -> PgResult<Arc<Type>> {
         self.type_by_oid(oid)?.ok_or_else(|| PgError::internal(format!("cache lookup failed for type {oid}")))
     }
 
-    /// The type of this name in this schema.
+    /// Returns the type with this name in this schema.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn type_by_name(&self, schema: Oid, name: &str) -> PgResult<Option<Arc<Type>>> {
         let oid = self.oid(KeyRef::name(Lookup::TypeByName, schema, name), |store| {
             let key = [Datum::text(name), Datum::Oid(schema)];
@@ -116,10 +117,10 @@ impl CatalogView<'_> {
         oid.map_or(Ok(None), |oid| self.type_by_oid(oid))
     }
 
-    /// The first type of this name in the schemas of `path`, in order.
+    /// Returns the first type with this name in the search path `path`.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn type_in_path(&self, path: &[Oid], name: &str) -> PgResult<Option<Arc<Type>>> {
         for schema in path {
             if let Some(found) = self.type_by_name(*schema, name)? {
@@ -129,10 +130,10 @@ impl CatalogView<'_> {
         Ok(None)
     }
 
-    /// What functions need of a type. Built-in types cost no lookup.
+    /// Returns the type metadata that function implementations use. Built-in types need no catalog lookup.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn type_info(&self, oid: Oid) -> PgResult<Option<TypeRef>> {
         match builtin_type(oid) {
             Some(info) => Ok(Some(TypeRef::Builtin(info))),
@@ -140,19 +141,19 @@ impl CatalogView<'_> {
         }
     }
 
-    /// As [`CatalogView::type_info`], for a type that must be there.
+    /// Like [`CatalogView::type_info`], for a type that must exist.
     ///
     /// # Errors
-    /// `XX000` when there is none; those of reading pages.
+    /// `XX000` if it does not exist. Also fails if a catalog page cannot be read.
     pub fn type_info_must(&self, oid: Oid) -> PgResult<TypeRef> {
         self.type_info(oid)?.ok_or_else(|| PgError::internal(format!("cache lookup failed for type {oid}")))
     }
 
-    /// The type under all domains, and the typmod that the outermost domain with one gives it; any
-    /// other type is its own base.
+    /// Returns the base type of a domain, through any nested domains, and the first typmod that is set, starting from
+    /// `typmod`. Any other type is returned unchanged.
     ///
     /// # Errors
-    /// As [`CatalogView::type_info_must`].
+    /// Same as [`CatalogView::require_type_info`].
     pub fn base_type(&self, oid: Oid, mut typmod: i32) -> PgResult<(Oid, i32)> {
         let mut base = oid;
         loop {
@@ -167,28 +168,28 @@ impl CatalogView<'_> {
         }
     }
 
-    /// The element type of an array type (of its base type, for a domain); `None` for other types.
+    /// Returns the element type of an array type, or of a domain over one. Returns `None` for other types.
     ///
     /// # Errors
-    /// As [`CatalogView::type_info_must`].
+    /// Same as [`CatalogView::require_type_info`].
     pub fn array_element(&self, oid: Oid) -> PgResult<Option<Oid>> {
         let info = self.type_info_must(self.base_type(oid, -1)?.0)?;
         Ok(info.is_array().then_some(info.elem))
     }
 
-    /// The array type over a type, or `None`.
+    /// Returns the array type of an element type, if it has one.
     ///
     /// # Errors
-    /// As [`CatalogView::type_info_must`].
+    /// Same as [`CatalogView::require_type_info`].
     pub fn array_type(&self, element: Oid) -> PgResult<Option<Oid>> {
         let array = self.type_info_must(element)?.array;
         Ok((array != 0).then_some(array))
     }
 
-    /// The columns of a composite type, or of a domain over one.
+    /// Returns the tuple descriptor of a composite type, or of a domain over one.
     ///
     /// # Errors
-    /// `42809` when the type is not composite; those of reading pages.
+    /// `42809` if the type is not composite. Also fails if a catalog page cannot be read.
     pub fn composite_desc(&self, type_oid: Oid) -> PgResult<TupleDesc> {
         let info = self.type_info_must(self.base_type(type_oid, -1)?.0)?;
         if let Some(named) = &mut *self.session.recorder.named.lock()
@@ -203,11 +204,11 @@ impl CatalogView<'_> {
         })
     }
 
-    /// Whether values of one type are, as they stand, values of the other: the same type, a domain
-    /// over it, a fitting pseudo-type, or a pair that `pg_cast` calls binary-coercible and implicit.
+    /// Whether `source` values can be used as `target` values without conversion. This is so for the same type, a
+    /// domain over it, a matching pseudo-type, or an implicit binary-coercible cast in `pg_cast`.
     ///
     /// # Errors
-    /// As [`CatalogView::type_info_must`].
+    /// Same as [`CatalogView::require_type_info`].
     pub fn is_binary_coercible(&self, source: Oid, target: Oid) -> PgResult<bool> {
         if source == target || matches!(target, t::ANY | t::ANYELEMENT | t::ANYCOMPATIBLE) {
             return Ok(true);
@@ -231,10 +232,10 @@ impl CatalogView<'_> {
         Ok(fits || cast.is_some_and(|cast| cast.castmethod == 'b' && cast.castcontext == 'i'))
     }
 
-    /// CHECK constraints of a domain itself (not of the domains under it), in order of name.
+    /// Returns a domain's own constraints, sorted by name. Those of its base domains are not included.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn domain_constraints(&self, domain: Oid) -> PgResult<Arc<Vec<Arc<PgConstraint>>>> {
         let found = self.object(KeyRef::oid(Lookup::DomainConstraints, domain), |store| {
             let key = [Datum::Oid(domain)];
@@ -245,10 +246,11 @@ impl CatalogView<'_> {
         Ok(found.expect("a list is never absent"))
     }
 
-    /// The members of an enum type, in sort order. Their `enumsortorder` is the position that values hold, which two may share.
+    /// Returns the members of an enum type, in sort order. Their `enumsortorder` is replaced by the position stored in
+    /// values, which two members may share.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn enum_members(&self, type_oid: Oid) -> PgResult<Arc<Vec<Arc<PgEnum>>>> {
         let found = self.object(KeyRef::oid(Lookup::EnumByType, type_oid), |store| {
             let mut rows: Vec<PgEnum> = probe_list(store, index::ENUM_TYPE, &[Datum::Oid(type_oid)])?;
@@ -265,40 +267,42 @@ impl CatalogView<'_> {
         Ok(found.expect("a list is never absent"))
     }
 
-    /// The member of an enum type with this label.
+    /// Returns the member of an enum type that has this label.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn enum_by_label(&self, type_oid: Oid, label: &str) -> PgResult<Option<EnumValue>> {
         let members = self.enum_members(type_oid)?;
         let found = members.iter().find(|member| &*member.enumlabel == label);
         Ok(found.map(|member| EnumValue { oid: member.oid, sort: member.enumsortorder }))
     }
 
-    /// The label of an enum member.
+    /// Returns the label of an enum member.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn enum_label(&self, member: Oid) -> PgResult<Option<Arc<str>>> {
         let key = KeyRef::oid(Lookup::EnumByOid, member);
         let row: Option<Arc<PgEnum>> = self.row(key, index::ENUM_OID, &[Datum::Oid(member)])?;
         Ok(row.map(|row| row.enumlabel.clone()))
     }
 
-    /// The range type of a multirange type, where the latter has no owner and privileges of its own.
+    /// Returns the range type of a multirange type, in versions where a multirange takes its owner and privileges from
+    /// its range type.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn governing_range(&self, oid: Oid) -> PgResult<Option<Oid>> {
         let is_governed = Behavior::MultirangesFollowRanges.is_on()
             && self.type_by_oid(oid)?.is_some_and(|found| found.row.typtype == 'm');
         Ok(if is_governed { self.range_type(oid)?.map(|range| range.oid) } else { None })
     }
 
-    /// What functions need to know of a range type, asked for by its OID or by that of its multirange type.
+    /// Returns the range metadata that function implementations use, given the OID of a range type or of its multirange
+    /// type.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn range_type(&self, oid: Oid) -> PgResult<Option<RangeType>> {
         if let Some(range) = redoubt_functions::builtin_range(oid) {
             return Ok(Some(range));
@@ -317,35 +321,35 @@ impl CatalogView<'_> {
         }))
     }
 
-    /// What a range type is over.
+    /// Returns the `pg_range` row of a range type.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn range(&self, range: Oid) -> PgResult<Option<Arc<PgRange>>> {
         self.row(KeyRef::oid(Lookup::RangeByType, range), index::RANGE_TYPE, &[Datum::Oid(range)])
     }
 
-    /// The range type that a multirange type is of.
+    /// Returns the `pg_range` row of a multirange type's range type.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn range_of_multirange(&self, multirange: Oid) -> PgResult<Option<Arc<PgRange>>> {
         let key = KeyRef::oid(Lookup::RangeByMultirange, multirange);
         self.row(key, index::RANGE_MULTIRANGE, &[Datum::Oid(multirange)])
     }
 
-    /// The collation with this OID.
+    /// Returns the collation with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn collation_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgCollation>>> {
         self.row(KeyRef::oid(Lookup::CollationByOid, oid), index::COLLATION_OID, &[Datum::Oid(oid)])
     }
 
-    /// All collations of this name, in all schemas, that work with UTF8.
+    /// Returns all collations with this name, in all schemas, that are usable with UTF8.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn collations_by_name(&self, name: &str) -> PgResult<Arc<Vec<Arc<PgCollation>>>> {
         const UTF8: i32 = 6;
         let found = self.object(KeyRef::name(Lookup::CollationsByName, 0, name), |store| {
@@ -356,35 +360,35 @@ impl CatalogView<'_> {
         Ok(found.expect("a list is never absent"))
     }
 
-    /// The text search configuration with this OID.
+    /// Returns the text search configuration with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn ts_config_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgTsConfig>>> {
         self.row(KeyRef::oid(Lookup::TsConfigByOid, oid), index::TS_CONFIG_OID, &[Datum::Oid(oid)])
     }
 
-    /// The text search configuration of this name in this schema.
+    /// Returns the text search configuration with this name in this schema.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn ts_config_by_name(&self, schema: Oid, name: &str) -> PgResult<Option<Arc<PgTsConfig>>> {
         let key = KeyRef::name(Lookup::TsConfigByName, schema, name);
         self.row(key, index::TS_CONFIG_NAME, &[Datum::text(name), Datum::Oid(schema)])
     }
 
-    /// The text search dictionary with this OID.
+    /// Returns the text search dictionary with this OID.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn ts_dict_by_oid(&self, oid: Oid) -> PgResult<Option<Arc<PgTsDict>>> {
         self.row(KeyRef::oid(Lookup::TsDictByOid, oid), index::TS_DICT_OID, &[Datum::Oid(oid)])
     }
 
-    /// The text search dictionary of this name in this schema.
+    /// Returns the text search dictionary with this name in this schema.
     ///
     /// # Errors
-    /// Those of reading pages.
+    /// Fails if a catalog page cannot be read.
     pub fn ts_dict_by_name(&self, schema: Oid, name: &str) -> PgResult<Option<Arc<PgTsDict>>> {
         let key = KeyRef::name(Lookup::TsDictByName, schema, name);
         self.row(key, index::TS_DICT_NAME, &[Datum::text(name), Datum::Oid(schema)])

@@ -1,5 +1,5 @@
-//! DDL primitives over catalogs in memory: the rows and messages are those of a PostgreSQL 15 server that was
-//! given the same statements.
+//! Tests of the DDL primitives on in-memory catalogs. The expected rows and messages come from a PostgreSQL 15 server
+//! that ran the equivalent statements.
 
 mod drops;
 mod objects;
@@ -42,7 +42,7 @@ const TEXT_OPS: Oid = 3126;
 const NUMERIC_OPS: Oid = 3125;
 const TEXT_PATTERN_OPS: Oid = 4217;
 
-/// A primary key or unique constraint with its index.
+/// Adds a primary key or unique constraint with its index.
 fn add_key(ddl: &Ddl<'_>, kind: char, table: &Relation, name: &str, columns: Vec<NewIndexColumn>) -> Oid {
     let constraint = NewConstraint {
         columns: columns.iter().map(|c| c.attnum).collect(),
@@ -228,7 +228,7 @@ fn make_dom(ddl: &Ddl<'_>, schema: Oid) -> Oid {
     oid
 }
 
-/// Every dependency in words, as `pg_describe_object` says them, without numbers that depend on OIDs.
+/// Describes every dependency as `pg_describe_object` does, with OID-dependent numbers removed.
 fn dependencies(made: &Made) -> Vec<String> {
     let view = made.catalog.view();
     let mut lines: Vec<String> = view

@@ -1,4 +1,4 @@
-//! Lookups over the facts: every kind of question, asked twice, against known answers.
+//! Tests of every kind of lookup against the initial data. Each runs twice: uncached, then cached.
 
 use redoubt_catalog::rows::*;
 use redoubt_catalog::{BTREE, CatalogView, HASH, MemoryCatalog, SortOperators};
@@ -9,7 +9,7 @@ const PUBLIC: u32 = 2200;
 
 fn with_view(ask: impl Fn(&CatalogView<'_>)) {
     let catalog = MemoryCatalog::new();
-    // The second time the answers come out of the cache.
+    // The second run is served from the cache.
     ask(&catalog.view());
     ask(&catalog.view());
 }
@@ -168,7 +168,7 @@ fn roles_and_databases() {
     with_view(|view| {
         assert_eq!(view.role_by_name("postgres").unwrap().unwrap().oid, 10);
         assert_eq!(view.roles_of(3373, true).unwrap(), [3373, 3374, 3375, 3377]);
-        // The owner of the database is a member of pg_database_owner.
+        // The database owner is a member of pg_database_owner.
         assert_eq!(view.roles_of(10, true).unwrap(), [10, 6171]);
         assert_eq!(view.database_by_name("template1").unwrap().unwrap().oid, 1);
         assert_eq!(view.tablespace_by_name("pg_default").unwrap().unwrap().oid, 1663);

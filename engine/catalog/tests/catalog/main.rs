@@ -1,4 +1,4 @@
-//! The catalogs, in memory and on pages.
+//! Tests of the catalogs, both in memory and on a volume.
 
 mod ddl;
 mod lookups;

@@ -1,4 +1,4 @@
-//! The catalogs on pages of a volume in memory: bootstrap, visibility of DDL, caches, databases, crashes.
+//! Tests of page-backed catalogs on an in-memory volume: bootstrap, DDL visibility, caches, databases and crashes.
 
 mod bootstrap;
 mod caches;
@@ -18,7 +18,7 @@ const SUPERUSER: Oid = 10;
 const PUBLIC: Oid = 2200;
 const PATH: &[Oid] = &[PUBLIC];
 
-/// An instance: engine and caches.
+/// A test instance: an engine and its catalog caches.
 struct Server {
     engine: Arc<Engine>,
     volume: MemVolume,
@@ -26,14 +26,14 @@ struct Server {
 }
 
 impl Server {
-    /// Over a new volume, bootstrapped.
+    /// Starts a server on a new, bootstrapped volume.
     fn new() -> Server {
         let (engine, volume) = Engine::in_memory().unwrap();
         bootstrap(&engine).unwrap();
         Server { engine, volume, catalog: Catalog::new() }
     }
 
-    /// Over what is left of this one's volume after a crash now.
+    /// Simulates a crash, and starts a new server on the resulting volume.
     fn crash(&self) -> Server {
         let last = *self.volume.cpls().last().unwrap();
         Server::open(self.volume.crashed_at(last))
@@ -51,7 +51,7 @@ impl Server {
     }
 }
 
-/// A connection, as the session layer will drive it.
+/// A test connection that uses the catalogs as the session layer does.
 struct Session<'s> {
     server: &'s Server,
     backend: Arc<Backend>,
@@ -99,7 +99,7 @@ impl Session<'_> {
         self.catalog.transaction_ended();
     }
 
-    /// A whole transaction of one statement.
+    /// Runs one statement in its own transaction and commits.
     fn run<R>(&mut self, statement: impl FnOnce(&Ddl<'_>) -> R) -> R {
         self.begin(Isolation::ReadCommitted);
         let result = self.change(statement);
@@ -107,7 +107,7 @@ impl Session<'_> {
         result
     }
 
-    /// A whole transaction whose one statement fails.
+    /// Runs one statement, which must fail, in its own transaction and aborts.
     fn run_failing<R>(&mut self, statement: impl FnOnce(&Ddl<'_>) -> PgResult<R>) -> PgError {
         self.begin(Isolation::ReadCommitted);
         let result = self.change(statement);
@@ -118,7 +118,7 @@ impl Session<'_> {
         }
     }
 
-    /// The table of this name in `public`, as a statement in a transaction of its own or the open one sees it.
+    /// Looks up a table in `public`, in the open transaction or else in a new one.
     fn table(&mut self, name: &str) -> Option<Arc<Relation>> {
         let own = self.txn.is_none();
         if own {
@@ -141,7 +141,7 @@ fn table(name: &str) -> NewRelation {
     NewRelation { columns, ..NewRelation::new('r', PUBLIC, name, SUPERUSER) }
 }
 
-/// Every index of every catalog leads to exactly the rows that its catalog shows.
+/// Asserts that every index of every catalog finds exactly the rows that a scan of the catalog returns.
 fn assert_indexes_agree(store: &PageStore<'_>) {
     use redoubt_catalog::Store;
     for catalog in redoubt_catalog::system_catalogs() {

@@ -27,7 +27,8 @@ impl Class {
         }
     }
 
-    /// Whether a value of `pgaudit.log` includes it; nothing if the value is invalid. Later words override earlier ones.
+    /// Whether a `pgaudit.log` value includes this class, or `None` if the value is invalid. Later entries override
+    /// earlier ones.
     pub(super) fn is_in(self, list: &str) -> Option<bool> {
         const WORDS: [&str; 9] =
             ["all", "ddl", "function", "misc", "misc_set", "none", "read", "role", "write"];
@@ -92,7 +93,7 @@ impl Class {
     }
 }
 
-/// Whether `pgaudit.log` can have this value.
+/// Whether `list` is a valid value for `pgaudit.log`.
 pub(crate) fn is_class_list(list: &str) -> bool {
     Class::Read.is_in(list).is_some()
 }

@@ -1,4 +1,4 @@
-//! The entries for a plan, from the privileges that it needs on relations.
+//! Derives a plan's audit entries from the relation privileges that it requires.
 
 use super::{Class, Entry};
 use crate::scope::{PG_CATALOG, StatementScope};
@@ -64,7 +64,7 @@ fn command_on(used: &Permission) -> CommandType {
     }
 }
 
-/// Whether an auditor was granted some privilege that the plan uses. Grants to PUBLIC do not count.
+/// Whether the audit role was granted any privilege that the plan uses on this relation. Grants to PUBLIC do not count.
 fn is_granted(relation: &Relation, used: &Permission, is_auditor: &dyn Fn(Oid) -> bool) -> bool {
     let needed = Privileges(used.perms.0);
     let grants = |acl: &Option<Acl>, privileges: Privileges| {

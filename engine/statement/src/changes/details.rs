@@ -1,4 +1,4 @@
-//! What only `wal2json` tells of a table's columns.
+//! The extra column details that only the `wal2json` plugin outputs.
 
 use super::format::{ColumnDetails, TypeNames};
 use crate::scope::{PG_CATALOG, StatementScope};
@@ -44,7 +44,7 @@ impl StatementScope<'_> {
         })
     }
 
-    /// The search path of whoever will decode it is not known, so this assumes the usual one.
+    /// Deparses a column default. The decoding session's search path is unknown, so this assumes `pg_catalog, public`.
     fn default_text(&self, stored: &str, table: &Relation) -> PgResult<Arc<str>> {
         let public = self.catalog().namespace_by_name("public")?.map(|row| row.oid);
         let path = Vec::from_iter([PG_CATALOG].into_iter().chain(public));

@@ -1,16 +1,17 @@
-//! What the change log says. A change is a row of values in their stored form, the first of which is its kind. A
-//! transaction describes each table before it changes it, so that decoding needs no catalogs of the past.
+//! The format of the change log. A change is a sequence of values in their stored encoding, the first of which gives
+//! its kind. A transaction logs a description of each table before changing it, so decoding needs no historical
+//! catalogs.
 
 use redoubt_access::value::{Values, encode};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
-/// A value that can be part of a change. The order of fields is part of the volume's format.
+/// A value that can be encoded in the change log. Field order is part of the volume's on-disk format.
 pub trait Logged: Sized {
-    /// Appends it.
+    /// Appends the encoded value to `out`.
     fn write(&self, out: &mut Vec<u8>) -> PgResult<()>;
-    /// Reads it.
+    /// Decodes a value from `from`.
     fn read(from: &mut Values<'_>) -> PgResult<Self>;
 }
 
@@ -50,94 +51,95 @@ macro_rules! logged_structs {
 
 /// The output plugin that needs [`ColumnDetails`].
 pub const DETAILED_PLUGIN: &str = "wal2json";
-/// The other output plugin that shows materialized views.
+/// The other output plugin, besides `wal2json`, that outputs materialized views.
 pub const TEXT_PLUGIN: &str = "test_decoding";
 
-/// The first value of a change.
+/// The change kinds. The kind is the first value of each change.
 pub mod kind {
-    /// A [`Description`](super::Description) follows. While the database has a slot of
-    /// [`DETAILED_PLUGIN`](super::DETAILED_PLUGIN), a list of [`ColumnDetails`](super::ColumnDetails) comes behind it.
+    /// A [`Description`](super::Description) follows. If the database has a slot that uses
+    /// [`DETAILED_PLUGIN`](super::DETAILED_PLUGIN), a list of [`ColumnDetails`](super::ColumnDetails) follows that.
     pub const DESCRIPTION: u8 = b'R';
-    /// A [`RowChange`](super::RowChange).
+    /// A [`RowChange`](super::RowChange) follows.
     pub const ROW: u8 = b'W';
-    /// A [`Truncation`](super::Truncation).
+    /// A [`Truncation`](super::Truncation) follows.
     pub const TRUNCATION: u8 = b'T';
-    /// A [`Message`](super::Message).
+    /// A [`Message`](super::Message) follows.
     pub const MESSAGE: u8 = b'M';
-    /// The OID of a replication origin or a subscription follows, then a change that it has made, with its own kind.
+    /// The OID of a replication origin or subscription follows, and then a change made by that origin, with its own
+    /// kind.
     pub const ORIGIN: u8 = b'G';
-    /// The same without the OID, as formats up to 4 have written it.
+    /// Like `ORIGIN`, but without the OID. Written by formats up to 4.
     pub const REPLAYED: u8 = b'O';
 }
 
 logged_structs! {
-    /// A table as it was when it was changed.
+    /// The description of a table at the time it was changed.
     Description {
-        /// The table itself, then the tables above it under whose names it is published.
+        /// The table itself, followed by the ancestors under whose names it is published.
         tables: Vec<Table>,
-        /// The publications that have it.
+        /// The publications that include the table.
         publications: Vec<Membership>,
     }
 
-    /// Names and columns.
+    /// A table's name and columns.
     Table {
         /// `pg_class.oid`.
         oid: Oid,
-        /// Its schema's name.
+        /// The schema name.
         schema: Arc<str>,
-        /// Its own.
+        /// The table name.
         name: Arc<str>,
         /// `pg_class.relreplident`.
         identity: u8,
-        /// Without the dropped ones.
+        /// The columns, excluding dropped ones.
         columns: Vec<Column>,
     }
 
-    /// A column.
+    /// A column of a described table.
     Column {
-        /// Its name.
+        /// The column name.
         name: Arc<str>,
-        /// Its type.
+        /// The column's type.
         type_oid: Oid,
         /// The type's modifier.
         typmod: i32,
-        /// Its collation.
+        /// The column's collation.
         collation: Oid,
-        /// Whether it is part of the replica identity.
+        /// Whether the column is part of the replica identity.
         is_key: bool,
-        /// Whether it is a generated column.
+        /// Whether this is a generated column.
         is_generated: bool,
-        /// If the type is not built in. Values are logged as text then.
+        /// Set if the type is not built in. Values of such types are logged as text.
         user_type: Option<UserType>,
     }
 
-    /// A type that may have changed or gone when its values are read.
+    /// The names of a user-defined type, which may have been altered or dropped by the time its values are decoded.
     UserType {
-        /// As `format_type` has it.
+        /// The type's name as `format_type` prints it.
         shown: Arc<str>,
         /// The schema of the type, or of a domain's base type.
         schema: Arc<str>,
-        /// That type's name.
+        /// The name of the type, or of a domain's base type.
         name: Arc<str>,
     }
 
-    /// More about a column of the described table.
+    /// Additional information about a column of the described table.
     ColumnDetails {
         /// `pg_attribute.attnum`.
         position: i32,
-        /// Whether it may be NULL.
+        /// Whether the column may be NULL.
         is_nullable: bool,
-        /// Whether it is part of the primary key.
+        /// Whether the column is part of the primary key.
         is_primary: bool,
-        /// Its default, as SQL.
+        /// The column's default, as SQL.
         default: Option<Arc<str>>,
-        /// Its type.
+        /// The column's declared type.
         own_type: TypeNames,
-        /// If that is a domain, the type directly under it.
+        /// If the declared type is a domain, its immediate base type.
         base_type: Option<TypeNames>,
     }
 
-    /// What a type was called.
+    /// A type's names at the time of the change.
     TypeNames {
         /// `pg_type.oid`.
         oid: Oid,
@@ -145,23 +147,23 @@ logged_structs! {
         namespace: Oid,
         /// `pg_type.typname`.
         name: Arc<str>,
-        /// With its modifier, for a search path that has its schema.
+        /// The formatted name with its modifier, for a search path that includes the type's schema.
         visible: Arc<str>,
-        /// The same for any other path.
+        /// The formatted name with its modifier, for any other search path.
         qualified: Arc<str>,
     }
 
-    /// How a publication has a table.
+    /// The terms on which a publication includes a table.
     Membership {
         /// The publication's name.
         publication: Arc<str>,
-        /// Those of the letters I, U, D and T that it publishes.
+        /// The published actions: a subset of the letters I, U, D and T.
         actions: Arc<str>,
-        /// The table under whose name it does.
+        /// The table under whose name the changes are published.
         shown_as: Oid,
-        /// The row filter, as the catalog keeps it.
+        /// The row filter, as SQL.
         filter: Option<Arc<str>>,
-        /// The columns, unless they are all but the generated ones.
+        /// The published columns, or `None` for all except generated columns.
         columns: Option<Vec<Arc<str>>>,
     }
 
@@ -169,11 +171,12 @@ logged_structs! {
     RowChange {
         /// The table's OID.
         table: Oid,
-        /// The replica identity of the row before, with NULL in other columns. An update that keeps the key has none.
+        /// The old row's replica identity, with NULL in the other columns. `None` for an update that does not change
+        /// the key.
         old: Option<Vec<Datum>>,
-        /// The row after.
+        /// The new row.
         new: Option<Vec<Datum>>,
-        /// I, U or D.
+        /// The action: `I` insert, `U` update or `D` delete.
         action: u8,
     }
 
@@ -187,23 +190,23 @@ logged_structs! {
         restarts: bool,
     }
 
-    /// What `pg_logical_emit_message` was given.
+    /// The arguments of a `pg_logical_emit_message` call.
     Message {
-        /// Its prefix.
+        /// The message prefix.
         prefix: Arc<str>,
-        /// Its content.
+        /// The message content.
         content: Arc<[u8]>,
     }
 }
 
-/// A change as it is logged.
+/// Encodes a change for the log, prefixed with its kind.
 pub fn encoded(kind: u8, change: &impl Logged) -> PgResult<Vec<u8>> {
     let mut bytes = Vec::with_capacity(256);
     kind.write(&mut bytes)?;
     change.write(&mut bytes).map(|()| bytes)
 }
 
-/// `XX001`.
+/// Builds the `XX001` error for a corrupt change.
 pub fn damaged() -> PgError {
     PgError::damaged_data("a change in the log of logical replication is damaged")
 }

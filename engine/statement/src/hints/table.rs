@@ -1,4 +1,5 @@
-//! The hint table, `hint_plan.hints`. Version 1.5 knows a statement by its text, and 1.8 by its query identifier.
+//! The hint table, `hint_plan.hints`. Extension version 1.5 identifies a statement by its text, and 1.8 by its query
+//! identifier.
 
 use super::StatementText;
 use crate::in_use::Owner;
@@ -12,7 +13,8 @@ use redoubt_sql::lexer::{byte_range, lex};
 use std::ops::Range;
 use std::sync::Arc;
 
-// The session's search path must not choose the operators. A row for this application comes first, then the longer text.
+// The operators are qualified so that the session's search path cannot affect them. A row for this application takes
+// precedence, then the longer text.
 const BY_TEXT: &str = "SELECT hints FROM ONLY hint_plan.hints WHERE norm_query_string OPERATOR(pg_catalog.=) ANY ($1) \
     AND (application_name OPERATOR(pg_catalog.=) $2 OR application_name OPERATOR(pg_catalog.=) '') \
     ORDER BY application_name DESC, pg_catalog.length(norm_query_string) DESC LIMIT 1";
@@ -20,24 +22,25 @@ const BY_IDENTIFIER: &str = "SELECT hints FROM ONLY hint_plan.hints WHERE query_
     AND (application_name OPERATOR(pg_catalog.=) $2 OR application_name OPERATOR(pg_catalog.=) '') \
     ORDER BY application_name DESC LIMIT 1";
 
-/// The text that the client's statement is in.
+/// The text that contains the client's statement.
 #[derive(Clone)]
 pub(crate) struct ClientText {
     text: Arc<str>,
-    /// A byte of the statement.
+    /// A byte offset within the statement.
     at: usize,
-    /// Routines that it calls have other texts.
+    /// The call depth of the statement. Routines that it calls have their own texts.
     call_depth: u32,
 }
 
 impl Transaction<'_> {
-    /// Whether statements are looked up in the hint table. No plan may then be found by its text, because the table may have changed.
+    /// Whether statements are looked up in the hint table. If so, plans must not be reused by statement text, because
+    /// the table may have changed.
     #[inline]
     pub fn uses_hint_table(self) -> bool {
         self.settings.bool(Parameter::HintPlanEnableHintTable)
     }
 
-    /// Says that the statement at byte `at` of the text is the next to be planned.
+    /// Records that the statement at byte offset `at` of `text` will be planned next.
     #[inline]
     pub fn note_statement_text(self, text: &str, at: usize) {
         if self.uses_hint_table() {
@@ -46,7 +49,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// The hints that the table has for a statement.
+    /// Returns a statement's hints from the hint table.
     pub(super) fn stored_hints(self, table: &Relation, text: StatementText<'_>) -> PgResult<Option<String>> {
         let noted = self.state.client_text.borrow().clone();
         let keys = match (text, noted) {
@@ -74,7 +77,8 @@ impl Transaction<'_> {
         Ok(found)
     }
 
-    /// The query identifier of the statement at a byte of the text, and the texts that a row may have for it.
+    /// Returns the hint table keys of the statement at byte offset `at`: its query identifier, and the normalized texts
+    /// that a row may use for it.
     fn keys_of(self, text: &str, at: usize) -> PgResult<Option<(i64, Vec<String>)>> {
         let statements = unless_transient(redoubt_sql::parse(text))?.unwrap_or_default();
         let statement = statements.iter().find(|statement| at < statement.text_range.end);
@@ -96,7 +100,7 @@ impl Transaction<'_> {
     }
 }
 
-/// The places and numbers of `$1` and its like.
+/// Returns the byte range and number of each `$n` parameter in the text.
 fn parameters(text: &str) -> impl Iterator<Item = (Range<usize>, u64)> {
     lex(text).tokens.into_iter().filter_map(move |token| {
         let range = byte_range(token.span);
@@ -105,7 +109,8 @@ fn parameters(text: &str) -> impl Iterator<Item = (Range<usize>, u64)> {
     })
 }
 
-/// Puts `?` in the places of the parameters that stand for constants: those above the statement's own last one.
+/// Replaces with `?` the parameters that stand for constants, which are those numbered above the statement's own last
+/// parameter.
 fn with_question_marks(numbered: &str, last_own: Option<u64>) -> String {
     let (mut text, mut from) = (String::new(), 0);
     for (range, _) in parameters(numbered).filter(|(_, number)| Some(*number) > last_own) {

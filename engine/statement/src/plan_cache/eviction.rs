@@ -1,4 +1,4 @@
-//! Dropping a prepared statement's plan, and making it again so that its client cannot tell.
+//! Evicts a prepared statement's plan, and later rebuilds it without any effect visible to the client.
 
 use super::weighing::CustomPlans;
 use super::{CachedPlan, Circumstances};
@@ -9,15 +9,15 @@ use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use std::sync::{Arc, Weak};
 
-/// What stays of an evicted plan.
+/// The state that is retained when a plan is evicted.
 pub struct EvictedPlan {
-    /// They stand for the settings that it was made under.
+    /// The format settings, whose identity represents all the settings that the plan was built with.
     formats: Weak<FormatSettings>,
     custom: CustomPlans,
 }
 
-/// The conditions under which a statement's names mean what they meant for an earlier plan. While they hold, planning it
-/// again needs no USAGE on its schemas, just as running that plan would not.
+/// The conditions under which a statement's names resolve as they did for an earlier plan. While they hold, replanning
+/// does not check USAGE on the schemas, just as running the earlier plan would not.
 #[derive(Clone)]
 pub struct ResolvedNames {
     made_under: Circumstances,
@@ -30,7 +30,7 @@ impl ResolvedNames {
         self.made_under.hold(scope) && self.only_for.is_none_or(|user| user == scope.facts().user_oid())
     }
 
-    /// Shares its list of dependencies with other sessions.
+    /// Interns the dependency list, so that it is shared with other sessions.
     pub fn interned(mut self) -> Self {
         self.made_under.catalogs.intern();
         self
@@ -38,12 +38,13 @@ impl ResolvedNames {
 }
 
 impl CachedPlan {
-    /// Returns the conditions under which its names were resolved.
+    /// Returns the conditions under which the plan's names were resolved.
     pub fn resolved_names(&self) -> ResolvedNames {
         ResolvedNames { made_under: self.made_under.clone(), only_for: self.planned.only_for }
     }
 
-    /// False if it has a constant such as `date 'today'`, which planning would read anew.
+    /// Whether the plan can be evicted. It cannot if it has a constant such as `date 'today'`, which replanning would
+    /// evaluate again.
     pub fn is_evictable(&self) -> bool {
         self.planned.dated_us.is_none()
     }
@@ -55,9 +56,11 @@ impl CachedPlan {
 }
 
 impl EvictedPlan {
-    /// Makes the plan again without notices, locks or checks of privileges; its next run takes care of the last two.
+    /// Rebuilds the plan without notices, locks or privilege checks. The next execution takes the locks and checks the
+    /// privileges.
     ///
-    /// Nothing if the settings have changed or planning fails. The statement is then planned like any whose plan is out of date.
+    /// Returns `None` if the settings have changed or planning fails. The statement is then planned like any other
+    /// whose plan is stale.
     pub fn rebuild(
         self,
         scope: &StatementScope<'_>,
@@ -80,7 +83,7 @@ impl EvictedPlan {
 }
 
 impl Transaction<'_> {
-    /// Repeats work whose notices the client has had.
+    /// Calls `run` with notices suppressed. Used to repeat work whose notices the client has already received.
     pub(crate) fn without_notices<T>(self, run: impl FnOnce() -> T) -> T {
         let outer = self.state.dropped_notice.replace(Some(false));
         let result = run();
@@ -90,7 +93,8 @@ impl Transaction<'_> {
 }
 
 impl StatementState {
-    /// Drops the plans of texts and of foreign keys' actions, and the open tables. No statement may be running.
+    /// Drops the plans cached by statement text, the foreign key action plans and the open tables. No statement may be
+    /// running.
     pub fn evict_caches(&self) {
         self.discard_plans();
         self.internal_plans.take();

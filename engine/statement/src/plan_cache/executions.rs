@@ -1,4 +1,4 @@
-//! Executions of cached plans, kept between runs with their relations open.
+//! Caches the executor state of cached plans between runs, with their relations open.
 
 use crate::scope::StatementScope;
 use parking_lot::Mutex;
@@ -9,36 +9,36 @@ use redoubt_plan::Plan;
 use rustc_hash::FxHashMap;
 use std::sync::{Arc, Weak};
 
-/// The kept executions of one session have at most so many nodes together.
+/// The maximum total number of plan nodes in a session's cached executions.
 const MAX_NODES: usize = 192;
-/// That of a larger plan is not kept.
+/// The execution of a plan with more nodes than this is not cached.
 const MAX_NODES_OF_PLAN: usize = MAX_NODES / 4;
 
-/// Where a cached plan keeps its execution, which so goes with it.
+/// The slot in which a cached plan stores its execution, so that the execution is dropped with the plan.
 #[derive(Default)]
 pub(super) struct ExecutionSlot {
-    /// Nothing while it runs, so that a call from inside makes another.
+    /// The cached execution. `None` while it is running, so that a recursive call creates another one.
     idle: Option<Box<Execution>>,
     made_under: Option<Stamp>,
-    /// Keeps the address in the stamp from being used for other settings.
+    /// Prevents the settings address in `conditions` from being reused for other settings.
     _settings: Weak<FormatSettings>,
-    /// How often the stamp has changed.
+    /// The number of times that `conditions` has changed.
     generation: u64,
 }
 
-/// All that an execution may have built on, besides its plan.
+/// Everything besides the plan that an execution may depend on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Stamp {
     catalogs: CatalogState,
     user: Oid,
-    /// The address of the formats, which stand for all settings.
+    /// The address of the format settings, whose identity represents all settings.
     settings: usize,
 }
 
-/// The plans of a session that may keep their executions.
+/// The set of a session's plans that are allowed to cache their executions.
 #[derive(Default)]
 pub(crate) struct KeptExecutions {
-    /// By the address of the plan, which lives as long as its slot does.
+    /// The admitted plans, keyed by the plan's address. A plan lives as long as its slot.
     by_plan: FxHashMap<usize, Admitted>,
     nodes: usize,
     evictions: usize,
@@ -50,7 +50,7 @@ struct Admitted {
 }
 
 impl KeptExecutions {
-    /// Lets a plan keep its execution, if need be in the place of others.
+    /// Allows a plan to cache its execution, evicting others if necessary.
     #[inline]
     pub(super) fn admit(&mut self, plan: &Arc<Plan>, slot: &Arc<Mutex<ExecutionSlot>>) {
         if Arc::weak_count(slot) == 0 && plan.nodes.len() <= MAX_NODES_OF_PLAN {
@@ -61,7 +61,8 @@ impl KeptExecutions {
         }
     }
 
-    /// Evicts in no order of age: statements that come in turn would then all lose their executions.
+    /// Adds a plan, evicting others in arbitrary order. Evicting by age would make statements that run in a cycle all
+    /// lose their executions.
     fn insert(&mut self, address: usize, new: Admitted) {
         self.evict(address);
         if self.nodes + new.nodes > MAX_NODES {
@@ -92,7 +93,8 @@ impl KeptExecutions {
 }
 
 impl StatementScope<'_> {
-    /// An execution of a plan whose tables are locked: that of its last run, if nothing has changed since.
+    /// Returns an execution for a plan whose tables are locked. Reuses that of the last run if nothing has changed
+    /// since.
     pub(crate) fn execution_of(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<Execution> {
         let mut generation = 0;
         if let Some(slot) = self.tx.state.executions.borrow().slot_of(plan)
@@ -115,7 +117,7 @@ impl StatementScope<'_> {
         execution
     }
 
-    /// Ends an execution, and keeps it if its plan is cached and nothing has changed since it was made.
+    /// Ends an execution. It is cached for reuse if its plan is cached and nothing has changed since it was created.
     pub(crate) fn keep_execution(&self, mut execution: Box<Execution>) {
         let Some(slot) = self.tx.state.executions.borrow().slot_of(execution.plan()) else { return };
         let mut slot = slot.lock();
@@ -125,7 +127,8 @@ impl StatementScope<'_> {
         }
     }
 
-    /// Nothing if others have changed the catalogs since the scope was made.
+    /// Returns the current execution conditions, or `None` if another transaction has changed the catalogs since the
+    /// scope was created.
     #[inline]
     fn stamp(&self) -> Option<Stamp> {
         Some(Stamp {

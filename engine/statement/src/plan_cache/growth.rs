@@ -1,5 +1,5 @@
-//! A plan is out of date when a table that it scans has more than doubled. Statistics alone would not tell: nobody else can
-//! analyze what a running transaction has loaded, or a temporary table.
+//! Invalidates a plan when a table that it scans has more than doubled in size. Statistics alone would not detect this,
+//! because no other session can analyze a temporary table or rows loaded by a running transaction.
 
 use crate::run::Planned;
 use crate::scope::StatementScope;
@@ -7,19 +7,21 @@ use redoubt_buffer::{RelKey, Relation};
 use redoubt_plan::range::{PlanRange, RangeKind};
 use std::sync::Arc;
 
-/// The most blocks that a plan's tables may have.
+/// The sizes, in blocks, up to which a plan's tables may grow before the plan is invalid.
 #[derive(Default)]
 pub(super) struct SizeLimits {
     tables: Box<[(Arc<Relation>, u64)]>,
-    /// Partitions and inheriting tables count together, or the plan of them all would be made again for each that grows.
+    /// Partitions and inheritance children share one limit. Otherwise a plan over all of them would be rebuilt whenever
+    /// any one grew.
     partitions: Box<[Arc<Relation>]>,
     max_partition_blocks: u64,
 }
 
 impl SizeLimits {
-    /// For a plan that has just been made. Planning has looked its tables up and opened them.
+    /// Computes the limits for a newly built plan. Planning has already looked up and opened its tables.
     pub(super) fn of(scope: &StatementScope<'_>, planned: &Planned) -> SizeLimits {
-        // Another plan would read a constant such as `'now'` anew. One of many partitions gives way to custom plans.
+        // No limits if replanning would evaluate a constant such as `'now'` again, or if the plan reads many
+        // partitions, in which case custom plans are used instead.
         if planned.dated_us.is_some() || planned.reads_many_partitions() {
             return SizeLimits::default();
         }

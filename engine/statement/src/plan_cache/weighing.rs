@@ -1,7 +1,8 @@
-//! Whether a statement runs by its generic plan, or by a custom plan for its values.
+//! Chooses between a statement's generic plan and a custom plan for its parameter values.
 //!
-//! A generic plan's cost says little: a range between parameters is taken for a fixed share of its table, however large that
-//! is. So a costly generic plan is only put on trial, and the custom plans decide.
+//! A generic plan's estimated cost is unreliable: a range between parameters is assumed to select a fixed fraction of
+//! the table, however large the table is. So an expensive generic plan is used only provisionally, and is checked
+//! against trial custom plans.
 
 use super::CachedPlan;
 use crate::run::Planned;
@@ -10,22 +11,23 @@ use std::mem::discriminant;
 
 /// Generic plans are used for statements that read up to this many partitions.
 pub(crate) const MAX_PARTITIONS: usize = 8;
-/// So many custom plans are made before a generic one is weighed against them, as in PostgreSQL.
+/// The number of custom plans built before the generic plan is compared with them, as in PostgreSQL.
 pub const FIRST_CUSTOM_PLANS: u64 = 5;
-/// One in so many executions tries a custom plan again, since values change. One that pays earns as many more.
+/// A custom plan is tried again once in this many executions, since parameter values change. If it is beneficial, this
+/// many more are tried.
 const TRIAL_PERIOD: u64 = 64;
-/// What planning is taken to cost for each range-table entry.
+/// The assumed planning cost per range table entry.
 const PLANNING_COST: f64 = 5.0;
-/// Planning does not matter while it is a smaller share of a statement's cost.
+/// Planning cost is negligible if it is less than this fraction of a statement's cost.
 const NEGLIGIBLE_SHARE: f64 = 0.01;
 
-/// The custom plans that were made in the place of a generic one.
+/// Statistics about the custom plans built in place of a generic plan.
 #[derive(Clone, Copy)]
 pub(super) struct CustomPlans {
     count: u64,
-    /// With those of planning.
+    /// The total cost of the custom plans, including planning cost.
     costs: f64,
-    /// So many more are made even if none pays.
+    /// The number of further custom plans to build even if none is beneficial.
     trials_left: u64,
     executions_since: u64,
 }
@@ -36,7 +38,7 @@ impl Default for CustomPlans {
     }
 }
 
-/// What every execution asks about its generic plan.
+/// Precomputed cost properties of a generic plan, which every execution checks.
 pub(super) struct Weight {
     reads_much: bool,
     dwarfs_planning: bool,
@@ -49,7 +51,7 @@ impl Weight {
 }
 
 impl CachedPlan {
-    /// Whether this execution of a statement that is prepared once should get a custom plan.
+    /// Whether this execution of a prepared statement should use a custom plan.
     pub fn loses_to_custom(&self) -> bool {
         let guess_loses = |CustomPlans { count, costs, .. }| {
             count < FIRST_CUSTOM_PLANS || costs / (count as f64) < self.planned.cost()
@@ -59,7 +61,7 @@ impl CachedPlan {
             || self.planned.plan.guesses_values && guess_loses(*self.custom.lock())
     }
 
-    /// Whether this execution should find out if a custom plan pays.
+    /// Whether this execution should build a trial custom plan to see if it is beneficial.
     pub fn is_on_trial(&self) -> bool {
         self.weight.dwarfs_planning && {
             let mut made = self.custom.lock();
@@ -68,10 +70,11 @@ impl CachedPlan {
         }
     }
 
-    /// Counts a custom plan that was made in its place.
+    /// Records a custom plan that was built in place of this generic plan.
     pub fn note_custom(&self, custom: &Planned) {
         let generic = &self.planned.plan;
-        // A lone scan that is no guess reads only the rows that are asked for. Where they are few, any such plan will do.
+        // A single scan whose estimate is not a guess reads only the requested rows. If those are few, any such plan is
+        // good enough.
         let may_gain = generic.guesses_values || scans(generic) > 1 || custom.dwarfs_planning();
         let pays = may_gain && !have_one_shape(generic, &custom.plan);
         let mut made = self.custom.lock();
@@ -83,17 +86,17 @@ impl CachedPlan {
 }
 
 impl Planned {
-    /// Whether the plan reads many partitions, among which the values of its parameters might choose.
+    /// Whether the plan reads many partitions that the parameter values might prune.
     pub fn reads_many_partitions(&self) -> bool {
         self.plan.prunable_partitions > MAX_PARTITIONS
     }
 
-    /// Whether it can never stand in for the custom plan that the client of an unprepared statement expects.
+    /// Whether this generic plan can never replace the custom plan that a client expects for an unprepared statement.
     pub fn needs_values(&self) -> bool {
         self.plan.guesses_values || self.reads_much()
     }
 
-    /// Whether it is costly for any values.
+    /// Whether the plan is expensive for all parameter values.
     fn reads_much(&self) -> bool {
         let reads_table = |node: &PlanNode| matches!(node.kind, NodeKind::SeqScan(_));
         self.reads_many_partitions() || self.dwarfs_planning() && self.plan.nodes.iter().any(reads_table)
@@ -107,7 +110,7 @@ impl Planned {
         PLANNING_COST * self.plan.ranges.len().max(1) as f64
     }
 
-    /// With one run of each subquery.
+    /// Returns the plan's total estimated cost, counting one run of each subquery.
     fn cost(&self) -> f64 {
         let Plan { root, subplans, ctes, nodes, .. } = &*self.plan;
         let others =
@@ -120,7 +123,7 @@ fn scans(plan: &Plan) -> usize {
     plan.nodes.iter().filter_map(|node| node.kind.scanned_range()).count()
 }
 
-/// Whether two plans of a statement have the same nodes and indexes, and compute as much for each row.
+/// Whether two plans of a statement have the same nodes and indexes, and the same number of expression steps per row.
 fn have_one_shape(one: &Plan, other: &Plan) -> bool {
     let shape = |node: &PlanNode| {
         let index = match &node.kind {

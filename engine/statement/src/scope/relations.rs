@@ -1,4 +1,4 @@
-//! A scope as the executor sees it.
+//! Implements the executor's `Relations` interface for a statement scope.
 
 use super::StatementScope;
 use crate::settings::Parameter;
@@ -81,7 +81,7 @@ impl Relations for StatementScope<'_> {
         run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
         let txn = self.tx.txn();
-        // Functions may have used later commands even if the one before has written nothing itself.
+        // Functions may have used later command IDs, even if the previous command wrote nothing itself.
         txn.command_for_write();
         txn.advance_command()?;
         self.with_snapshot(snapshot.at_command(txn.command()), run)

@@ -1,4 +1,4 @@
-//! Settings for the time of a call: SET in the definition of a function.
+//! Settings that apply for the duration of a call: the SET clauses of a function definition.
 
 use super::derived::Derived;
 use super::value::Value;
@@ -6,22 +6,22 @@ use super::{Parameter, Settings, Source, Target, Undo, check_context};
 use redoubt_error::{PgError, PgResult, code};
 use std::sync::Arc;
 
-/// What a parameter was before a call that sets it.
+/// A parameter's saved state from before a call that sets it.
 #[derive(Debug)]
 pub struct BeforeCall {
     target: Target,
     previous: Option<(Value, Source)>,
-    /// How many changes could be undone then.
+    /// The length of the undo stack before the call.
     undo: usize,
     before: Derived,
     after: Derived,
 }
 
 impl super::SessionSettings {
-    /// Runs something under other values, as a function with SET clauses is run.
+    /// Calls `run` with these values temporarily set, as for a function with SET clauses.
     ///
     /// # Errors
-    /// Those of SET and of `run`.
+    /// Fails if a value cannot be set or `run` fails.
     pub fn during<T>(&self, values: &[(&str, &str)], run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         let Some(((name, text), rest)) = values.split_first() else { return run() };
         let before = self.set_for_call(name, text, true)?;
@@ -32,15 +32,16 @@ impl super::SessionSettings {
 }
 
 impl Settings {
-    /// Sets a parameter for the time of a call (`SET` of a function). What is given back ends it.
+    /// Sets a parameter for the duration of a call (a function's SET clause). Pass the result to [`Settings::end_call`]
+    /// afterwards.
     ///
     /// # Errors
-    /// As [`Settings::set`].
+    /// Same as [`Settings::set`].
     pub fn set_for_call(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<BeforeCall> {
         let (undo, before) = (self.undo.len(), self.derived());
         let Some(parameter) = self.assignable(name) else {
             self.set_custom(name, Some(text), true, 0)?;
-            // The call's end undoes it, not the transaction's.
+            // The change is undone at the end of the call, not of the transaction, so take it off the undo stack.
             let Some(Undo { target, previous, .. }) = self.undo.pop() else {
                 unreachable!("every change leaves an entry");
             };
@@ -65,21 +66,22 @@ impl Settings {
         Ok(BeforeCall { target, previous, undo, after: self.derived(), before })
     }
 
-    /// A call has ended: the parameter is what it was before.
+    /// Restores a parameter to its previous value at the end of a call.
     pub fn end_call(&mut self, call: BeforeCall) {
         let BeforeCall { target, previous, undo, before, after } = call;
-        // A plain SET in the function outlives the call. Should it be rolled back, the value is the caller's again.
+        // A plain SET inside the function outlives the call. If it is rolled back, the caller's value must be restored.
         if self.undo.iter().skip(undo).any(|entry| entry.target == target && !entry.local)
             && let Some(first) = self.undo.iter_mut().skip(undo).find(|entry| entry.target == target)
         {
             first.previous = previous;
             return;
         }
-        // A SET LOCAL does not.
+        // A SET LOCAL inside the function does not outlive the call.
         let first = undo.min(self.undo.len());
         self.undo.extract_if(first.., |entry| entry.target == target).for_each(drop);
         self.restore(Undo { level: 0, local: true, target, previous });
-        // Whoever has changed nothing finds the same as before, and its plans good.
+        // If the call changed nothing else, restore the identical derived settings, so that the caller's plans stay
+        // valid.
         if Arc::ptr_eq(&self.formats, &after.0) {
             (self.formats, self.search_path) = before;
         } else {
@@ -87,12 +89,13 @@ impl Settings {
         }
     }
 
-    /// How many changes can be undone.
+    /// Returns the number of changes on the undo stack.
     pub fn changes(&self) -> usize {
         self.undo.len()
     }
 
-    /// Undoes all but so many changes, those of a plain SET too. Says whether there were any.
+    /// Undoes all but the first `changes` changes, including those made by a plain SET. Returns whether any were
+    /// undone.
     pub fn undo_since(&mut self, changes: usize) -> bool {
         if self.undo.len() <= changes {
             return false;

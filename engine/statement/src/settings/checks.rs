@@ -1,4 +1,4 @@
-//! Who may set a parameter, and to what where its text has a structure.
+//! Checks who may set a parameter, and validates values that have a structured format.
 
 use super::value::{self, Value};
 use super::{Context, Definition, Kind, Parameter, Settings, datestyle, split_identifiers};
@@ -8,15 +8,15 @@ use redoubt_functions::locale::Locale;
 use redoubt_functions::timezone::Zone;
 use std::sync::Arc;
 
-/// The most that `max_stack_depth` may be, as PostgreSQL's under the usual limit of 8 MB.
+/// The upper limit of `max_stack_depth`, the same as PostgreSQL's under the usual 8 MB stack limit.
 const MAX_STACK_KB: i64 = 7680;
-/// Making a verifier cannot be cancelled, so it must be short.
+/// The upper limit of SCRAM iterations. Computing a verifier cannot be cancelled, so it must be quick.
 const MAX_SCRAM_ITERATIONS: i64 = 1_000_000;
 /// The locales that release 0.5.0 accepted.
 const LOCALES: &[&str] = &["C", "en_US.UTF-8", "", "POSIX", "C.UTF-8"];
 
 impl Settings {
-    /// The parameters that the session has set and that need a privilege.
+    /// Returns the superuser-only parameters that the session has changed.
     pub fn changed_privileged(&self) -> Vec<Parameter> {
         let is_changed = |parameter: &Parameter| {
             parameter.definition().context == Context::Superuser
@@ -25,7 +25,7 @@ impl Settings {
         super::table::ALL.iter().copied().filter(is_changed).collect()
     }
 
-    /// Checks a value, with the hooks of the parameters whose text has a structure.
+    /// Parses and validates a value, applying the parameter's own check if its values have a structured format.
     pub fn check(&self, parameter: Parameter, text: &str) -> PgResult<Value> {
         self.check_as(parameter, parameter.definition(), text)
     }
@@ -37,7 +37,7 @@ impl Settings {
         text: &str,
     ) -> PgResult<Value> {
         match parameter {
-            // Up to release 0.5.0 they were custom settings, so files and catalogs may have any value for them.
+            // Up to release 0.5.0 these were custom settings, so files and catalogs may contain any value for them.
             _ if parameter.is_for_hints() => {
                 hint_value(parameter, text).or_else(|_| value::parse(definition, definition.default))
             }
@@ -73,7 +73,7 @@ impl Settings {
                 None => Err(invalid_value(definition, text).detail("List syntax is invalid.")),
             },
             Parameter::ClientEncoding => match Encoding::named(text) {
-                // Old JDBC drivers want to read back what they have sent.
+                // Old JDBC drivers expect to read back the value that they sent.
                 Some(_) if text == "UNICODE" => Ok(Value::Text(text.to_string())),
                 Some(encoding) => Ok(Value::Text(encoding.supported()?.name().to_string())),
                 None => Err(invalid_value(definition, text)),
@@ -118,7 +118,8 @@ pub(crate) fn hint_value(parameter: Parameter, text: &str) -> PgResult<Value> {
     value::parse(parameter.definition(), word)
 }
 
-/// One of the values that release 0.5.0 had for a parameter. It ignored their case, hyphens and underscores.
+/// Matches `text` against the values that release 0.5.0 accepted for a parameter, ignoring case, hyphens and
+/// underscores as it did.
 fn loosely(definition: &Definition, text: &str, words: &'static [&'static str]) -> Option<Value> {
     value::parse(&Definition { kind: Kind::Only(&Kind::Text, words), ..*definition }, text).ok()
 }
@@ -142,7 +143,7 @@ fn extra_checks(definition: &Definition, text: &str) -> PgResult<Value> {
     checks.map(|checks| Value::Text(checks.join(","))).ok_or_else(|| invalid_value(definition, text))
 }
 
-/// A zone by its name in the tz database or its POSIX rule, or a number of hours east of UTC.
+/// Parses a time zone: a tz database name, a POSIX rule, or a number of hours east of UTC.
 pub fn zone_by_name(text: &str) -> Option<Arc<Zone>> {
     const MAX_HOURS: f64 = 168.0;
     const SECONDS_PER_HOUR: f64 = 3600.0;
@@ -154,7 +155,7 @@ pub fn zone_by_name(text: &str) -> Option<Arc<Zone>> {
     }
 }
 
-/// The canonical name of a fixed zone, `<-07>+07`, read back.
+/// Parses the canonical name of a fixed-offset zone, such as `<-07>+07`.
 fn fixed_by_name(text: &str) -> Option<Arc<Zone>> {
     let inside = text.strip_prefix('<')?.split_once('>')?.0;
     let (sign, clock) = match inside.split_at_checked(1)? {
@@ -223,7 +224,7 @@ pub(super) fn check_context(parameter: Parameter, superuser: bool) -> PgResult<(
     Err(PgError::new(code, message))
 }
 
-/// The refusal to end READ ONLY in a transaction that has run a query.
+/// Builds the error for switching to READ WRITE in a transaction that has already run a query.
 pub fn too_late_for_read_write() -> PgError {
     PgError::new(code::ACTIVE_SQL_TRANSACTION, "transaction read-write mode must be set before any query")
 }

@@ -1,10 +1,10 @@
-//! The `DateStyle` setting: an output format and an input order in one text
-//! (PostgreSQL's check_datestyle, src/backend/commands/variable.c).
+//! The `DateStyle` setting, which combines an output format and an input field order (PostgreSQL's check_datestyle,
+//! src/backend/commands/variable.c).
 
 use redoubt_functions::{DateFormat, DateOrder};
 
-/// Reads a list of key words; parts that are not named stay as they are. The error is the word
-/// that is not known.
+/// Parses a list of keywords. A part that is not specified keeps its current value. The error is the unrecognized
+/// keyword.
 pub fn parse(text: &str, format: DateFormat, order: DateOrder) -> Result<(DateFormat, DateOrder), String> {
     let (mut new_format, mut new_order, mut order_named) = (format, order, false);
     for word in text.split(',') {
@@ -37,7 +37,7 @@ pub fn parse(text: &str, format: DateFormat, order: DateOrder) -> Result<(DateFo
     Ok((new_format, new_order))
 }
 
-/// The canonical text.
+/// Returns the canonical `DateStyle` text.
 pub fn show(format: DateFormat, order: DateOrder) -> String {
     let format = match format {
         DateFormat::Iso => "ISO",

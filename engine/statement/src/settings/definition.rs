@@ -1,26 +1,26 @@
-//! What is known of a configuration parameter.
+//! The definition of a configuration parameter: its type, limits, context and flags.
 
 /// When a parameter may change (`pg_settings.context`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
-    /// Never; it tells a fact.
+    /// Read-only; the parameter reports a property of the server or session.
     Internal,
-    /// At server start only.
+    /// The parameter can be set only at server start.
     Postmaster,
-    /// When the configuration file is read again.
+    /// The parameter can be changed by reloading the configuration file.
     Sighup,
-    /// By superusers, when they connect.
+    /// The parameter can be set only by superusers, at connection start.
     SuperuserBackend,
-    /// By anyone who connects.
+    /// The parameter can be set by any user, but only at connection start.
     Backend,
-    /// By superusers.
+    /// The parameter can be set only by superusers, at any time.
     Superuser,
-    /// By anyone, at any time.
+    /// The parameter can be set by any user, at any time.
     User,
 }
 
 impl Context {
-    /// The word in `pg_settings.context`.
+    /// Returns the context's name, as in `pg_settings.context`.
     pub fn as_str(self) -> &'static str {
         match self {
             Context::Internal => "internal",
@@ -57,37 +57,37 @@ pub enum Unit {
     Mode,
 }
 
-/// How a parameter is treated otherwise than others.
+/// A flag that gives a parameter special treatment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flag {
     /// Reported to the client when it changes.
     Report,
-    /// It bears on plans.
+    /// The parameter affects plans, and is shown by EXPLAIN (SETTINGS).
     Explain,
-    /// RESET ALL leaves it alone.
+    /// RESET ALL does not reset the parameter.
     NoResetAll,
     /// Not in SHOW ALL and `pg_settings`.
     NoShowAll,
     /// Not in PostgreSQL's sample configuration.
     NotInSample,
-    /// Known only once the server runs.
+    /// The value is known only once the server is running.
     RuntimeComputed,
-    /// It tells of the machine, which is not for every user to know.
+    /// The value reveals details of the host, so not every user may read it.
     SuperuserOnly,
-    /// SET takes several values.
+    /// SET accepts a list of values.
     List,
-    /// It has no meaning here.
+    /// The parameter is accepted but has no effect in Redoubt.
     Inert,
-    /// It cannot be reset, nor set for the time of a call.
+    /// The parameter cannot be reset, or set in a function's SET clause.
     NoReset,
-    /// Clusters before PostgreSQL 18 do not have it.
+    /// The parameter does not exist before PostgreSQL 18.
     AddedIn18,
-    /// Clusters from PostgreSQL 18 on do not have it.
+    /// The parameter does not exist in PostgreSQL 18 and later.
     RemovedIn18,
 }
 
 impl Flag {
-    /// Its name in `pg_settings_get_flags`, if it is shown there.
+    /// Returns the flag's name in `pg_settings_get_flags`, if it is shown there.
     pub fn shown(self) -> Option<&'static str> {
         match self {
             Flag::Explain => Some("EXPLAIN"),
@@ -106,45 +106,45 @@ impl Flag {
     }
 }
 
-/// What values a parameter takes.
+/// The type and allowed values of a parameter.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
     /// `on` or `off`.
     Bool,
     /// An integer within limits.
     Int(i64, i64, Unit),
-    /// A number within limits.
+    /// A floating-point number within limits.
     Real(f64, f64, Unit),
     /// One of these words.
     Enum(&'static [&'static str]),
     /// Text, checked by the parameter's own hook.
     Text,
-    /// Accepted only with these values, because nothing else is built.
+    /// A parameter of the given kind that accepts only these values, because other behaviors are not implemented.
     Only(&'static Kind, &'static [&'static str]),
 }
 
 impl Kind {
-    /// The kind as PostgreSQL has it.
+    /// Returns the kind as PostgreSQL defines it, without any `Only` restriction.
     pub fn unrestricted(self) -> Kind {
         if let Kind::Only(kind, _) = self { *kind } else { self }
     }
 }
 
-/// One parameter.
+/// The definition of one configuration parameter.
 #[derive(Clone, Copy, Debug)]
 pub struct Definition {
-    /// Its name as `SHOW` prints it.
+    /// The parameter's name, as `SHOW` prints it.
     pub name: &'static str,
-    /// Its values.
+    /// The parameter's type and allowed values.
     pub kind: Kind,
-    /// Its default.
+    /// The default value.
     pub default: &'static str,
-    /// When it may change.
+    /// When, and by whom, the parameter may be changed.
     pub context: Context,
-    /// How it is treated otherwise than others.
+    /// The parameter's flags.
     pub flags: &'static [Flag],
-    /// Its heading in `pg_settings`.
+    /// The parameter's category in `pg_settings`.
     pub category: &'static str,
-    /// What it does, in our words.
+    /// Redoubt's own description of the parameter.
     pub description: &'static str,
 }

@@ -1,7 +1,8 @@
-//! The formats and the search path, which follow from the values.
+//! The format settings and the search path, which are derived from the parameter values.
 //!
-//! A plan is good while the formats are the very ones that it was made under. Equal values therefore get the same formats
-//! again: plans outlive a SET LOCAL in every transaction, and a function's SET clause.
+//! A plan is valid while the format settings are the same object (by `Arc` identity) that it was built with. Equal
+//! values therefore get the same object again, so that plans survive a SET LOCAL in every transaction, or a function's
+//! SET clause.
 
 use super::value::Value;
 use super::{Parameter, Settings, Source, table};
@@ -9,20 +10,21 @@ use redoubt_functions::Settings as FormatSettings;
 use redoubt_functions::locale::{Locale, Locales};
 use std::sync::Arc;
 
-/// Combinations of values that are remembered.
+/// The maximum number of value combinations that are cached.
 const MAX_COMBINATIONS: usize = 32;
 
-/// Formats and search path.
+/// The derived settings: format settings and search path.
 pub(super) type Derived = (Arc<FormatSettings>, Arc<[String]>);
 
-/// Values that have been set, and what follows from them.
+/// A combination of non-default parameter values, with the settings derived from it.
 #[derive(Debug)]
 pub(super) struct Combination {
     values: Vec<(Parameter, Value)>,
     derived: Derived,
 }
 
-/// False for parameters that applications vary from request to request and that no plan looks at.
+/// Whether a parameter may affect plans. False for parameters that applications change between requests and that no
+/// plan uses.
 pub(super) fn may_affect_plans(parameter: Parameter) -> bool {
     use Parameter as P;
     !matches!(
@@ -39,7 +41,7 @@ pub(super) fn may_affect_plans(parameter: Parameter) -> bool {
 }
 
 impl Settings {
-    /// Brings what is derived up to the values, after a session has set or reset some.
+    /// Updates the derived settings after the session has set or reset parameters.
     pub(super) fn refresh(&mut self) {
         let values: Vec<_> = self.set_values().collect();
         let is_same = |known: &Arc<Combination>| {
@@ -56,7 +58,8 @@ impl Settings {
         self.combinations.insert(0, Arc::new(Combination { values, derived: self.derived() }));
     }
 
-    /// The same after a change below the session, which may be one of a default.
+    /// Updates the derived settings after a base value has changed. This clears the cache, since a default may have
+    /// changed.
     pub(super) fn refresh_base(&mut self) {
         self.combinations.clear();
         self.refresh();

@@ -1,6 +1,6 @@
-//! The syntax of `postgresql.conf`, which extensions' control files have too.
+//! Parses the syntax of `postgresql.conf`, which extension control files also use.
 
-/// One assignment of the file.
+/// One `name = value` assignment in the file.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Assignment {
     /// Parameter name.
@@ -9,16 +9,16 @@ pub struct Assignment {
     pub value: String,
 }
 
-/// What each line says that says something, with its number from 1.
+/// Parses each line that is not blank or a comment, and returns it with its line number, starting at 1.
 pub fn lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String>)> {
     let numbered = text.lines().enumerate();
     numbered.filter_map(|(index, line)| Some((index as i32 + 1, parse_line(line).transpose()?)))
 }
 
-/// What one line says, if anything.
+/// Parses one line. Returns `None` for a blank line or a comment.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns a description of the syntax error.
 pub fn parse_line(line: &str) -> Result<Option<Assignment>, String> {
     let line = line.trim_start();
     if line.is_empty() || line.starts_with('#') {
@@ -45,8 +45,8 @@ pub fn parse_line(line: &str) -> Result<Option<Assignment>, String> {
     Ok(Some(Assignment { name: name.to_string(), value }))
 }
 
-/// The content of a quoted value whose opening quote is gone, and what follows its end. A quote is
-/// written twice or behind a backslash.
+/// Parses a quoted value, starting after its opening quote. Returns the content and the text after the closing quote. A
+/// quote is escaped by doubling it or with a backslash.
 fn unquote(text: &str) -> Result<(String, &str), String> {
     let mut value = String::new();
     let mut chars = text.char_indices();

@@ -1,4 +1,4 @@
-//! Lists of identifiers, as `search_path` is one.
+//! Parses lists of identifiers, such as `search_path`.
 
 /// PostgreSQL's SplitIdentifierString: comma-separated names, folded to lower case unless quoted.
 pub fn split_identifiers(text: &str) -> Option<Vec<String>> {

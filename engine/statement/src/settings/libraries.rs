@@ -1,4 +1,4 @@
-//! The lists of libraries to preload. Naming one turns on a part of the server.
+//! The lists of libraries to preload. Listing a library enables the corresponding built-in part of the server.
 
 use super::value::{Value, show_raw};
 use super::{Parameter, Settings};
@@ -11,7 +11,7 @@ impl Settings {
         lists.into_iter().any(|list| self.text(list).split(',').any(|name| name == library))
     }
 
-    /// Checks what was assigned to libraries' parameters before they were preloaded.
+    /// Validates the values that were assigned to a library's parameters before the library was preloaded.
     pub(super) fn check_placeholders(&self) -> PgResult<()> {
         for (name, (value, _)) in &self.custom_reset {
             if let Some(parameter) = self.assignable(name) {
@@ -22,7 +22,7 @@ impl Settings {
     }
 }
 
-/// A list with plain names and commas.
+/// Validates a list of libraries, and normalizes it to plain, comma-separated names.
 pub(super) fn check(list: Parameter, text: &str) -> PgResult<Value> {
     let known: &[&str] = match list {
         Parameter::SharedPreloadLibraries => {

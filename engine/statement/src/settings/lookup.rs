@@ -1,39 +1,38 @@
-//! Finding parameters and their definitions.
+//! Looks up parameters and their definitions.
 
 use super::Settings;
 use super::definition::{Definition, Flag};
 use super::table::{ALL, Parameter};
 
 impl Parameter {
-    /// Its definition.
+    /// Returns the parameter's definition in the current PostgreSQL version.
     pub fn definition(self) -> &'static Definition {
         self.definition_in(redoubt_version::PostgresVersion::current())
     }
 
-    /// Whether it has a flag.
+    /// Whether the parameter has this flag.
     pub fn is(self, flag: Flag) -> bool {
         self.definition().flags.contains(&flag)
     }
 
-    /// Whether it is one of `pg_hint_plan`'s.
+    /// Whether the parameter belongs to `pg_hint_plan`.
     pub(crate) fn is_for_hints(self) -> bool {
         self.definition().name.starts_with("pg_hint_plan.")
     }
 
-    /// The library that defines it, if that must be preloaded.
+    /// Returns the library that defines the parameter, if that library must be preloaded.
     fn library(self) -> Option<&'static str> {
         self.definition().name.starts_with("pgaudit.").then_some("pgaudit")
     }
 
-    /// Looks a parameter up by name, whatever the case; `TIME ZONE`-like spellings are the
-    /// statement layer's business.
+    /// Looks up a parameter by name, case-insensitively. The caller must handle special syntax such as `TIME ZONE`.
     pub fn by_name(name: &str) -> Option<Parameter> {
         Parameter::named_in(redoubt_version::PostgresVersion::current(), name)
     }
 }
 
 impl Settings {
-    /// The parameters that SHOW ALL and `pg_settings` list, in their order.
+    /// Returns the parameters that SHOW ALL and `pg_settings` list, sorted by name.
     pub fn listed(&self) -> Vec<Parameter> {
         let mut listed = ALL.to_vec();
         listed.retain(|parameter| {
@@ -43,7 +42,7 @@ impl Settings {
         listed
     }
 
-    /// As [`Parameter::by_name`], but a library's names are custom ones unless it is preloaded.
+    /// Like [`Parameter::by_name`], but treats a library's parameters as custom ones unless the library is preloaded.
     pub(super) fn defined(&self, name: &str) -> Option<Parameter> {
         Parameter::by_name(name).filter(|parameter| self.defines(*parameter))
     }

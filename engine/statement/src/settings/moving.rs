@@ -1,7 +1,7 @@
-//! The settings of a session that moves to another instance.
+//! Transfers a session's settings when the session moves to another instance.
 //!
-//! What its login or SET has given it moves, with the source and with the value that RESET returns to. All other values are
-//! the server's. The next instance has its own, and the session takes those as it would in a reload.
+//! Values that came from the login or from SET are transferred, with their source and their reset value. All other
+//! values belong to the server. The new instance has its own, which the session takes on as it would in a reload.
 
 use super::checks::{check_context, unrecognized};
 use super::value::{Value, show_raw};
@@ -9,20 +9,20 @@ use super::{Context, Flag, Parameter, Settings, Source, UNSET, is_custom, table}
 use redoubt_error::{PgError, PgResult};
 use serde::{Deserialize, Serialize};
 
-/// A session's own part of its settings.
+/// The session-specific settings that are transferred in a move.
 #[derive(Serialize, Deserialize)]
 pub struct MovedSettings {
     parameters: Vec<MovedSetting>,
-    /// All custom parameters, since even one without a value can be shown.
+    /// All custom parameters, since even one without a value is visible to SHOW.
     custom: Vec<MovedSetting>,
-    /// What RESET ROLE returns to.
+    /// The role that RESET ROLE restores.
     pub login_role: String,
-    /// The reported parameters whose values the client knows.
+    /// The reported parameters whose current values have been sent to the client.
     known_to_client: Vec<(String, String)>,
     reported_path: Option<String>,
 }
 
-/// A value is missing where it is the server's.
+/// One transferred setting. `value` or `reset` is `None` if it comes from the server's configuration.
 #[derive(Serialize, Deserialize)]
 struct MovedSetting {
     name: String,
@@ -31,7 +31,8 @@ struct MovedSetting {
 }
 
 impl MovedSettings {
-    /// The same for [`Settings::restore_without_sources`] of an earlier release, and the custom names among them.
+    /// Converts to the form that an earlier release passes to [`Settings::restore_without_sources`]: the values, and
+    /// the names of the custom parameters.
     pub fn without_sources(&self) -> (Vec<(String, String, bool)>, Vec<String>) {
         let values = self.parameters.iter().chain(&self.custom).filter_map(|setting| {
             let (text, source) = setting.value.clone()?;
@@ -42,7 +43,7 @@ impl MovedSettings {
 }
 
 impl Settings {
-    /// Describes the settings between two transactions.
+    /// Exports the settings for a move. Must be called between transactions.
     pub fn describe_for_move(&self) -> MovedSettings {
         let Settings {
             values,
@@ -51,13 +52,13 @@ impl Settings {
             custom_reset,
             reported,
             reported_path,
-            // It ends with a transaction.
+            // This does not outlive a transaction.
             undo: _,
-            // These follow from the values.
+            // These are derived from the values.
             formats: _,
             search_path: _,
             combinations: _,
-            // It is about the server's files.
+            // This concerns the server's configuration files.
             ignored: _,
         } = self;
         let parameters = table::ALL.iter().filter(|parameter| self.moves(**parameter)).map(|parameter| {
@@ -82,17 +83,19 @@ impl Settings {
         }
     }
 
-    /// Turns the settings of a new login into those of the moved session. `server` has what that login began with.
+    /// Replaces the settings of a new login with those of the moved session. `server` has the server settings that the
+    /// login started from.
     ///
     /// # Errors
-    /// If this instance does not know a parameter, or refuses its value.
+    /// Fails if this instance does not know a parameter or rejects its value.
     pub fn restore_moved(
         &mut self,
         moved: &MovedSettings,
         server: &Settings,
         superuser: bool,
     ) -> PgResult<()> {
-        // ALTER ROLE and ALTER DATABASE apply to later logins only. The parameters of a newly loaded library are an exception.
+        // Undo this login's values, because ALTER ROLE and ALTER DATABASE apply only to later logins. The parameters of
+        // a newly loaded library are an exception.
         for &parameter in table::ALL {
             let (name, index) = (parameter.definition().name, parameter as usize);
             if is_own(self.reset[index].1)
@@ -129,10 +132,11 @@ impl Settings {
         Ok(())
     }
 
-    /// The same for a description of release 0.5.0 or earlier: names, values, and whether SET gave them.
+    /// Like [`Settings::restore_moved`], for settings exported by release 0.5.0 or earlier: names, values, and whether
+    /// each came from SET.
     ///
     /// # Errors
-    /// As [`Settings::restore_moved`], and if the source of a value cannot be inferred.
+    /// Same as [`Settings::restore_moved`]. Also fails if the source of a value cannot be inferred.
     pub fn restore_without_sources(
         &mut self,
         values: &[(String, String, bool)],
@@ -141,7 +145,8 @@ impl Settings {
     ) -> PgResult<()> {
         for (name, text, was_set) in values {
             if custom_names.contains(name) {
-                // Those releases mark every custom value as set. One that the login gives too keeps its source.
+                // Those releases mark every custom value as coming from SET. If the login gives the same value, keep
+                // the login's source.
                 if !self.show(name).is_ok_and(|shown| shown == *text) {
                     let _refused = self.set(name, Some(text), false, 0, superuser);
                 }
@@ -149,11 +154,12 @@ impl Settings {
                 self.set(name, Some(text), false, 0, true)?;
             } else if self.show(name)? != *text {
                 match self.assignable(name).map(|parameter| (parameter, self.reset[parameter as usize].1)) {
-                    // The session had yet to take over a reload.
+                    // The session had not yet applied a configuration reload.
                     Some((parameter, Source::ConfigurationFile | Source::CommandLine)) => {
                         self.note_report(parameter)
                     }
-                    // A file or a role has lost the setting since, and only the first would apply to the session.
+                    // The setting has since been removed from a file or from a role. Only the former would apply to the
+                    // session, and the two cannot be told apart.
                     Some((_, Source::Default)) | None => {
                         return Err(PgError::unsupported(format!("moving \"{name}\" without its source")));
                     }
@@ -165,7 +171,7 @@ impl Settings {
         Ok(())
     }
 
-    /// The last step of a move: the client is to be told of the reported values that it does not know, and of no others.
+    /// Finishes a move by queuing reports for exactly those parameters whose current values the client does not have.
     pub fn restore_reports(&mut self, moved: &MovedSettings) {
         let is_known = |parameter: Parameter| {
             let (name, value) = (parameter.definition().name, self.show_parameter(parameter));
@@ -177,7 +183,8 @@ impl Settings {
         self.reported_path.clone_from(&moved.reported_path);
     }
 
-    /// The roles need checks of their own, and a transaction's modes end with it.
+    /// Whether a parameter is transferred in a move. The role settings are not, since they need their own checks, nor
+    /// are transaction modes, which end with the transaction.
     fn moves(&self, parameter: Parameter) -> bool {
         let definition = parameter.definition();
         !matches!(definition.context, Context::Internal | Context::Postmaster | Context::Sighup)

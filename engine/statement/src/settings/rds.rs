@@ -1,8 +1,9 @@
-//! What Amazon RDS changes about parameters (`docs/aurora.md`).
+//! The ways in which Amazon RDS changes the behavior of parameters (`docs/aurora.md`).
 
 use super::{Parameter, Settings, UNSET};
 
-/// Beginnings of names. No parameter of superusers that has one names a file or a library, or turns off a check of privileges.
+/// Name prefixes of the superuser-only parameters that administrators may set. None of these parameters names a file or
+/// library, or disables a privilege check.
 const FOR_ADMINISTRATORS: [&str; 12] = [
     "auto_explain.",
     "compute_query_id",
@@ -18,32 +19,33 @@ const FOR_ADMINISTRATORS: [&str; 12] = [
     "track_",
 ];
 
-/// Whether `rds_superuser` may SET a parameter that is for superusers.
+/// Whether `rds_superuser` may SET this superuser-only parameter.
 pub(crate) fn is_for_administrators(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     FOR_ADMINISTRATORS.iter().any(|start| name.starts_with(start))
 }
 
 impl Parameter {
-    /// Whether only the server's configuration gives it its effect, while any session or role may still set the name as a
-    /// custom one, as in release 0.4.0.
+    /// Whether the parameter takes effect only from the server's configuration. Any session or role may still set the
+    /// name as a custom parameter, as in release 0.4.0.
     pub fn is_custom_in_sessions(self) -> bool {
         matches!(self, Parameter::RdsLogicalReplication | Parameter::RdsRestrictPasswordCommands)
     }
 }
 
 impl Settings {
-    /// Whether replication slots can be made and read.
+    /// Whether logical replication slots can be created and read.
     pub fn has_logical_wal(&self) -> bool {
         self.text(Parameter::WalLevel) == "logical" || self.bool(Parameter::RdsLogicalReplication)
     }
 
-    /// The parameter that a session's or a role's value of this name is for, unless that is a custom one.
+    /// Returns the parameter that a session or role sets under this name, or `None` if that would be a custom
+    /// parameter.
     pub(super) fn assignable(&self, name: &str) -> Option<Parameter> {
         self.defined(name).filter(|parameter| !parameter.is_custom_in_sessions())
     }
 
-    /// The parameter that SHOW means, unless that is a custom one.
+    /// Returns the parameter that SHOW displays for this name, or `None` if it displays a custom parameter.
     pub(super) fn shown(&self, name: &str) -> Option<Parameter> {
         self.defined(name).filter(|parameter| {
             !parameter.is_custom_in_sessions()
@@ -51,7 +53,8 @@ impl Settings {
         })
     }
 
-    /// `wal_level` and `rds.logical_replication` show the same fact, whichever has set it.
+    /// Returns the value implied for `wal_level` or `rds.logical_replication`. Both report whether logical replication
+    /// is on, whichever of them enabled it.
     pub(super) fn implied_value(&self, parameter: Parameter) -> Option<&'static str> {
         match parameter {
             Parameter::WalLevel => self.has_logical_wal().then_some("logical"),

@@ -1,21 +1,22 @@
-//! A configuration file that has been read again, while sessions run.
+//! Applies a reloaded configuration file to running sessions.
 
 use super::{Context, Parameter, Settings, Source, Target, UNSET, table};
 
-/// Whether a value came from no weightier place than the file.
+/// Whether a value's source has no higher priority than the configuration file, so that a reload overrides it.
 fn in_file(source: Source) -> bool {
     matches!(source, Source::Default | Source::ConfigurationFile)
 }
 
 impl Settings {
-    /// Takes over what a configuration file read again says, wherever nothing weightier has been said since. Gives
-    /// the names of parameters that would have changed and cannot while the server runs.
+    /// Applies the values of a reloaded configuration file, except where a higher-priority source has set the
+    /// parameter. Returns the names of changed parameters that need a restart.
     pub fn adopt(&mut self, new: &Settings) -> Vec<&'static str> {
         let mut refused = Vec::new();
         for parameter in table::ALL {
             let index = *parameter as usize;
             let ((old, old_source), (value, source)) = (&self.reset[index], &new.reset[index]);
-            // What no file has named is as it was; facts about the session are of that kind.
+            // Skip parameters that neither the old nor the new file sets, which includes those that reflect session
+            // state.
             if [*old_source, *source].iter().all(|source| *source != Source::ConfigurationFile) {
                 continue;
             }
@@ -47,7 +48,7 @@ impl Settings {
         refused
     }
 
-    /// Takes over one parameter with its source, whatever its context.
+    /// Copies one parameter's value and source from `new`, regardless of its context.
     pub fn take_from(&mut self, new: &Settings, parameter: Parameter) {
         let index = parameter as usize;
         (self.reset[index], self.values[index]) = (new.reset[index].clone(), new.reset[index].clone());
@@ -108,7 +109,7 @@ mod tests {
         ] {
             assert_eq!(shown(&settings, name), value, "{name}");
         }
-        // The SET is undone: what the file says now shows.
+        // Once the SET is undone, the file's new value applies.
         settings.end_level(1, false);
         assert_eq!(shown(&settings, "deadlock_timeout"), "4s");
     }

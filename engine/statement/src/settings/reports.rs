@@ -1,18 +1,18 @@
-//! The parameters whose values a client is told: at the start, and whenever they change.
+//! The parameters that are reported to the client (ParameterStatus), at session start and whenever they change.
 
 use super::{Flag, Parameter, Settings, table};
 
 impl Settings {
-    /// Whether [`Settings::take_reports`] may have any.
+    /// Whether [`Settings::take_reports`] may return anything.
     #[inline]
     pub fn has_reports(&self) -> bool {
         !self.reported.is_empty()
     }
 
-    /// Reported parameters that changed since the last call, with their values.
+    /// Returns the reported parameters that changed since the last call, with their values.
     pub fn take_reports(&mut self) -> Vec<(&'static str, String)> {
         let mut reported = std::mem::take(&mut self.reported);
-        // Functions and maintenance set the path and set it back.
+        // Functions and maintenance commands change the path and restore it, so report it only if it differs.
         if let Some(at) = reported.iter().position(|parameter| *parameter == Parameter::SearchPath) {
             let path = Some(self.show_parameter(Parameter::SearchPath));
             if path == self.reported_path {
@@ -26,7 +26,7 @@ impl Settings {
             .collect()
     }
 
-    /// All reported parameters, for the start of a session.
+    /// Returns all parameters that are reported to the client, with their values. Used at session start.
     pub fn all_reports(&self) -> Vec<(&'static str, String)> {
         table::ALL
             .iter()

@@ -1,8 +1,9 @@
-//! The configuration parameters there are, under PostgreSQL's names, defaults and limits
-//! (documentation, "Server Configuration"; `pg_settings`).
+//! The table of all configuration parameters, with PostgreSQL's names, defaults and limits (documentation, "Server
+//! Configuration"; `pg_settings`).
 //!
-//! A parameter is honoured, or has no meaning here and is only kept and shown (`Inert`), or would promise what is not
-//! built: then other values than those listed (`Only`) are refused with 0A000. `docs/settings.md` says which is which.
+//! A parameter is either implemented, or has no effect and is only stored and shown (`Inert`), or is restricted
+//! (`Only`). A restricted parameter rejects, with 0A000, values that would imply unimplemented behavior.
+//! `docs/settings.md` lists which is which.
 
 use super::definition::{Context, Definition, Flag, Kind, Unit};
 
@@ -22,13 +23,13 @@ const NO_FEATURE: &str = "No effect: what it configures does not exist here.";
 
 macro_rules! parameters {
     ($($id:ident $name:literal $kind:expr, $default:literal, $context:ident, [$($flag:ident)*], $category:expr, $description:expr;)*) => {
-        /// A parameter, by position in [`DEFINITIONS`].
+        /// A configuration parameter. Its discriminant is its index in [`DEFINITIONS`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[allow(missing_docs)]
         #[repr(usize)]
         pub enum Parameter { $($id),* }
 
-        /// Every parameter as the first version with it defines it, in the order of [`Parameter`].
+        /// The definition of each parameter in the earliest version that has it, in the order of [`Parameter`].
         pub static DEFINITIONS: &[Definition] = &[$(Definition {
             name: $name, kind: $kind, default: $default, context: Context::$context, flags: &[$(Flag::$flag),*],
             category: $category, description: $description,

@@ -1,25 +1,24 @@
-//! Reading and showing the values of parameters, with units and limits
-//! (PostgreSQL's src/backend/utils/misc/guc.c).
+//! Parses and formats parameter values, with units and limits (PostgreSQL's src/backend/utils/misc/guc.c).
 
 use super::definition::{Definition, Kind, Unit};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::parse_bool;
 use redoubt_version::Behavior;
 
-/// A value in its checked form.
+/// A validated parameter value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// On or off.
     Bool(bool),
-    /// In the parameter's own unit.
+    /// An integer, in the parameter's own unit.
     Int(i64),
-    /// A number.
+    /// A floating-point number.
     Real(f64),
     /// An enum word or free text.
     Text(String),
 }
 
-/// Checks `text` as a value of the parameter.
+/// Parses and validates `text` as a value of the parameter.
 pub fn parse(definition: &Definition, text: &str) -> PgResult<Value> {
     parse_as(definition, definition.kind, text)
 }
@@ -54,7 +53,7 @@ pub fn show(definition: &Definition, value: &Value) -> String {
     }
 }
 
-/// The text in `pg_settings.setting`: without a unit.
+/// Formats a value without a unit, as in `pg_settings.setting`.
 pub fn show_raw(value: &Value) -> String {
     match value {
         Value::Bool(on) => if *on { "on" } else { "off" }.to_string(),
@@ -71,7 +70,7 @@ fn invalid(definition: &Definition, text: &str) -> PgError {
     )
 }
 
-/// A number to six digits, as C's `%g`.
+/// Formats a number with six significant digits, like C's `%g`.
 pub fn show_real(number: f64) -> String {
     let scientific = format!("{number:.5e}");
     match scientific.split_once('e').map(|(digits, power)| (digits, power.parse::<i32>())) {
@@ -82,7 +81,7 @@ pub fn show_real(number: f64) -> String {
     }
 }
 
-/// Units by name, in multiples of the first.
+/// A family of units: each unit's name and its size as a multiple of the first.
 type Scale = &'static [(&'static str, f64)];
 
 const KIB: f64 = 1024.0;
@@ -90,7 +89,7 @@ const TIMES: Scale = &[("us", 1.0), ("ms", 1e3), ("s", 1e6), ("min", 60e6), ("h"
 const SIZES: Scale =
     &[("B", 1.0), ("kB", KIB), ("MB", KIB * KIB), ("GB", KIB * KIB * KIB), ("TB", KIB * KIB * KIB * KIB)];
 
-/// A unit's name, its scale, and its size on that.
+/// Returns a unit's name, its family, and its size within that family.
 fn measure(unit: Unit) -> Option<(&'static str, Scale, f64)> {
     match unit {
         Unit::None | Unit::Mode => None,
@@ -104,19 +103,20 @@ fn measure(unit: Unit) -> Option<(&'static str, Scale, f64)> {
     }
 }
 
-/// `pg_settings.unit`.
+/// Returns the unit's name, as in `pg_settings.unit`.
 pub fn unit_name(unit: Unit) -> Option<&'static str> {
     measure(unit).map(|(name, ..)| name)
 }
 
-/// A number in the largest unit that divides it; 0 and -1 go without one.
+/// Formats a number in the largest unit that divides it evenly. Returns `None` for values such as 0 and -1, which are
+/// shown without a unit.
 fn with_unit(number: f64, unit: Unit) -> Option<String> {
     let (_, scale, size) = measure(unit).filter(|_| number > 0.0)?;
     let mut counts = scale.iter().rev().map(|(name, factor)| (number * size / factor, name));
     counts.find(|(count, _)| count.fract() == 0.0).map(|(count, name)| format!("{count}{name}"))
 }
 
-/// A number with or without a unit, in the parameter's own.
+/// Parses a number with an optional unit, and converts it to the parameter's own unit.
 fn parse_number(definition: &Definition, text: &str, unit: Unit) -> PgResult<f64> {
     let trimmed = text.trim();
     if unit == Unit::Mode && trimmed.starts_with('0') {
@@ -169,7 +169,7 @@ fn parse_real(definition: &Definition, text: &str, min: f64, max: f64, unit: Uni
 
 fn parse_enum(definition: &Definition, text: &str, words: &[&str]) -> PgResult<Value> {
     let found = words.iter().find(|word| word.eq_ignore_ascii_case(text.trim())).copied().or_else(|| {
-        // Levels of messages have names that are not listed.
+        // Message levels also accept some names that are not listed.
         if words.contains(&"debug2") {
             let hidden = [("debug", "debug2"), ("info", "info"), ("fatal", "fatal"), ("panic", "panic")];
             return hidden
@@ -190,7 +190,8 @@ fn parse_enum(definition: &Definition, text: &str, words: &[&str]) -> PgResult<V
     }
 }
 
-/// Values that mean what is always done. Names are compared loosely.
+/// Parses the value of a restricted (`Only`) parameter, which must match one of the implemented values. Names are
+/// compared loosely.
 fn parse_only(definition: &Definition, kind: Kind, text: &str, words: &[&str]) -> PgResult<Value> {
     let plain = |value: &Value| match value {
         Value::Text(text) => Value::Text(text.trim().to_ascii_lowercase().replace(['-', '_'], "")),

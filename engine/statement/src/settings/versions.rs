@@ -1,4 +1,4 @@
-//! Which parameters a PostgreSQL version has, and where it defines them differently.
+//! The differences in parameters between PostgreSQL versions: which ones exist, and how they are defined.
 
 use super::definition::Unit;
 use super::table::ALL;
@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 static OF_18: LazyLock<Vec<Definition>> = LazyLock::new(|| ALL.iter().copied().map(revised_in_18).collect());
 
-/// The parameters by the lengths of their names in any version, so that a lookup compares few.
+/// The parameters grouped by the length of their name in any version, so that a lookup compares only a few.
 static BY_NAME_LENGTH: LazyLock<Vec<Vec<Parameter>>> = LazyLock::new(|| {
     let mut lists: Vec<Vec<Parameter>> = Vec::new();
     for parameter in ALL {
@@ -23,7 +23,7 @@ static BY_NAME_LENGTH: LazyLock<Vec<Vec<Parameter>>> = LazyLock::new(|| {
 });
 
 impl Parameter {
-    /// Whether the cluster's version has it. If not, it keeps its default.
+    /// Whether the parameter exists in the cluster's version. If not, it keeps its default.
     pub fn exists(self) -> bool {
         self.exists_in(PostgresVersion::current())
     }
@@ -42,7 +42,8 @@ impl Parameter {
         }
     }
 
-    /// A renamed parameter keeps its first name too, since functions, roles and databases have stored it.
+    /// Looks up a parameter by name in a version. A renamed parameter is also found by its original name, which
+    /// functions, roles and databases may have stored.
     pub(super) fn named_in(version: PostgresVersion, name: &str) -> Option<Parameter> {
         let candidates = BY_NAME_LENGTH.get(name.len())?;
         let find = |version| {
@@ -56,12 +57,14 @@ impl Parameter {
 }
 
 impl Settings {
-    /// Assignments of files and of the command line that only another version understands.
+    /// Returns the configuration file and command line assignments that were ignored because they are valid only in
+    /// another version.
     pub fn ignored(&self) -> &[String] {
         &self.ignored
     }
 
-    /// Files are read before the volume tells its version, and outlive an upgrade.
+    /// Whether an assignment is valid in any supported version. Configuration files are read before the volume's
+    /// version is known, and remain after an upgrade.
     pub(super) fn suits_another_version(&self, name: &str, text: &str) -> bool {
         PostgresVersion::ALL.into_iter().any(|version| {
             Parameter::named_in(version, name).is_some_and(|parameter| {

@@ -1,4 +1,4 @@
-//! Calls of users' functions, under `track_functions`.
+//! Call statistics for user-defined functions (`track_functions`).
 
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
@@ -9,22 +9,22 @@ use std::time::{Duration, Instant};
 
 const SQL_LANGUAGE: Oid = 14;
 
-/// What is known of one function.
+/// The call statistics of one function.
 #[derive(Clone, Copy, Default)]
 pub struct Calls {
-    /// Those that have returned.
+    /// The number of calls that returned successfully.
     pub count: u64,
-    /// Their time; that of a recursion counts once.
+    /// The total time of those calls. Time in recursive calls is counted only once.
     pub total: Duration,
-    /// The part of it outside other tracked functions.
+    /// The part of the total that was not spent in other tracked functions.
     pub own: Duration,
 }
 
 impl Transaction<'_> {
-    /// Runs a function's body.
+    /// Runs a function's body, and records the call if the function is tracked.
     ///
     /// # Errors
-    /// The body's.
+    /// Returns any error from the body.
     pub fn count_call<T>(self, function: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         let is_tracked = match &*self.settings.text(Parameter::TrackFunctions) {
             "none" => false,

@@ -1,6 +1,5 @@
-//! Statistics of system catalogs that nobody has analyzed. Tools ask their questions right after they have made their
-//! tables, so a catalog is sampled when a query over it is planned, and again when its size has changed by a fifth.
-//! The results are kept in memory.
+//! In-memory statistics for system catalogs that have not been analyzed. Tools query the catalogs right after creating
+//! their tables, so a catalog is sampled when a query on it is planned, and again when its size has changed by a fifth.
 
 use super::counters::TableKey;
 use super::sampling::Column;
@@ -18,17 +17,17 @@ use std::sync::Arc;
 
 /// The statistics target.
 const TARGET: usize = 50;
-/// A query waits for the sample, so that is smaller than ANALYZE's and does not grow with the catalog.
+/// The sample size. A query waits for the sample, so it is smaller than ANALYZE's and does not grow with the catalog.
 const SAMPLE_ROWS: usize = 3000;
 const SAMPLE_BLOCKS: usize = 512;
-/// Samples that are kept, of all databases.
+/// The maximum number of cached samples, across all databases.
 const MAX_SAMPLES: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct CatalogSamples(Mutex<FxHashMap<TableKey, Arc<SampledTable>>>);
 
 impl StatementScope<'_> {
-    /// The statistics of a catalog; none for any other table.
+    /// Returns sampled statistics for an unanalyzed catalog, or `None` for any other table.
     pub(crate) fn catalog_sample(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
         if relation.namespace != PG_CATALOG || relation.kind != 'r' || relation.class.reltuples >= 0.0 {
             return Ok(None);
@@ -51,12 +50,12 @@ impl StatementScope<'_> {
     }
 
     fn take_sample(&self, relation: &Relation) -> PgResult<SampledTable> {
-        // Equal catalogs get equal plans.
+        // Use a fixed seed, so that identical catalogs get identical plans.
         let random = Prng::from_seed(relation.oid.into());
         let rows = self.tx.sample_blocks(self, relation, SAMPLE_ROWS, SAMPLE_BLOCKS, random)?;
         let mut columns = vec![None; relation.desc.len()];
         for (at, attribute) in relation.desc.attrs.iter().enumerate() {
-            // Catalogs are searched by their columns of fixed length.
+            // Only fixed-length columns need statistics, since catalogs are searched by those.
             if rows.rows.is_empty() || builtin_type(attribute.type_oid).is_none_or(|info| info.len < 0) {
                 continue;
             }

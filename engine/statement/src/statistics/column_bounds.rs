@@ -1,4 +1,4 @@
-//! What a function may learn of all of a column's values without reading them.
+//! Lets a function get a summary of all of a column's values, such as their bounding box, without reading them.
 
 use crate::scope::StatementScope;
 use redoubt_catalog::acl::Privileges;
@@ -8,7 +8,7 @@ use redoubt_functions::{Oid, gist_class};
 use redoubt_txn::LockMode;
 
 impl StatementScope<'_> {
-    /// The number of a column, if the user may read it in every row.
+    /// Returns a column's attribute number, if the current user may read it in every row.
     pub(crate) fn wholly_readable_column(&self, table: &Relation, column: &str) -> PgResult<Option<i16>> {
         let (catalog, user) = (self.catalog(), self.facts().user_oid());
         let Some((attno, _)) = (1..).zip(table.desc.attrs.iter()).find(|(_, attr)| *attr.name == *column)
@@ -24,7 +24,7 @@ impl StatementScope<'_> {
         Ok((sees_all_rows && held.iter().any(|held| held.contains(Privileges::SELECT))).then_some(attno))
     }
 
-    /// See [`redoubt_functions::Env::column_gist_key`].
+    /// Implements [`redoubt_functions::Env::column_gist_key`], by reading a GiST index on the column.
     pub(crate) fn column_gist_key(
         &self,
         table: Oid,
@@ -32,7 +32,7 @@ impl StatementScope<'_> {
         inherited: bool,
         symbols: &[&str],
     ) -> PgResult<Option<Vec<u8>>> {
-        // The lock keeps the indexes' storage.
+        // The lock prevents the indexes' storage from being replaced.
         let Some(table) = self.try_open_relation(table, LockMode::AccessShare)? else { return Ok(None) };
         let Some(attno) = self.wholly_readable_column(&table, column)? else { return Ok(None) };
         self.tx.check_not_others_temporary(self, &table)?;

@@ -1,43 +1,44 @@
-//! Statistics of a column from a sample of its values: what ANALYZE stores in `pg_statistic`.
+//! Computes a column's statistics from a sample of its values, as ANALYZE stores them in `pg_statistic`.
 //!
-//! The estimators are PostgreSQL's (`src/backend/commands/analyze.c`): the number of distinct values by Haas and
-//! Stokes ("Duj1", IBM Research Report RJ 10025, 1998), most common values only where the sample says with some
-//! certainty that they are more common than the rest, a histogram of equal heights over the others, and the
-//! correlation between values and places.
+//! The estimators are PostgreSQL's (`src/backend/commands/analyze.c`): the number of distinct values by Haas and Stokes
+//! ("Duj1", IBM Research Report RJ 10025, 1998), most common values only where they are significantly more common than
+//! the rest in the sample, an equi-depth histogram of the other values, and the correlation between value order and
+//! physical order.
 
 use redoubt_functions::{Datum, Oid, compare};
 
-/// Values longer than this are counted, but not compared or stored, in bytes.
+/// Values wider than this many bytes are counted, but not compared or stored.
 pub(super) const WIDE_BYTES: usize = 1024;
 
-/// What a sample says about a column.
+/// The statistics of a column, estimated from a sample.
 #[derive(Clone, Debug, Default)]
 pub struct ColumnStatistics {
     /// Fraction of NULLs.
     pub null_fraction: f64,
-    /// Average width of the other values, in bytes.
+    /// Average width of the non-NULL values, in bytes.
     pub width: i32,
-    /// `pg_statistic.stadistinct`: a count, or negative a fraction of the rows, or 0 for unknown.
+    /// `pg_statistic.stadistinct`: the number of distinct values or, if negative, their negated fraction of the rows. 0
+    /// means unknown.
     pub distinct: f64,
     /// Most common values and their fractions of all rows, most common first.
     pub common: Vec<(Datum, f64)>,
-    /// Bounds of a histogram of equal heights over the values that are not most common; empty if there is none.
+    /// The bounds of an equi-depth histogram of the values that are not most common. Empty if there is none.
     pub histogram: Vec<Datum>,
-    /// Correlation of values with places; none if all values are one.
+    /// The correlation between value order and physical order. `None` if all values are equal.
     pub correlation: Option<f64>,
 }
 
 /// A sampled column.
 pub(super) struct Sample<'a> {
-    /// Its type, which has an order if `is_sortable`.
+    /// The column's type, which has a sort order if `is_sortable`.
     pub type_oid: Oid,
-    /// Whether its values can be compared.
+    /// Whether the column's values can be compared.
     pub is_sortable: bool,
-    /// Values in the order of their places, each with its width in bytes.
+    /// The sampled values in physical order, each with its width in bytes.
     pub values: &'a [(Datum, usize)],
-    /// Rows of the whole table.
+    /// The number of rows in the whole table.
     pub table_rows: f64,
-    /// The statistics target: most common values and histogram bins at most.
+    /// The statistics target: the maximum number of most common values and of histogram bins.
     pub target: usize,
 }
 
@@ -78,7 +79,7 @@ pub(super) fn compute(sample: &Sample<'_>) -> ColumnStatistics {
         .collect();
     let wide = present.len() - sorted.len();
     if sorted.is_empty() {
-        // Wide values are taken to be distinct.
+        // Wide values are assumed to be distinct.
         statistics.distinct = -(1.0 - statistics.null_fraction);
         return statistics;
     }
@@ -105,15 +106,15 @@ fn runs_of(type_oid: Oid, sorted: &[(usize, &Datum)]) -> Vec<Run> {
     runs
 }
 
-/// `stadistinct`.
+/// Estimates the number of distinct values, in the form of `stadistinct`.
 fn distinct(sample: &Sample<'_>, present: usize, wide: usize, runs: &[Run], null_fraction: f64) -> f64 {
     let seen = runs.len() + wide;
     let once = runs.iter().filter(|run| run.count == 1).count() + wide;
     let estimate = if once == seen {
-        // Nothing was met twice: taken to be unique.
+        // No value occurs twice in the sample, so assume that the column is unique.
         return -(1.0 - null_fraction);
     } else if once == 0 {
-        // Everything was met twice: taken to be all there is.
+        // Every value occurs more than once, so assume that the sample contains all values.
         seen as f64
     } else {
         let (n, d, f1) = (present as f64, seen as f64, once as f64);
@@ -121,11 +122,11 @@ fn distinct(sample: &Sample<'_>, present: usize, wide: usize, runs: &[Run], null
         let estimate = if total > 0.0 { n * d / (n - f1 + f1 * n / total) } else { d };
         estimate.max(d).min(total.max(d)).round()
     };
-    // A number that grows with the table is kept as a fraction of it.
+    // A count that is likely to grow with the table is stored as a fraction of the rows.
     if estimate > 0.1 * sample.table_rows { -(estimate / sample.table_rows) } else { estimate }
 }
 
-/// The runs that are worth a place among the most common values.
+/// Returns the runs that qualify as most common values.
 fn most_common<'r>(
     sample: &Sample<'_>,
     rows: usize,
@@ -136,7 +137,7 @@ fn most_common<'r>(
 ) -> Vec<&'r Run> {
     let mut candidates: Vec<&Run> = runs.iter().filter(|run| run.count > 1).collect();
     if candidates.len() == runs.len() && wide == 0 && distinct > 0.0 && runs.len() <= sample.target {
-        // The sample holds every value there is.
+        // The sample contains every distinct value.
         return candidates;
     }
     candidates.sort_by(|a, b| b.count.cmp(&a.count).then(a.first.cmp(&b.first)));
@@ -146,8 +147,8 @@ fn most_common<'r>(
     candidates
 }
 
-/// How many of the candidates, most common first, are more common than the values that are not kept, beyond
-/// what the sample's chance explains (two standard deviations of a hypergeometric distribution).
+/// Returns how many of the candidates, most common first, are significantly more common than the remaining values: by
+/// more than two standard deviations of a hypergeometric distribution.
 fn significant(
     sample: &Sample<'_>,
     rows: usize,
@@ -183,7 +184,7 @@ fn significant(
     kept
 }
 
-/// Bounds of bins of equal height over what is not among the most common values.
+/// Returns the bounds of an equi-depth histogram of the values that are not most common.
 fn histogram(target: usize, sorted: &[(usize, &Datum)], runs: &[Run], common: &[&Run]) -> Vec<Datum> {
     let bounds = (runs.len() - common.len()).min(target + 1);
     if bounds < 2 {
@@ -206,10 +207,10 @@ fn histogram(target: usize, sorted: &[(usize, &Datum)], runs: &[Run], common: &[
     (0..bounds).map(|bound| rest[bound * (rest.len() - 1) / (bounds - 1)].clone()).collect()
 }
 
-/// The correlation of ranks with places.
+/// Returns the correlation between the values' sort ranks and their physical positions.
 fn correlation(sorted: &[(usize, &Datum)]) -> Option<f64> {
     let n = sorted.len() as f64;
-    // Places are made dense, so that both sides run over 0..n.
+    // Renumber the positions densely, so that both variables range over 0..n.
     let mut places: Vec<usize> = sorted.iter().map(|(place, _)| *place).collect();
     places.sort_unstable();
     let sum_products: f64 = sorted
@@ -285,7 +286,7 @@ mod tests {
         assert_eq!((statistics.null_fraction, statistics.distinct), (1.0, 0.0));
     }
 
-    /// The number of distinct values is within a factor of two over uniform draws from a known number.
+    /// For uniform draws from a known number of values, the distinct estimate is within a factor of two.
     #[test]
     fn distinct_values_of_uniform_draws() {
         let mut state = 42u64;

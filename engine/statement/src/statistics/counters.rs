@@ -1,5 +1,5 @@
-//! How much tables have changed since they were last vacuumed and analyzed. The writer saves the numbers in the
-//! volume now and then, and the next one starts with them.
+//! Counts how much tables have changed since they were last vacuumed and analyzed. The writer periodically saves the
+//! counters in the volume, and the next writer starts from them.
 
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_access::{CounterRecord, SavedCounters};
@@ -8,36 +8,36 @@ use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
 
-/// A table: `pg_database.oid` and `pg_class.oid`.
+/// Identifies a table by `pg_database.oid` and `pg_class.oid`.
 pub type TableKey = (Oid, Oid);
 
-/// What is known of one table.
+/// The activity counters of one table.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counted {
-    /// Since the statistics were reset.
+    /// The total row changes since the statistics were reset.
     pub total: Changes,
-    /// Row versions that have died since the last vacuum, or were left by it.
+    /// Dead row versions: those created since the last vacuum, plus those that it could not remove.
     pub dead: u64,
     /// Rows inserted since the last vacuum.
     pub inserted_since_vacuum: u64,
     /// Rows changed since the last analyze.
     pub changed_since_analyze: u64,
-    /// Rows, as of the last vacuum or analyze and the commits since.
+    /// Live rows, as of the last vacuum or analyze, adjusted for the commits since.
     pub live: i64,
-    /// Vacuums that were asked for, and automatic ones.
+    /// Statistics of manual vacuums and of automatic ones, in that order.
     pub vacuums: [Runs; 2],
-    /// The same of analyzes.
+    /// Statistics of manual analyzes and of automatic ones, in that order.
     pub analyzes: [Runs; 2],
 }
 
-/// How often something was done.
+/// Statistics of the runs of a maintenance operation on a table.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Runs {
-    /// Times.
+    /// The number of runs.
     pub count: u64,
-    /// When last, if ever.
+    /// The time of the last run, if any.
     pub last_us: Option<i64>,
-    /// How long they took. It is not saved.
+    /// The total duration of the runs. This is not saved in the volume.
     pub spent_us: u64,
 }
 
@@ -51,13 +51,13 @@ impl Runs {
     }
 }
 
-/// Tables spread over locks, so that sessions that end transactions do not meet.
+/// The number of shards, each with its own lock, so that sessions ending transactions rarely contend.
 const SHARDS: usize = 16;
 
 /// The counters of all tables.
 #[derive(Default)]
 pub struct TableCounters {
-    /// Those of functions, by database and function.
+    /// Function call statistics, by database and function.
     pub calls: Mutex<FxHashMap<(Oid, Oid), super::calls::Calls>>,
     shards: [Mutex<Shard>; SHARDS],
     pub(super) catalog_samples: crate::statistics::catalog_samples::CatalogSamples,
@@ -65,14 +65,14 @@ pub struct TableCounters {
 
 #[derive(Default)]
 struct Shard {
-    /// Each with whether it is in `touched`, which saves a commit the search there.
+    /// Each table's counters, with whether the table is in `touched`, which saves a lookup there on commit.
     tables: FxHashMap<TableKey, (Counted, bool)>,
-    /// Changed or forgotten since [`TableCounters::take_touched`].
+    /// The tables that were changed or removed since the last [`TableCounters::take_touched`].
     touched: BTreeSet<TableKey>,
 }
 
 impl Counted {
-    /// What is saved. The order of the fields is part of the format.
+    /// Converts the counters to the record that is saved in the volume. The field order is part of the on-disk format.
     fn record(&self, key: u64) -> CounterRecord {
         let Counted { total, dead, inserted_since_vacuum, changed_since_analyze, live, .. } = *self;
         let runs = |[asked, automatic]: [Runs; 2]| {
@@ -108,17 +108,17 @@ impl TableCounters {
         }
     }
 
-    /// Has a table count as changed, so that autovacuum looks at it in its next round.
+    /// Marks a table as changed, so that autovacuum examines it in its next round.
     pub fn touch(&self, table: TableKey) {
         self.shard(table).touched.insert(table);
     }
 
-    /// What is known of a table.
+    /// Returns a table's counters.
     pub fn of(&self, table: TableKey) -> Counted {
         self.shard(table).tables.get(&table).map(|(counted, _)| *counted).unwrap_or_default()
     }
 
-    /// All tables, by database.
+    /// Returns all tables that have counters, sorted by database.
     pub fn tables(&self) -> Vec<TableKey> {
         let mut tables = Vec::new();
         for shard in &self.shards {
@@ -128,8 +128,8 @@ impl TableCounters {
         tables
     }
 
-    /// The tables that have changed since the last call, by database. `saved` gets their numbers, and loses those of the
-    /// tables that were forgotten.
+    /// Returns the tables changed since the last call, sorted by database. Also writes their counters to `saved`, and
+    /// removes the counters of removed tables from it.
     pub fn take_touched(&self, mut saved: Option<&mut SavedCounters>) -> Vec<TableKey> {
         let mut changed = Vec::new();
         for shard in &self.shards {
@@ -152,7 +152,7 @@ impl TableCounters {
         changed
     }
 
-    /// Takes over a record that was saved.
+    /// Restores a table's counters from a saved record.
     pub fn restore(&self, &(key, fields): &CounterRecord) {
         let [inserted, updated, hot_updated, deleted, rest @ ..] = fields;
         let [dead, inserted_since_vacuum, changed_since_analyze, live, runs @ ..] = rest;
@@ -173,7 +173,7 @@ impl TableCounters {
         self.change(((key >> 32) as Oid, key as Oid), |counted| *counted = restored);
     }
 
-    /// Forgets a table that is gone.
+    /// Removes the counters of a table that no longer exists.
     pub fn forget(&self, table: TableKey) {
         let mut shard = self.shard(table);
         if shard.tables.remove(&table).is_some() {

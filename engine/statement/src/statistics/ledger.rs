@@ -1,4 +1,4 @@
-//! The rows that a transaction has changed. Whether they are live or dead is known only when it ends.
+//! Counts the rows that a transaction has changed. Whether they are live or dead is known only when it ends.
 
 use super::counters::TableKey;
 use crate::transaction::Transaction;
@@ -8,25 +8,25 @@ use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
 use std::time::Duration;
 
-/// The changes of one session's transaction.
+/// The statistics that a session's current transaction has accumulated.
 #[derive(Default)]
 pub struct Ledger {
-    /// The session is autovacuum's.
+    /// Whether the session is an autovacuum worker.
     pub is_automatic: bool,
-    /// The tracked functions that run now, each with the time of those that it has called.
+    /// The stack of running tracked functions, each with the time spent in the tracked functions that it has called.
     pub(super) calls: Vec<(Oid, Duration)>,
-    /// The tracked calls of this transaction.
+    /// This transaction's call statistics for tracked functions.
     pub called: FxHashMap<Oid, super::calls::Calls>,
-    /// What it has read, also in subtransactions that have failed.
+    /// The transaction's scan statistics, including those of aborted subtransactions.
     pub scans: redoubt_exec::TransactionScans,
-    /// By table, for the transaction and then for each open subtransaction.
+    /// The changes per table: first for the transaction, then for each open subtransaction.
     levels: Vec<FxHashMap<Oid, Entry>>,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Entry {
     changes: Changes,
-    /// What is left if the first TRUNCATE is undone.
+    /// The changes made before the first TRUNCATE, which apply if it is rolled back.
     before_truncate: Option<Changes>,
 }
 
@@ -44,14 +44,14 @@ impl Ledger {
         self.levels[level].entry(table).or_default()
     }
 
-    /// What the transaction has done to a table so far.
+    /// Returns the transaction's changes to a table so far.
     pub fn of(&self, table: Oid) -> Changes {
         let mut all = Changes::default();
         self.levels.iter().filter_map(|level| level.get(&table)).for_each(|entry| all += entry.changes);
         all
     }
 
-    /// The subtransaction at this depth, and those inside it, have committed.
+    /// Merges the changes of the committed subtransactions at this depth and deeper into their parent.
     pub fn release(&mut self, depth: usize) {
         while self.levels.len() > depth.max(1) {
             for (table, inner) in self.levels.pop().unwrap_or_default() {
@@ -66,19 +66,19 @@ impl Ledger {
 }
 
 impl Transaction<'_> {
-    /// Notes changed rows.
+    /// Counts changed rows of a table.
     pub fn count_changes(self, table: Oid, changes: Changes) {
         self.state.ledger.borrow_mut().entry(self.subtransactions(), table).changes += changes;
     }
 
-    /// Notes that a table has been emptied.
+    /// Records that a table has been truncated.
     pub fn count_truncate(self, table: Oid) {
         self.state.ledger.borrow_mut().entry(self.subtransactions(), table).truncate();
     }
 
-    /// Publishes the changes of the transaction (depth 0) or of a subtransaction that has failed.
+    /// Adds the changes of an ended transaction (depth 0), or of an aborted subtransaction, to the shared counters.
     pub fn publish_changes(self, depth: usize, is_committed: bool) {
-        /// Room for so many tables is kept for the next transaction.
+        /// The capacity, in tables, that is retained for the next transaction.
         const KEPT: usize = 14;
         let mut ledger = self.state.ledger.borrow_mut();
         ledger.release(depth + 1);
@@ -110,8 +110,8 @@ impl Transaction<'_> {
         level.shrink_to(KEPT);
     }
 
-    /// A vacuum has left so many rows, and taken so long. One that has rewritten the table gives no `live` ones and is not
-    /// counted as a run.
+    /// Records a vacuum: the dead rows that it left and, in `live`, the live rows and its duration. A vacuum that
+    /// rewrote the table passes `None` and is not counted as a run.
     pub fn count_vacuum(self, table: TableKey, live: Option<(f64, Duration)>, dead: u64) {
         self.facts.shared.counters.change(table, |counted| {
             (counted.dead, counted.inserted_since_vacuum) = (dead, 0);
@@ -122,7 +122,8 @@ impl Transaction<'_> {
         });
     }
 
-    /// An analyze has found so many rows, among them those that this transaction has yet to publish.
+    /// Records an analyze that found `rows` rows. That count includes this transaction's changes, which are not yet in
+    /// the shared counters.
     pub fn count_analyze(self, table: TableKey, rows: f64, spent: Duration) {
         let ledger = self.state.ledger.borrow();
         self.facts.shared.counters.change(table, |counted| {

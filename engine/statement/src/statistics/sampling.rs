@@ -13,21 +13,21 @@ use redoubt_functions::random::Prng;
 use redoubt_txn::progress::Param;
 use std::collections::BTreeSet;
 
-/// Rows sampled for each unit of the statistics target: with a table of a million rows, a histogram's bins are
-/// then within half of their height with 99 % probability (Chaudhuri, Motwani and Narasayya, SIGMOD 1998).
+/// The number of rows sampled per unit of the statistics target. For a table of a million rows, this keeps the error in
+/// histogram bin size below half a bin with 99% probability (Chaudhuri, Motwani and Narasayya, SIGMOD 1998).
 pub const ROWS_PER_TARGET: usize = 300;
 
-/// Rows of a table, drawn at random, in the order of their places.
+/// A random sample of a table's rows, in physical order.
 pub struct Rows {
-    /// The rows drawn.
+    /// The sampled rows.
     pub rows: Vec<Vec<Datum>>,
-    /// How many the table has, by what was seen.
+    /// The number of rows in the table, estimated from the sample.
     pub table_rows: f64,
     /// How many pages the table has.
     pub pages: u32,
 }
 
-/// A column to look at.
+/// A column for which to compute statistics.
 pub struct Column {
     /// `pg_attribute.attnum`.
     pub attno: i16,
@@ -36,13 +36,13 @@ pub struct Column {
 }
 
 impl Transaction<'_> {
-    /// Draws rows in two stages: blocks at random, then of their rows by a reservoir, so that each row of the
-    /// blocks is as likely as any other (Vitter, "Random Sampling with a Reservoir", 1985, algorithm R).
+    /// Samples rows in two stages: it picks blocks at random, then picks among their rows with equal probability by
+    /// reservoir sampling (Vitter, "Random Sampling with a Reservoir", 1985, algorithm R).
     pub fn sample(self, scope: &StatementScope<'_>, relation: &Relation, wanted: usize) -> PgResult<Rows> {
         self.sample_blocks(scope, relation, wanted, wanted, Prng::from_entropy())
     }
 
-    /// The same from at most `max_blocks` blocks.
+    /// Like [`Transaction::sample`], but reads at most `max_blocks` blocks.
     pub(super) fn sample_blocks(
         self,
         scope: &StatementScope<'_>,
@@ -94,7 +94,7 @@ impl Transaction<'_> {
         Ok(Rows { rows: chosen.into_iter().map(|(_, row)| row).collect(), table_rows, pages })
     }
 
-    /// One column's statistics from a sample.
+    /// Computes one column's statistics from a sample.
     pub fn column_statistics(
         self,
         scope: &StatementScope<'_>,
@@ -113,7 +113,7 @@ impl Transaction<'_> {
             }
             values.push((value.clone(), bytes.len()));
         }
-        // Ranges have an order, which says nothing of what is asked about them (`range_typanalyze`).
+        // Ranges have a sort order, but it is of no use for estimating range operators (`range_typanalyze`).
         let base = scope.catalog().base_type(type_oid, -1)?.0;
         let is_range = scope.catalog().range_type(base)?.is_some();
         let is_sortable = !is_range && scope.catalog().sort_operators(type_oid)?.less != 0;
@@ -132,12 +132,13 @@ impl Transaction<'_> {
     }
 }
 
-/// At most `wanted` blocks of a table, ascending: all of them if there are no more.
+/// Picks up to `wanted` random blocks of a table, in ascending order. Returns all blocks if the table has no more than
+/// that.
 fn choose_blocks(pages: u32, wanted: usize, below: &mut impl FnMut(u64) -> u64) -> Vec<u32> {
     if pages as usize <= wanted {
         return (0..pages).collect();
     }
-    // Floyd's way to draw a set: each step adds one block that was not drawn before.
+    // Floyd's sampling algorithm: each step adds one block that has not been picked yet.
     let mut drawn = BTreeSet::new();
     for limit in (u64::from(pages) - wanted as u64)..u64::from(pages) {
         let block = below(limit + 1) as u32;

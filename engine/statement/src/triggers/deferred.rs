@@ -14,21 +14,22 @@ use redoubt_sql::tree::ObjectName;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// Tables' rules, and when they are good.
+/// Cached `TableRules` by table, with the conditions under which they are valid.
 pub(super) type KnownRules = (Circumstances, FxHashMap<Oid, Arc<TableRules>>);
 
 impl Transaction<'_> {
-    /// SET CONSTRAINTS; no names are ALL.
+    /// Implements SET CONSTRAINTS. An empty `names` means ALL.
     ///
     /// # Errors
-    /// `42704`, `42809`; the violations of constraints that are immediate from now on.
+    /// `42704` for an unknown constraint, `42809` for one that is not deferrable, or a violation of a constraint that
+    /// becomes immediate.
     pub fn set_constraints(self, names: &[ObjectName], deferred: bool) -> PgResult<()> {
         if self.block.state() == State::Idle && self.state.call_depth.get() == 0 {
             let message = "SET CONSTRAINTS can only be used in transaction blocks";
             self.notice(PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message));
         }
         self.ensure_transaction()?;
-        // This is no query: it does not fix the snapshot of REPEATABLE READ.
+        // This is not a query, so it must not take the REPEATABLE READ snapshot.
         let scope = StatementScope::new(self, self.txn().latest_snapshot()?)?;
         let mut named = Vec::new();
         for name in names {
@@ -56,10 +57,11 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Events name rows by their places and hold their columns: a table must keep both while any wait.
+    /// Fails if a table has pending trigger events. Events refer to rows by TID and store their columns, so neither may
+    /// change while any are pending.
     ///
     /// # Errors
-    /// `55006`.
+    /// `55006` if events are pending.
     pub fn check_no_pending_events(self, table: &Relation, statement: &str) -> PgResult<()> {
         if !self.state.triggers.deferred.borrow().concern(table.oid) {
             return Ok(());
@@ -68,7 +70,8 @@ impl Transaction<'_> {
         Err(PgError::new(code::OBJECT_IN_USE, message))
     }
 
-    /// What a table's rows must obey by now; nothing if it has been dropped.
+    /// Returns the constraints and triggers that currently apply to a table's rows, or `None` if the table has been
+    /// dropped.
     pub(crate) fn current_rules(
         self,
         scope: &StatementScope<'_>,
@@ -91,7 +94,7 @@ impl Transaction<'_> {
     }
 }
 
-/// All constraints of a name in the first schema that has one.
+/// Returns all constraints with this name in the first schema that has any.
 fn constraints_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Vec<PgConstraint>> {
     scope.check_database_of(name)?;
     let schemas = match scope.schema_of(name)? {

@@ -1,4 +1,4 @@
-//! Who depends on whom, and what a drop makes of it.
+//! Tests of recorded dependencies and their effect on DROP.
 
 use super::*;
 
@@ -134,7 +134,7 @@ fn drops_are_refused_with_postgresqls_words() {
         drop(ObjectAddress::new(class::PROC, 177)),
         "cannot drop function int4pl(integer,integer) because it is required by the database system",
     );
-    // Nothing of all this was done.
+    // None of the failed drops changed anything.
     assert_eq!(dependencies(&made), dependencies(&make()));
 }
 
@@ -155,7 +155,7 @@ fn drop_cascade_takes_along_what_depends() {
     assert!(view.relation_by_name(made.schema, "t_pkey").unwrap().is_none());
     let u = made.relation(made.u);
     assert!(u.triggers.is_empty() && u.constraints.is_empty());
-    // What is left depends only on what is left.
+    // The remaining objects depend only on objects that still exist.
     dependencies(&made);
 }
 

@@ -1,4 +1,4 @@
-//! What the primitives make, and the names they refuse.
+//! Tests of the objects that the DDL primitives create, and of name conflicts.
 
 use super::*;
 
@@ -80,7 +80,7 @@ fn columns_come_and_go() {
     assert_eq!(attnum, 5);
     let table = made.relation(made.t);
     assert!(matches!(table.desc.attrs[4].missing, Some(redoubt_functions::Datum::Int4(7))));
-    // The index over the column goes silently; the table stays.
+    // The index on the column is dropped without a notice; the table remains.
     let dropped = ddl.drop_objects(&[ObjectAddress::column(made.t, 4)], Behavior::Restrict).unwrap();
     assert!(dropped.notices.is_empty());
     let table = made.relation(made.t);

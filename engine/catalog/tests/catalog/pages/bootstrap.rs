@@ -1,4 +1,4 @@
-//! What bootstrap writes is what the facts say, in every database, whenever it is interrupted.
+//! Tests that bootstrap writes the initial data to every database, even if it is interrupted at any point.
 
 use super::*;
 use redoubt_buffer::Register;
@@ -64,7 +64,8 @@ fn an_interrupted_bootstrap_starts_over() {
     bootstrap(&engine).unwrap();
     let cpls = volume.cpls();
     let whole = cpls.len();
-    // In the middle of the rows, in the middle of the copies, before the commit, the checksum, the version.
+    // Crash while writing the rows, while copying the databases, and before each of the commit, the checksum and the
+    // version.
     for at in [whole / 5, whole / 2, whole - 4, whole - 3, whole - 2] {
         assert_is_like_new(&Server::open(volume.crashed_at(cpls[at])));
     }
@@ -81,7 +82,7 @@ fn another_version_is_refused() {
     assert!(redoubt_catalog::postgres_version(&engine).is_err(), "a standby does not follow it either");
 }
 
-/// Takes built-in objects out of a database and changes a view, as if an earlier release had made it.
+/// Removes built-in objects from a database and changes a view, as if an earlier release had created it.
 fn make_old(server: &Server, database: Oid) {
     server.connect(database).run(|ddl| {
         let view = |name| ddl.view().relation_by_name(11, name).unwrap().unwrap();
@@ -126,7 +127,7 @@ fn what_users_have_changed_survives_new_facts() {
             ddl.drop_objects(&[ObjectAddress::new(class::NAMESPACE, schema)], Behavior::Cascade).unwrap();
         }
         ddl.change::<PgProc>(index::PROC_OID, LOWER, |row| row.procost = 7.0).unwrap();
-        // A user's cast where the facts have one of their own.
+        // A user-defined cast for the same types as a built-in cast.
         let by_oid = system_catalog(class::CAST).unwrap().oid_index().unwrap().oid;
         let cast = ddl.view().cast(20, 21).unwrap().unwrap().oid;
         ddl.change::<PgCast>(by_oid, cast, |row| row.oid = 20_000).unwrap();

@@ -1,4 +1,4 @@
-//! Cached answers: when they cost nothing, and that they are always those of the pages.
+//! Tests that cached lookups read no pages, and always agree with the stored rows.
 
 use super::*;
 use redoubt_catalog::rows::PgClass;
@@ -28,7 +28,7 @@ fn a_known_name_costs_no_page() {
         assert!(view.is_current(&first).unwrap());
     });
     b.abort();
-    // Another session of the database finds what the first one read.
+    // Another session of the database uses the entries cached by the first.
     let mut c = server.connect(POSTGRES);
     c.begin(Isolation::ReadCommitted);
     let snapshot = c.txn().statement_snapshot().unwrap();
@@ -39,7 +39,7 @@ fn a_known_name_costs_no_page() {
     assert_ne!(server.engine.pool().stats().pages_fetched, fetched, "a new question does read");
 }
 
-/// Empties the pool, so that looking at any page must fetch it, and tells how many were fetched so far.
+/// Empties the buffer pool, so that any page access needs a fetch, and returns the number of fetches so far.
 fn with_empty_pool(server: &Server) -> u64 {
     server.engine.pool().drop_unpinned();
     server.engine.pool().stats().pages_fetched
@@ -75,7 +75,7 @@ fn versions_tell_when_plans_are_out_of_date() {
     assert_eq!(version(&mut b), second, "nothing happened");
 }
 
-/// What a session must find under each name: read from all pages, with no cache.
+/// Returns the expected lookup result for each table name, from an uncached scan of `pg_class`.
 fn truth(store: &PageStore<'_>) -> Vec<(String, Oid, i16)> {
     let mut rows: Vec<_> = store
         .view()
@@ -89,8 +89,8 @@ fn truth(store: &PageStore<'_>) -> Vec<(String, Oid, i16)> {
     rows
 }
 
-/// Random DDL in three interleaved sessions, some of them holding an old snapshot and only reading; after each step every session's lookups are compared with the
-/// pages that its own snapshot shows.
+/// Runs random DDL in three interleaved sessions, some of which hold an old snapshot and only read. After each step,
+/// every session's lookups are compared with the rows visible to its own snapshot.
 #[test]
 fn lookups_always_agree_with_the_pages() {
     const NAMES: [&str; 4] = ["a", "b", "c", "d"];
@@ -103,7 +103,8 @@ fn lookups_always_agree_with_the_pages() {
         random % bound
     };
     let mut sessions = [POSTGRES; 3].map(|database| server.connect(database));
-    // Which session has changed a table since it began: nobody else may then, as locks would see to.
+    // The session whose open transaction has changed a table. No other session may change one meanwhile, as locks would
+    // normally ensure.
     let mut busy: Option<usize> = None;
     for step in 0..400 {
         let me = draw(3) as usize;
@@ -136,7 +137,7 @@ fn lookups_always_agree_with_the_pages() {
                         let column = format!("c{}", known.desc.len());
                         ddl.add_column(known.oid, &NewColumn::new(column, t::INT4, -1, 0)).unwrap();
                     }
-                    // The name may be taken.
+                    // The new name may already be in use.
                     Some(known) => drop(ddl.rename_relation(known.oid, other)),
                 }
             });
@@ -159,8 +160,8 @@ fn lookups_always_agree_with_the_pages() {
     }
 }
 
-/// While one thread changes a table again and again, others compare what the cache says with what the pages say
-/// at the very same snapshot.
+/// While one thread repeatedly changes a table, other threads compare cached lookups with the stored rows at the same
+/// snapshot.
 #[test]
 fn lookups_agree_with_the_pages_under_concurrency() {
     use std::sync::atomic::{AtomicBool, Ordering};

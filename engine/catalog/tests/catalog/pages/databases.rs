@@ -1,4 +1,4 @@
-//! Databases do not see each other; a new one is a copy of its template.
+//! Tests that databases are isolated from each other, and that a new one is a copy of its template.
 
 use super::*;
 use redoubt_catalog::{POSTGRES, TEMPLATE1, copy_database, drop_database_storage};
@@ -84,7 +84,7 @@ fn an_aborted_or_dropped_database_gives_its_pages_back() {
     let store = postgres.store(&snapshot);
     Ddl::new(&store, PATH).drop_database(oid).unwrap();
     drop_database_storage(&store, oid).unwrap();
-    // As long as a snapshot from before the drop is held, the pages stay.
+    // The pages are retained while a snapshot from before the drop exists.
     drop(store);
     drop(snapshot);
     postgres.commit();
@@ -115,7 +115,7 @@ fn oids_wrap_and_pass_over_those_in_use() {
     assert!(session.run(|ddl| create(ddl, "high")) > 1 << 31);
     let given: Vec<Oid> = session.run(|ddl| (0..8200).map(|_| ddl.allocate_oid().unwrap()).collect());
     assert_eq!(given.iter().min(), Some(&gap));
-    // The table's row type and its array follow it.
+    // The table's row type and array type have the next two OIDs.
     let in_use = [table, table + 1, table + 2, role, database, database + 511, elsewhere, dropped];
     assert!(in_use.iter().all(|oid| !given.contains(oid)), "{:?}", &given[8180..]);
 

@@ -1,4 +1,4 @@
-//! Who sees a change of the catalogs, and when.
+//! Tests of when catalog changes become visible to each session.
 
 use super::*;
 use redoubt_catalog::{POSTGRES, WriteStore};
@@ -99,7 +99,7 @@ fn two_changes_of_one_row_do_not_mix() {
     b.begin(Isolation::ReadCommitted);
     let snapshot = b.txn().latest_snapshot().unwrap();
     a.run(|ddl| ddl.rename_relation(oid, "a").unwrap());
-    // Without the table's lock, b works from what it saw before.
+    // Without the table lock, b still uses its earlier snapshot.
     let error = Ddl::new(&b.store(&snapshot), PATH).rename_relation(oid, "b").unwrap_err();
     assert_eq!((error.code(), error.message()), (code::INTERNAL_ERROR, "tuple concurrently updated"));
     b.abort();
@@ -130,7 +130,7 @@ fn the_second_of_two_tables_of_one_name_fails() {
     b.begin(Isolation::ReadCommitted);
     let snapshot = b.txn().latest_snapshot().unwrap();
     a.run(|ddl| create(ddl, "t"));
-    // What b knows is from before, so only the unique index can stop it.
+    // b's snapshot predates the commit, so only the unique index can detect the conflict.
     let error = Ddl::new(&b.store(&snapshot), PATH).create_relation(&table("t")).unwrap_err();
     assert_eq!(error.code(), code::UNIQUE_VIOLATION);
     assert_eq!(
