@@ -1,4 +1,5 @@
-//! `bloom`: indexes for equality on any of many columns. Their code is in `engine/exec/src/bloom.rs`.
+//! The `bloom` extension: indexes for equality searches on any combination of many columns. The index itself is
+//! implemented in `engine/exec/src/bloom.rs`.
 
 use crate::Extension;
 use crate::definition::Definition;

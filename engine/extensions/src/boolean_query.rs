@@ -1,6 +1,7 @@
-//! Operands joined by `&`, `|`, `!` and parentheses: the grammar of `query_int` and `ltxtquery`.
+//! Boolean queries, made of operands joined by `&`, `|`, `!` and parentheses: the grammar of `query_int` and
+//! `ltxtquery`.
 //!
-//! Queries are kept in postfix order and nothing here recurses, so they may nest to any depth.
+//! Queries are stored in postfix order and no function here is recursive, so they may nest to any depth.
 
 use crate::calls::{push, syntax_error};
 use crate::index::terms::{Need, Step, Term};
@@ -17,12 +18,13 @@ enum Item<T> {
 }
 
 impl<T> BooleanQuery<T> {
-    /// `operand` reads one from the start of a text and returns the rest.
+    /// Parses a query. The `operand` callback parses one operand from the start of a string and returns it with the
+    /// remaining text.
     pub(crate) fn parse<'t>(
         text: &'t str,
         operand: impl Fn(&'t str) -> PgResult<(T, &'t str)>,
     ) -> PgResult<Self> {
-        // `None` is an open parenthesis.
+        // On the operator stack, `None` represents an open parenthesis.
         let (mut items, mut waiting, mut rest) = (Vec::new(), Vec::<Option<Item<T>>>::new(), text);
         let mut wants_operand = true;
         loop {
@@ -70,7 +72,8 @@ impl<T> BooleanQuery<T> {
         Ok(results == [true])
     }
 
-    /// What an index can look for: nothing under `!`, and nothing for an operand that has no term.
+    /// Returns the condition that an index can search for. Subexpressions under `!`, and operands for which `term`
+    /// returns `None`, do not restrict the search.
     pub(crate) fn need(&self, term: impl Fn(&T) -> Option<Term>) -> Need {
         let step = |item: &Item<T>| match item {
             Item::Operand(operand) => term(operand).map_or(Step::AtLeast { needed: 0, of: 0 }, Step::Has),
@@ -89,7 +92,7 @@ impl<T: Display> Display for BooleanQuery<T> {
             Bare(usize),
             Enclosed(usize),
         }
-        // Where the part that ends with each item begins.
+        // For each item, the index of the first item of the subexpression that it ends.
         let mut starts: Vec<usize> = Vec::with_capacity(self.0.len());
         for (at, item) in self.0.iter().enumerate() {
             starts.push(match item {

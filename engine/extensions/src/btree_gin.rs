@@ -1,4 +1,5 @@
-//! `btree_gin`: GIN classes for ordered types, so that they can share an index with arrays and documents.
+//! The `btree_gin` extension: GIN operator classes for ordered types, so that such columns can share an index with
+//! arrays and documents.
 
 use crate::Extension;
 use crate::btree_gist::{ORDERED_TYPES, ordered};
@@ -14,7 +15,8 @@ pub(crate) const EXTENSION: Extension = Extension {
     define,
 };
 
-/// A value's only key is its B-tree key. The type matters for `bpchar` alone.
+/// A GIN operator class that indexes each value under a single key, its B-tree key. The type OID only matters for
+/// `bpchar`.
 #[derive(Debug)]
 struct Ordered(Oid);
 

@@ -1,4 +1,5 @@
-//! `btree_gist`: GiST classes for ordered types, so that they can stand beside ranges in exclusion constraints.
+//! The `btree_gist` extension: GiST operator classes for ordered types, so that they can be combined with ranges in
+//! exclusion constraints.
 
 use crate::Extension;
 use crate::calls::{call, scalar};
@@ -17,7 +18,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     define,
 };
 
-/// The types that `btree_gin` has classes for as well.
+/// The types that get an operator class. `btree_gin` also has classes for all of them.
 #[rustfmt::skip]
 pub(crate) const ORDERED_TYPES: &[&str] = &[
     "anyenum", "bit", "bool", "bpchar", "bytea", "cidr", "date", "float4", "float8", "inet", "int2", "int4",
@@ -25,7 +26,8 @@ pub(crate) const ORDERED_TYPES: &[&str] = &[
     "timestamptz", "timetz", "uuid", "varbit",
 ];
 
-// Only `bpchar` has an order that its datums do not tell. `<>` looks at every entry.
+// `bpchar` is the only type whose sort order cannot be derived from the datum alone. A search with `<>` scans every
+// entry.
 static PLAIN: Bounds = Bounds {
     ordered: |value| ordered(0, value),
     search: |value, strategy| {
@@ -39,7 +41,8 @@ static COUNTED: Bounds = Bounds { apart: Some(counts_apart), ..PLAIN };
 static FLOATING: Bounds = Bounds { apart: Some(floats_apart), ..PLAIN };
 static PADDED: Bounds = Bounds { ordered: |value| ordered(types::BPCHAR, value), ..PLAIN };
 
-/// The key type of a type's class. The engine needs an index column to name its enum type, so that class has none.
+/// Returns the key type of the operator class for the type `name`. The class for enums has none, because the engine
+/// needs the index column to have the actual enum type.
 fn key_type(name: &str) -> Option<&'static str> {
     Some(match name {
         "anyenum" => return None,
@@ -99,17 +102,19 @@ pub(crate) fn ordered(type_oid: Oid, value: &Datum) -> PgResult<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The big-endian number behind a key's marker.
+/// Decodes the big-endian number that follows the marker byte of a B-tree key.
 fn number(key: &[u8]) -> u128 {
     key.iter().skip(1).fold(0, |number, byte| number << 8 | u128::from(*byte))
 }
 
-/// Less by more than rounding can add: distances that round alike are all found before one is returned.
+/// Returns a lower bound on the distance between two integer keys. It subtracts more than rounding can add, so that all
+/// entries whose distances round to the same value are found before any of them is returned.
 fn counts_apart(low: &[u8], high: &[u8]) -> f64 {
     number(high).saturating_sub(number(low)) as f64 * (1.0 - 4.0 * f64::EPSILON)
 }
 
-/// Less by what single precision may round away. Beside NaN nothing is known.
+/// Returns a lower bound on the distance between two float keys, allowing for single-precision rounding. It is 0 if
+/// either key is NaN.
 fn floats_apart(low: &[u8], high: &[u8]) -> f64 {
     let float = |key| match number(key) as u64 {
         bits if bits >> 63 == 1 => f64::from_bits(bits ^ (1 << 63)),
@@ -118,7 +123,7 @@ fn floats_apart(low: &[u8], high: &[u8]) -> f64 {
     ((float(high) - float(low)) * (1.0 - f64::from(f32::EPSILON))).max(0.0)
 }
 
-/// The greater less the smaller.
+/// Subtracts the smaller argument from the greater, using the built-in function named by `subtraction`.
 fn distance(ctx: &CallContext<'_>, subtraction: &str, args: &[Datum]) -> PgResult<Datum> {
     let mut args = args.to_vec();
     args.sort_by(|a, b| compare::cmp(0, b, a));

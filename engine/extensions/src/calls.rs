@@ -1,4 +1,4 @@
-//! From typed closures to SQL functions, and the values that pass between them.
+//! Helpers for writing SQL functions as typed closures, and for building their arguments, results and errors.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::IntoDatum;
@@ -8,7 +8,7 @@ use redoubt_functions::{
 };
 use std::sync::Arc;
 
-/// A `ScalarFn` of a closure with typed arguments: `scalar!(|a: &str| ...)`, or `scalar!(ctx, |a: &str| ...)`.
+/// Builds a `ScalarFn` from a closure with typed arguments: `scalar!(|a: &str| ...)`, or `scalar!(ctx, |a: &str| ...)`.
 #[macro_export]
 macro_rules! scalar {
     (|| $body:expr) => { |_, _| redoubt_functions::extension::IntoDatum::into_datum($body) };
@@ -29,17 +29,17 @@ pub fn call(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Dat
     function(ctx, args)
 }
 
-/// An array of one dimension.
+/// Builds a one-dimensional array.
 pub fn array(elem_type: Oid, elems: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<ArrayValue> {
     Ok(ArrayValue::from_elems(elem_type, datums(elems)?))
 }
 
-/// The result of a set-returning function.
+/// Builds the result of a set-returning function from `values`.
 pub fn rows(values: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<Rows> {
     Ok(Box::new(datums(values)?.into_iter().map(Ok)))
 }
 
-/// Rows of the text columns `key` and `value`.
+/// Builds a result set with the text columns `key` and `value`.
 pub fn key_value_rows<'a>(pairs: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> PgResult<Rows> {
     let desc = TupleDesc::new(["key", "value"].map(|name| Attribute::new(name, types::TEXT)));
     let row =
@@ -47,12 +47,12 @@ pub fn key_value_rows<'a>(pairs: impl IntoIterator<Item = (&'a str, Option<&'a s
     rows(pairs.into_iter().map(|pair| record(types::RECORD, &desc, row(pair))))
 }
 
-/// A row of a type.
+/// Builds a record datum of the given row type.
 pub fn record(type_oid: Oid, desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
     Datum::Record(Arc::new(RecordValue { type_oid, desc: desc.clone(), fields: fields.into() }))
 }
 
-/// The elements of an array that may have no NULLs.
+/// Returns the elements of an array, or an error if it contains a NULL.
 pub fn without_nulls(array: &ArrayValue) -> PgResult<&[Datum]> {
     if array.has_nulls() {
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "array must not contain nulls"));
@@ -60,34 +60,35 @@ pub fn without_nulls(array: &ArrayValue) -> PgResult<&[Datum]> {
     Ok(&array.elems)
 }
 
-/// Text inside a stored value.
+/// Decodes text that is embedded in a stored value. Invalid UTF-8 is reported as corruption.
 pub fn stored_text(bytes: &[u8]) -> PgResult<&str> {
     std::str::from_utf8(bytes).map_err(|_| damaged())
 }
 
-/// `XX001`, for stored bytes that no input makes.
+/// Returns error `XX001`, for stored bytes that no valid input could have produced.
 pub fn damaged() -> PgError {
     PgError::damaged_data("a value of an extension's type is damaged")
 }
 
-/// `22023`.
+/// Returns error `22023` (invalid parameter value).
 pub fn invalid_parameter(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
-/// `42601`.
+/// Returns error `42601` (syntax error).
 pub fn syntax_error(message: impl Into<String>) -> PgError {
     PgError::new(code::SYNTAX_ERROR, message)
 }
 
-/// Bytes from the operating system's generator.
+/// Returns bytes from the operating system's random number generator.
 pub fn random_bytes<const N: usize>() -> PgResult<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|_| PgError::internal("could not generate random values"))?;
     Ok(bytes)
 }
 
-/// Adds to a list that can be many times as large as the argument that it is made of.
+/// Appends `item`, checking for interrupts and reserving memory as the vector grows. Use it for lists that can be many
+/// times larger than the argument they are built from.
 #[inline]
 pub(crate) fn push<T>(items: &mut Vec<T>, item: T) -> PgResult<()> {
     interrupts::check_if_large()?;

@@ -1,6 +1,7 @@
-//! `citext`: text that compares without regard to case.
+//! The `citext` extension: case-insensitive text.
 //!
-//! The key is the text in lower case, by the database's locale. The text as written follows if it is different.
+//! A value's key is the text in lower case, according to the database's locale. The original text is stored after the
+//! key if it differs.
 
 use crate::Extension;
 use crate::calls::{call, scalar, stored_text};
@@ -138,7 +139,7 @@ fn lower(value: &Datum) -> PgResult<Datum> {
     stored_text(value.as_extension()?.0).map(Datum::text)
 }
 
-/// The arguments with `text` in place of `citext`.
+/// Returns the arguments with every `citext` value converted to `text`.
 fn plain(args: &[Datum]) -> PgResult<Vec<Datum>> {
     let one = |value: &Datum| match value {
         Datum::Extension { .. } => written(value).map(Datum::text),
@@ -147,7 +148,7 @@ fn plain(args: &[Datum]) -> PgResult<Vec<Datum>> {
     args.iter().map(one).collect()
 }
 
-/// Arguments of a function over regular expressions, with the flag `i` unless they have `c`.
+/// Returns the arguments for a regular expression function, adding the flag `i` unless the flags contain `c`.
 fn ignoring_case(args: &[Datum], flags_at: usize) -> PgResult<Vec<Datum>> {
     let flags = args.get(flags_at).map_or(Ok(""), Datum::as_str)?;
     let mut args = plain(args)?;

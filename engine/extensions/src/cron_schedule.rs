@@ -1,6 +1,6 @@
-//! When a job of `pg_cron` is due: the five fields of crontab(5), or an interval of seconds.
+//! Schedules of `pg_cron` jobs: either the five fields of crontab(5), or an interval in seconds.
 //!
-//! Times are microseconds since 2000-01-01, in UTC unless they are called local.
+//! Times are microseconds since 2000-01-01, in UTC unless they are described as local.
 
 use crate::calls::call;
 use redoubt_error::{PgError, PgResult, code};
@@ -12,9 +12,9 @@ use std::sync::Arc;
 const SECOND_US: i64 = 1_000_000;
 const MINUTE_US: i64 = 60 * SECOND_US;
 const DAY_MINUTES: i64 = 24 * 60;
-/// The 29th of February falls on each day of the week within so many days.
+/// How many days ahead to search for the next run. February 29 falls on every day of the week within this period.
 const SEARCHED_DAYS: i64 = 40 * 366;
-/// The bit among the days of the month that stands for `$`.
+/// The bit in the day-of-month mask that represents `$`, the last day of the month.
 const LAST_DAY: u64 = 1;
 const MONTHS: &[&str] = &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
@@ -27,28 +27,30 @@ enum Form {
     Fields(Fields),
 }
 
-/// A bit for each number.
+/// The five crontab fields, each as a bit mask with one bit per matching value.
 struct Fields {
     minutes: u64,
     hours: u64,
     days: u64,
     months: u64,
     weekdays: u64,
-    /// Both kinds of day are restricted, so one of them is enough.
+    /// Whether both the day of the month and the day of the week are restricted. If so, a day only has to match one of
+    /// them.
     is_either_day: bool,
-    /// It runs in both of the hours that have one name when clocks go back.
+    /// Whether the hour field starts with `*`. Such a job runs in both occurrences of the hour that repeats when clocks
+    /// go back.
     is_any_hour: bool,
     is_any_minute: bool,
 }
 
 impl CronSchedule {
-    /// A larger jump of the clock is a correction: schedules go on from the new time.
+    /// A clock jump larger than this is treated as a correction: schedules continue from the new time.
     pub const CLOCK_CORRECTION_US: i64 = 180 * MINUTE_US;
 
-    /// Reads one.
+    /// Parses a schedule.
     ///
     /// # Errors
-    /// `22023`; `0A000` for `@reboot`.
+    /// `22023` if the schedule is invalid, or `0A000` for `@reboot`.
     pub fn parse(text: &str) -> PgResult<CronSchedule> {
         let lower = text.trim().to_ascii_lowercase();
         let plain = match &*lower {
@@ -73,7 +75,8 @@ impl CronSchedule {
         })
     }
 
-    /// When the clock is set back by up to so much, the job waits for the time of its last run instead of being repeated.
+    /// Returns the largest backward clock jump for which the job is not repeated, but waits until the clock reaches the
+    /// time of its last run again.
     pub fn clock_tolerance_us(&self) -> i64 {
         match &self.0 {
             Form::Seconds(_) => 0,
@@ -82,10 +85,10 @@ impl CronSchedule {
         }
     }
 
-    /// The first time after `after_us`, if there is one.
+    /// Returns the first scheduled time after `after_us`, if there is one.
     ///
     /// # Errors
-    /// `22008` near the ends of time.
+    /// `22008` near the limits of the timestamp range.
     pub fn next(&self, after_us: i64, timezone: Arc<Zone>) -> PgResult<Option<i64>> {
         let fields = match &self.0 {
             _ if matches!(after_us, i64::MIN | i64::MAX) => return Ok(None),
@@ -101,7 +104,8 @@ impl CronSchedule {
         let local = |us| convert("timestamptz_timestamp", Datum::TimestampTz(us));
         let local_after_us = local(after_us)?;
         let Some(local_us) = fields.next(ctx, local_after_us)? else { return Ok(None) };
-        // A local time that occurs twice means the later one, and one that is skipped moves on with the clocks.
+        // An ambiguous local time resolves to its later occurrence. A local time that is skipped moves forward by the
+        // size of the clock change.
         let next_us = convert("timestamp_timestamptz", Datum::Timestamp(local_us))?;
         let unshifted_us = after_us + (local_us - local_after_us);
         let shown_us = local(unshifted_us)?;
@@ -112,7 +116,7 @@ impl CronSchedule {
 
 impl Fields {
     fn parse(words: &[&str]) -> Option<Fields> {
-        // pg_cron ignores what follows, where a crontab has the command.
+        // pg_cron ignores any further words, which in a crontab would be the command.
         let [minutes, hours, days, months, weekdays, ..] = *words else { return None };
         let sunday_twice = field(weekdays, 0..=7, WEEKDAYS)?;
         Some(Fields {
@@ -127,7 +131,7 @@ impl Fields {
         })
     }
 
-    /// In local time.
+    /// Returns the first matching time after `after_us`. Both are local times.
     fn next(&self, ctx: &CallContext<'_>, after_us: i64) -> PgResult<Option<i64>> {
         let first = after_us.div_euclid(MINUTE_US) + 1;
         let today = first.div_euclid(DAY_MINUTES);
@@ -164,7 +168,8 @@ fn has(bits: u64, number: i64) -> bool {
     bits >> number & 1 == 1
 }
 
-/// A list of numbers, names and ranges with steps. A range such as `22-2` goes round.
+/// Parses a crontab field into a bit mask. The field is a list of numbers, names and ranges with optional steps. A
+/// range such as `22-2` wraps around.
 fn field(text: &str, all: RangeInclusive<usize>, names: &[&str]) -> Option<u64> {
     let number = |word: &str| {
         let named = names.iter().position(|name| *name == word).map(|at| at + all.start());
@@ -178,7 +183,7 @@ fn field(text: &str, all: RangeInclusive<usize>, names: &[&str]) -> Option<u64> 
             None => number(item)?..=number(item)?,
         };
         let step = step.parse().ok().filter(|step| *step > 0)?;
-        // Sunday has two numbers, and is one step.
+        // Sunday is both 0 and 7, but counts only once when stepping.
         let period = if names.is_empty() { all.clone().count() } else { names.len() };
         let last = range.end() + if range.is_empty() { period } else { 0 };
         let numbers =

@@ -1,4 +1,4 @@
-//! `cube`: boxes and points of up to 100 dimensions.
+//! The `cube` extension: boxes and points of up to 100 dimensions.
 
 mod search;
 mod text;
@@ -106,7 +106,8 @@ fn bad_element(message: impl Into<String>) -> PgError {
     PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
-/// An array with an element for each dimension.
+/// Extracts the elements of an array that has one element per cube dimension. `too_many` is the error message for an
+/// array that is too long.
 fn elements<'a, T: FromDatum<'a>>(array: &'a ArrayValue, too_many: &str) -> PgResult<Vec<T>> {
     if array.has_nulls() {
         return Err(bad_element("cannot work with arrays containing NULLs"));
@@ -115,7 +116,7 @@ fn elements<'a, T: FromDatum<'a>>(array: &'a ArrayValue, too_many: &str) -> PgRe
     array.elems.iter().map(T::from_datum).collect()
 }
 
-/// Counting from 1.
+/// Returns the element at the 1-based position `number`.
 fn numbered<T: Copy>(all: &[T], number: i32) -> Option<T> {
     all.get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
 }
@@ -138,12 +139,14 @@ fn subset(cube: &Cube, numbers: &ArrayValue) -> PgResult<Cube> {
     sides.collect::<Option<_>>().map(Cube).ok_or_else(|| bad_element("Index out of bounds"))
 }
 
-/// Where the cubes do not overlap, it spans the gap between them.
+/// Returns the intersection of two cubes. In a dimension where they do not overlap, the result spans the gap between
+/// them.
 fn intersection(a: &Cube, b: &Cube) -> Cube {
     Cube(a.beside(b).map(|(a, b)| Side(greater(a.low(), b.low()), lesser(a.high(), b.high()))).collect())
 }
 
-/// A cube that grows gets at least so many dimensions. A side that shrinks stops at its middle.
+/// Grows a cube by `by` in every direction, or shrinks it if `by` is negative. A cube that grows gets at least
+/// `dimensions` dimensions. A side that shrinks stops at its midpoint.
 fn enlarged(cube: &Cube, by: f64, dimensions: i32) -> Cube {
     let least = if by > 0.0 { dimensions.clamp(0, MAX_DIMENSIONS as i32) as usize } else { 0 };
     let side = |at| match (cube.side(at).low() - by, cube.side(at).high() + by) {
@@ -161,13 +164,14 @@ fn distance(metric: Metric, a: &Cube, b: &Cube) -> f64 {
     metric.of(a.beside(b).map(|(a, b)| a.gap(b)))
 }
 
-/// `->` counts through the first corner, then the second.
+/// Implements `->`, which numbers the coordinates of the first corner and then those of the second.
 fn coordinate(cube: &Cube, number: i32) -> PgResult<f64> {
     numbered(&cube.corners().concat(), number)
         .ok_or_else(|| bad_element(format!("cube index {number} is out of bounds")))
 }
 
-/// `~>` counts the lower and the upper bound of each dimension in turn. A negative number negates the result.
+/// Implements `~>`, which numbers the lower and the upper bound of each dimension in turn. A negative `number` negates
+/// the result.
 fn bound(cube: &Cube, number: i32) -> PgResult<f64> {
     let at =
         number.unsigned_abs().checked_sub(1).ok_or_else(|| bad_element("zero cube index is not defined"))?;

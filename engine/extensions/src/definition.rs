@@ -1,7 +1,7 @@
-//! The objects of an extension, each declared together with its code.
+//! Declarations of an extension's SQL objects, each together with the code that implements it.
 //!
-//! Types are named as in `pg_type`, with `[]` for arrays. A signature reads
-//! `each(hs hstore, out key text, out value text) setof record`; `name type = 0` gives a default.
+//! Types are named as in `pg_type`, with `[]` for arrays. A signature looks like `each(hs hstore, out key text, out
+//! value text) setof record`; `name type = 0` gives an argument a default.
 
 #![allow(missing_docs, reason = "most names are those of CREATE FUNCTION and its kin")]
 
@@ -15,39 +15,41 @@ use redoubt_functions::{
 };
 use redoubt_version::PostgresVersion;
 
-/// The operators of a B-tree class in the order of their strategies, as most types call them.
+/// The usual names of a B-tree operator class's operators, in order of strategy number.
 pub const COMPARISONS: [&str; 5] = ["<", "<=", "=", ">=", ">"];
 
 #[derive(Default)]
 pub struct Definition {
-    /// Whose version of the extension this is. An upgraded cluster may have an earlier one than its own.
+    /// The PostgreSQL major version whose version of the extension is being defined. In an upgraded cluster this may be
+    /// earlier than the cluster's own version.
     pub postgres: PostgresVersion,
-    /// The extensions whose objects it uses.
+    /// The other extensions that this extension depends on.
     pub requires: &'static [&'static str],
-    /// Whether a release has installed this version with fewer functions and operator classes.
+    /// Whether an earlier Redoubt release installed this same extension version with fewer functions and operator
+    /// classes.
     pub has_grown: bool,
-    /// SQL that runs once the declared objects exist, for tables, views and PL/pgSQL. `@extschema@` is the extension's
-    /// schema, which it then cannot leave.
+    /// SQL scripts that run after the declared objects have been created, to add tables, views and PL/pgSQL functions.
+    /// `@extschema@` is replaced by the extension's schema, and makes the extension non-relocatable.
     pub scripts: Vec<&'static str>,
     pub types: Vec<BaseType>,
     pub domains: Vec<Domain>,
-    /// Assignment casts that keep the value as it is: source and target.
+    /// Binary-coercible assignment casts, as (source type, target type).
     pub binary_casts: Vec<(&'static str, &'static str)>,
-    /// Composite types: names and columns.
+    /// Composite types, as (name, columns).
     pub composites: Vec<(String, Vec<Argument>)>,
     pub functions: Vec<Function>,
     pub classes: Vec<OperatorClass>,
-    /// Text search templates, each with a dictionary of its name: that name, and the dictionary's options.
+    /// Text search templates, as (name, dictionary options). Each also gets a dictionary with the same name.
     pub dictionaries: Vec<(&'static str, &'static str)>,
-    /// Index access methods: name, the OID that the engine knows it by, handler function.
+    /// Index access methods, as (name, the engine's internal OID for the method, handler function).
     pub access_methods: Vec<(&'static str, Oid, &'static str)>,
 }
 
 pub struct BaseType {
     pub name: &'static str,
-    /// Of the string category, and collatable.
+    /// Whether the type is in the string category and is collatable.
     pub is_string: bool,
-    /// What separates the elements of its arrays.
+    /// The delimiter between elements in arrays of this type.
     pub delimiter: char,
     /// `pg_type.typstorage`.
     pub storage: char,
@@ -57,7 +59,7 @@ pub struct BaseType {
 pub struct Domain {
     pub name: &'static str,
     pub base: &'static str,
-    /// Names, and conditions in SQL as for [`Definition::sql_function`].
+    /// Check constraints, as (name, condition). Conditions are SQL, written as for [`Definition::sql_function`].
     pub checks: &'static [(&'static str, &'static str)],
 }
 
@@ -73,41 +75,43 @@ pub struct Function {
     pub arguments: Vec<Argument>,
     pub result: String,
     pub returns_set: bool,
-    /// None for an aggregate, and where the session has the code.
+    /// The Rust implementation. `None` for aggregates, SQL functions, and functions that the session implements.
     pub code: Option<Code>,
-    /// The expression that it returns, if it is written in SQL.
+    /// For a function written in SQL, the expression that it returns.
     pub body: Option<&'static str>,
-    /// Ends its symbol, where databases that have not updated the extension must not get the new code.
+    /// A suffix for the function's symbol. It is set when databases that have not updated the extension must not get
+    /// the new implementation.
     pub revision: &'static str,
     pub volatility: char,
     pub strict: bool,
-    /// `pg_proc.procost`, if not that of its language.
+    /// `pg_proc.procost`, if it differs from the language's default.
     pub cost: Option<f32>,
-    /// The name of its planner support function, which is declared before it.
+    /// The name of the function's planner support function, which must be declared first.
     pub support: Option<&'static str>,
     pub operators: Vec<Operator>,
-    /// `pg_cast.castcontext`, if it casts its first argument to its result.
+    /// `pg_cast.castcontext`, if the function implements a cast from its first argument type to its result type.
     pub cast: Option<char>,
     pub aggregate: Option<Aggregate>,
-    /// The arguments with which a view of its name shows its result.
+    /// If set, a view with the function's name is created, which calls the function with these arguments.
     pub view: Option<&'static str>,
-    /// Whether everybody may call it.
+    /// Whether `PUBLIC` may execute the function.
     pub is_public: bool,
-    /// False if it only answers `0A000`.
+    /// False for a stub that only raises error `0A000`.
     pub is_built: bool,
 }
 
-/// An operator over its function's arguments. Empty names stand for none.
+/// An operator implemented by a function, with the same argument types. An empty string means that there is no
+/// commutator, negator or estimator.
 #[derive(Default)]
 pub struct Operator {
     pub name: String,
     pub commutator: String,
     pub negator: &'static str,
-    /// What the names of its selectivity estimators begin with.
+    /// The name prefix of the operator's selectivity estimators.
     pub estimator: &'static str,
 }
 
-/// An aggregate by the names of its functions. The state is the transition function's result.
+/// An aggregate, given by the names of its functions. Its state type is the transition function's result type.
 pub struct Aggregate {
     pub transition: &'static str,
     pub last: Option<&'static str>,
@@ -117,29 +121,30 @@ pub struct Aggregate {
 /// An operator class.
 pub struct OperatorClass {
     pub name: String,
-    /// Its family, unless it is alone in one of its own name.
+    /// The operator family. If `None`, the class gets its own family with the same name.
     pub family: Option<&'static str>,
     pub method: Oid,
     pub type_name: &'static str,
-    /// The type that its index columns show in the catalogs, if not that of the values.
+    /// The type that the catalogs show for index columns of this class, if it differs from the indexed type.
     pub key_type: Option<&'static str>,
-    /// The left operand of its operators.
+    /// The type of the left operand of the class's operators.
     pub left: &'static str,
     pub is_default: bool,
-    /// Strategy, name, right operand.
+    /// The operators, as (strategy number, name, right operand type).
     pub operators: Vec<(i16, &'static str, &'static str)>,
-    /// Support functions by number.
+    /// The support functions, as (support number, name).
     pub support: Vec<(i16, String)>,
 }
 
 impl Definition {
-    /// A function: immutable and strict, unless the caller goes on to say otherwise.
+    /// Declares a function. It is immutable and strict unless the caller changes that on the result.
     pub fn function(&mut self, signature: &str, code: ScalarFn) -> &mut Function {
         self.declare(signature, Some(Code::Scalar(code)))
     }
 
-    /// A function that returns an SQL expression, in which `@name` is the schema of the extension `name`. The arguments of its
-    /// calls must have exactly the declared types, so that nobody's overload in such a schema fits better.
+    /// Declares a function that returns the SQL expression `body`, in which `@name` is replaced by the schema of the
+    /// extension `name`. Calls in the body must pass exactly the declared argument types, so that an overload that a
+    /// user creates in such a schema cannot be a better match.
     pub fn sql_function(&mut self, signature: &str, body: &'static str) -> &mut Function {
         let function = self.declare(signature, None);
         function.body = Some(body);
@@ -150,7 +155,7 @@ impl Definition {
         self.declare(signature, Some(Code::Set(code)))
     }
 
-    /// A function that answers `0A000`, so that what refers to it can be restored all the same.
+    /// Declares a stub function that raises error `0A000`, so that objects that refer to it can still be restored.
     pub fn not_built(&mut self, signature: &str) -> &mut Function {
         fn refuse<T>(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<T> {
             let name = ctx.env.reg_name(RegKind::Procedure, ctx.function)?.unwrap_or_default();
@@ -190,8 +195,8 @@ impl Definition {
         })
     }
 
-    /// A base type with its four I/O functions. A function `NAME_typmod_in` gives it a modifier, and
-    /// `NAME_typmod_out` prints that.
+    /// Declares a base type with its four I/O functions. If a function `NAME_typmod_in` is declared, the type accepts a
+    /// type modifier, which `NAME_typmod_out` prints.
     pub fn base_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
         let name = code.name;
         self.not_built(&format!("{name}_recv(internal) {name}"));
@@ -203,12 +208,12 @@ impl Definition {
         self.text_only_type(code)
     }
 
-    /// A base type without a binary format.
+    /// Declares a base type that has no binary format.
     pub fn text_only_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
         self.type_named(code.name, code)
     }
 
-    /// A type that only stands for the keys of an operator class. It has no values.
+    /// Declares a placeholder type that serves as the key type of an operator class. It has no values.
     pub fn key_type(&mut self, name: &'static str) -> &mut BaseType {
         let base = self.type_named(name, &crate::index::KEY);
         base.storage = 'p';
@@ -228,7 +233,7 @@ impl Definition {
         self.composites.push((name, arguments(columns)));
     }
 
-    /// `=` and `<>` by the values' keys.
+    /// Declares the operators `=` and `<>`, which compare the values' keys.
     pub fn equality(&mut self, name: &str) {
         let equal: ScalarFn = scalar!(|a: &Datum, b: &Datum| order(a, b).is_eq());
         self.function(&format!("{name}_eq({name}, {name}) bool"), equal).comparison("=", "=", "<>", "eq");
@@ -236,7 +241,8 @@ impl Definition {
         self.function(&format!("{name}_ne({name}, {name}) bool"), unequal).comparison("<>", "<>", "=", "neq");
     }
 
-    /// The other comparisons by the values' keys, as functions `PREFIX_lt` and so on, and their B-tree class.
+    /// Declares the remaining comparison operators and their B-tree operator class. They compare the values' keys, and
+    /// their functions are named `PREFIX_lt` and so on.
     pub fn btree_class(
         &mut self,
         class: &str,
@@ -247,7 +253,8 @@ impl Definition {
         self.btree_class_by::<false>(class, name, prefix, operators)
     }
 
-    /// As [`Definition::btree_class`]; if `COLLATED`, the keys are text under the call's collation.
+    /// Like [`Definition::btree_class`], but if `COLLATED` is true the keys are compared as text under the call's
+    /// collation.
     pub(crate) fn btree_class_by<const COLLATED: bool>(
         &mut self,
         class: &str,
@@ -291,7 +298,7 @@ impl Definition {
         self.class(class, BTREE, name, vec![(1, format!("{prefix}_cmp"))]).numbered(&operators)
     }
 
-    /// Hash functions of the values' keys, and their class.
+    /// Declares functions that hash the values' keys, and their hash operator class.
     pub fn hash_class(&mut self, class: &str, name: &'static str, function: &str) {
         self.function(&format!("{function}({name}) int4"), |ctx, args| hash(ctx, "hashvarlena", args));
         let extended = format!("{function}_extended");
@@ -350,7 +357,8 @@ impl Function {
         self.arguments.iter().filter(|argument| !argument.is_output).map(|argument| &*argument.type_name)
     }
 
-    /// Its `pg_proc.prosrc`. Databases keep it, so a released signature must stay declared.
+    /// Returns the function's `pg_proc.prosrc`. Existing databases store this symbol, so a signature must stay declared
+    /// once it has been released.
     pub fn symbol(&self, extension: &Extension) -> String {
         format!(
             "{}:{}({}){}",
@@ -402,7 +410,7 @@ impl Function {
         self.commuting(name, "")
     }
 
-    /// An operator with a commutator.
+    /// Declares an operator for this function, with the given commutator.
     pub fn commuting(&mut self, name: &str, commutator: &str) -> &mut Self {
         let estimator = if self.result == "bool" { "matching" } else { "" };
         self.comparison(name, commutator, "", estimator)
@@ -431,7 +439,7 @@ impl OperatorClass {
         self
     }
 
-    /// Operators between two values of its type, with strategies from 1.
+    /// Adds operators between two values of the class's type, with strategy numbers counting from 1.
     pub fn numbered(&mut self, names: &[&'static str]) -> &mut Self {
         self.operators.extend((1..).zip(names).map(|(strategy, name)| (strategy, *name, self.left)));
         self
@@ -448,12 +456,13 @@ impl OperatorClass {
     }
 }
 
-/// The order of two values of an extension's type, which needs no OID.
+/// Compares two values of an extension type. No type OID is needed for this.
 pub fn order(a: &Datum, b: &Datum) -> std::cmp::Ordering {
     compare::cmp(0, a, b)
 }
 
-/// As [`order`]; if `COLLATED`, under the call's collation, or the database's where the inputs disagree.
+/// Like [`compare_values`], but if `COLLATED` is true, uses the call's collation, or the database's if the inputs'
+/// collations conflict.
 pub(crate) fn order_in<const COLLATED: bool>(
     ctx: &CallContext<'_>,
     a: &Datum,

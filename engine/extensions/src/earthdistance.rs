@@ -1,6 +1,7 @@
-//! `earthdistance`: distances on a sphere, between cubes of three dimensions or between points of longitude and latitude.
+//! The `earthdistance` extension: distances on a sphere, between three-dimensional cubes or between (longitude,
+//! latitude) points.
 //!
-//! The functions over cubes are SQL because users may replace `earth()` to get another unit.
+//! The functions on cubes are written in SQL because users may replace `earth()` to change the unit.
 
 use crate::Extension;
 use crate::calls::scalar;
@@ -30,7 +31,7 @@ fn define(x: &mut Definition) {
     x.requires = &["cube"];
     x.domains.push(Domain { name: "earth", base: "cube", checks: CHECKS });
     x.function("earth() float8", scalar!(|| RADIUS_METRES));
-    // From a chord to its arc, and back.
+    // Conversions from a chord length to the great-circle distance, and back.
     x.sql_function(
         "sec_to_gc(float8) float8",
         "2 * @earthdistance.earth()
@@ -71,7 +72,7 @@ fn define(x: &mut Definition) {
     .commuting("<@>", "<@>");
 }
 
-/// Longitude and latitude.
+/// Returns a point's longitude and latitude in radians.
 fn radians(value: &Datum) -> PgResult<[f64; 2]> {
     if let Datum::Geometry(shape) = value
         && let Geometry::Point(point) = &**shape
@@ -81,7 +82,7 @@ fn radians(value: &Datum) -> PgResult<[f64; 2]> {
     Err(PgError::internal("expected a point"))
 }
 
-/// The haversine formula.
+/// Returns the distance in miles between two (longitude, latitude) positions, using the haversine formula.
 fn miles([east_a, north_a]: [f64; 2], [east_b, north_b]: [f64; 2]) -> f64 {
     let around = (east_a - east_b).abs();
     let [east, north] = [around.min(TAU - around), north_a - north_b].map(|angle| (angle / 2.0).sin());

@@ -1,5 +1,5 @@
-//! `file_fdw`. Reading files is COPY's work, so the code is in `engine/commands/src/copy/file_fdw.rs`, and the session
-//! answers for the validator's symbol.
+//! The `file_fdw` extension. It reads files the way COPY does, so the implementation is in
+//! `engine/commands/src/copy/file_fdw.rs`. The session implements the validator function.
 
 use crate::Extension;
 use crate::definition::Definition;

@@ -47,8 +47,8 @@ fn define(x: &mut Definition) {
     x.function("dmetaphone_alt(text) text", scalar!(|text: &str| double_metaphone::codes(text).1));
 }
 
-/// The cheapest insertions, deletions and substitutions that make `to` of `from`. Any cost above a `most` that is not
-/// negative is reported as one more than that.
+/// Returns the lowest total cost of insertions, deletions and substitutions that turn `from` into `to`. If `most` is
+/// not negative, any cost above it is reported as `most + 1`.
 fn levenshtein(from: &str, to: &str, costs: [i32; 3], most: i32) -> PgResult<i32> {
     let [insert, delete, substitute] = costs.map(i64::from);
     let (from_len, to_len) = (from.chars().count() as i64, to.chars().count() as i64);
@@ -96,7 +96,7 @@ fn soundex(text: &str) -> String {
     [first].into_iter().chain(digits).chain(['0'; 3]).take(4).collect()
 }
 
-/// In how many places two Soundex codes agree.
+/// Returns the number of positions in which two Soundex codes match.
 fn difference(a: &str, b: &str) -> i32 {
     (0..4).filter(|at| a.as_bytes().get(*at) == b.as_bytes().get(*at)).count() as i32
 }

@@ -1,4 +1,4 @@
-//! `hstore`: a set of keys with values, all text.
+//! The `hstore` extension: sets of key/value pairs, where both are text.
 
 mod convert;
 mod value;
@@ -121,12 +121,12 @@ fn define_parts(x: &mut Definition) {
     });
 }
 
-/// The keys in an array: NULLs do not count.
+/// Returns the keys listed in an array, skipping NULLs.
 fn keys(list: &ArrayValue) -> impl Iterator<Item = &str> {
     list.elems.iter().filter_map(|key| key.as_str().ok())
 }
 
-/// The pairs whose keys are listed, or the others.
+/// Returns the pairs whose keys are in `list` if `listed` is true, and the other pairs if it is false.
 fn select<'a>(hstore: &Hstore<'a>, list: &ArrayValue, listed: bool) -> Hstore<'a> {
     let keys: FxHashSet<&str> = keys(list).collect();
     Hstore::new(hstore.pairs().filter(|pair| keys.contains(pair.0) == listed))
@@ -148,7 +148,8 @@ fn assign(old: &Datum, key: &Datum, value: &Datum) -> PgResult<Datum> {
     Hstore::new([(key.as_str()?, FromDatum::from_datum(value)?)].into_iter().chain(old.pairs())).into_datum()
 }
 
-/// A key by itself, and for each pair the key, a zero and the value.
+/// Returns the index terms of an `hstore`. Each pair yields two: the key alone, and the key and value separated by a
+/// zero byte.
 fn of_value(value: &Datum) -> PgResult<Vec<Term>> {
     let terms =
         |(key, value): (&str, Option<&str>)| [key.into(), [key, value.unwrap_or("")].join("\0").into()];

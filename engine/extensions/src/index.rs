@@ -1,11 +1,12 @@
-//! The two kinds of operator class that extensions are indexed by. Both may say yes too often: rows are tested again.
+//! Support for the two kinds of operator class that extension types are indexed with. Both may return false positives,
+//! so rows are rechecked.
 
 use redoubt_error::{PgError, code};
 use redoubt_functions::extension::{ExtensionType, TypeIo};
 
 pub(crate) use redoubt_functions::{bounds, terms};
 
-/// The code of all types that only stand for the keys of operator classes.
+/// The implementation shared by all placeholder key types of operator classes.
 pub(crate) static KEY: ExtensionType = ExtensionType {
     name: "index key",
     io: TypeIo {

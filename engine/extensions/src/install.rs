@@ -1,7 +1,7 @@
 //! Writes an extension's objects into the catalogs.
 //!
-//! No SQL runs and no name is looked up along a search path, so whoever installs a trusted extension has no way to get
-//! objects of their own into it.
+//! No SQL is run and no name is resolved through a search path, so a user who installs a trusted extension cannot make
+//! it refer to objects of their own.
 
 mod domains;
 mod functions;
@@ -16,17 +16,17 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, builtin_type_by_name};
 use rustc_hash::FxHashMap;
 
-/// `pg_collation.oid` of `default`.
+/// The `pg_collation.oid` of the `default` collation.
 const DEFAULT_COLLATION: Oid = 100;
 
-/// Where an extension goes, and whose it is.
+/// The schema that an extension is installed in, and its owners.
 #[derive(Clone, Copy, Debug)]
 pub struct Placement {
-    /// The schema of its objects.
+    /// The schema for the extension's objects.
     pub schema: Oid,
     /// The extension's owner.
     pub owner: Oid,
-    /// Its objects' owner: a superuser.
+    /// The owner of the extension's objects, which is a superuser.
     pub objects_owner: Oid,
 }
 
@@ -37,17 +37,17 @@ struct Installer<'a> {
     address: ObjectAddress,
     schema: Oid,
     owner: Oid,
-    /// The functions made so far; of several with one name, the last.
+    /// The OIDs of the functions created so far, by name. For an overloaded name, this is the one created last.
     functions: FxHashMap<&'a str, Oid>,
-    /// The operator families made so far, by method and name.
+    /// The OIDs of the operator families created so far, by access method and name.
     families: FxHashMap<(Oid, String), Oid>,
 }
 
 impl Extension {
-    /// Creates the extension and its members. Privileges are the caller's to check.
+    /// Creates the extension and its member objects. The caller must check privileges.
     ///
     /// # Errors
-    /// `42710` and `42723` when the schema has such an object already; those of writing pages.
+    /// `42710` or `42723` if one of the objects already exists in the schema. Also fails if a page cannot be written.
     pub fn install(&self, ddl: Ddl<'_>, version: &str, placement: Placement) -> PgResult<()> {
         let Placement { schema, owner, objects_owner } = placement;
         let oid = ddl.allocate_oid()?;
@@ -112,7 +112,8 @@ impl<'a> Installer<'a> {
         self.ddl.record_dependency(ObjectAddress::new(class, oid), self.address, DependencyKind::Extension)
     }
 
-    /// Creates an object of one row. It becomes a member, unless it is a part of another object.
+    /// Creates an object that consists of one catalog row. It becomes a member of the extension, unless it is part of
+    /// another object.
     fn create<R: CatalogRow>(&self, ties: &ObjectTies<'_>, row: impl FnOnce(Oid) -> R) -> PgResult<Oid> {
         let oid = self.ddl.allocate_oid()?;
         self.ddl.create_object(&row(oid), oid, ties)?;
@@ -122,12 +123,12 @@ impl<'a> Installer<'a> {
         Ok(oid)
     }
 
-    /// The ties of an object that has a schema and an owner.
+    /// Returns the dependencies of an object that has a schema and an owner, and that also depends on `needs`.
     fn ties<'t>(&self, needs: &'t [ObjectAddress]) -> ObjectTies<'t> {
         ObjectTies { namespace: self.schema, owner: self.owner, needs, ..ObjectTies::default() }
     }
 
-    /// The schema of this extension, or of one that it requires.
+    /// Returns the schema of this extension, or of an extension that it requires.
     fn schema_of(&self, extension: &str) -> PgResult<Oid> {
         let found = self.ddl.view().scan::<PgExtension>()?.into_iter().find(|row| &*row.extname == extension);
         found
@@ -135,7 +136,7 @@ impl<'a> Installer<'a> {
             .ok_or_else(|| PgError::internal(format!("extension {extension} is missing")))
     }
 
-    /// SQL of the definition, with schemas in place of `@extension`.
+    /// Replaces each `@extension` in SQL from the definition with that extension's schema.
     fn qualified(&self, sql: &str) -> PgResult<String> {
         let mut parts = sql.split('@');
         let mut text = parts.next().unwrap_or_default().to_owned();
@@ -149,7 +150,8 @@ impl<'a> Installer<'a> {
         Ok(text)
     }
 
-    /// A built-in type, one of the extension's own, or that which a required extension is named after.
+    /// Looks up a type by name. It can be a built-in type, one of the extension's own types, or the type that has the
+    /// same name as a required extension.
     fn type_oid(&self, name: &str) -> PgResult<Oid> {
         let found = match (name.strip_suffix("[]"), builtin_type_by_name(name)) {
             (Some(element), _) => self.ddl.view().array_type(self.type_oid(element)?)?,
@@ -228,7 +230,7 @@ impl<'a> Installer<'a> {
     }
 }
 
-/// The functions that must exist before a base type can be defined.
+/// Returns the names of the functions that must be created before the base type can be defined.
 fn io_names(base: &BaseType) -> [String; 7] {
     ["in", "out", "recv", "send", "typmod_in", "typmod_out", "analyze"]
         .map(|suffix| format!("{}_{suffix}", base.name))

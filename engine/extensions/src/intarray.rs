@@ -1,4 +1,5 @@
-//! `intarray`: arrays of integers without NULLs, as lists and as sets. A `query_int` is stored as its text.
+//! The `intarray` extension: integer arrays without NULLs, treated as lists or as sets. A `query_int` is stored as
+//! text.
 
 use crate::Extension;
 use crate::boolean_query::BooleanQuery;
@@ -38,10 +39,10 @@ const INDEXED: &[(i16, &str, &str)] =
 
 type Query = BooleanQuery<i32>;
 
-/// An array's elements in their order.
+/// An array's elements in their original order.
 struct List(Vec<i32>);
 
-/// An array's elements, sorted and each once.
+/// An array's elements, sorted and without duplicates.
 struct Set(Vec<i32>);
 
 fn define(x: &mut Definition) {
@@ -164,7 +165,7 @@ fn parse(text: &str) -> PgResult<Query> {
     BooleanQuery::parse(text, |rest| {
         let (number, rest) =
             rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '-').unwrap_or(rest.len()));
-        // PostgreSQL reads numbers as C does.
+        // As in PostgreSQL, numbers are parsed as in C: a leading 0 means octal.
         let radix = if number.trim_start_matches('-').starts_with('0') { 8 } else { 10 };
         Ok((i32::from_str_radix(number, radix).map_err(|_| syntax_error("syntax error"))?, rest))
     })
@@ -185,7 +186,8 @@ fn only(mut numbers: Vec<i32>, keep: impl Fn(&i32) -> bool) -> List {
     List(numbers)
 }
 
-/// New elements under an array's lower bounds. If they are fewer, they all lie along its first dimension.
+/// Builds an array of the `new` elements with the same lower bounds as `old`. If the number of elements has changed,
+/// they are all placed along the first dimension.
 fn shaped_like(old: &Datum, new: List) -> PgResult<ArrayValue> {
     let old = old.as_array()?;
     let mut dims = old.dims.clone();
@@ -206,7 +208,8 @@ fn sort(value: &Datum, direction: &str) -> PgResult<ArrayValue> {
     shaped_like(value, List(numbers))
 }
 
-/// A negative start counts from the end; a length that is not positive leaves so many off the end.
+/// Implements `subarray`. A negative `start` counts from the end. If `len` is not positive, that many elements are
+/// omitted from the end.
 fn subarray(numbers: &[i32], start: i64, len: i64) -> List {
     let count = numbers.len() as i64;
     let start = if start < 0 { count + start } else { (start - 1).max(0) };

@@ -1,4 +1,5 @@
-//! `isn`: numbers of articles, books, printed music and serials. All are 13-digit article numbers, written in different ways.
+//! The `isn` extension: standard numbers for products, books, printed music and serials. All of them are 13-digit EANs,
+//! displayed in different formats.
 
 mod hyphens;
 mod number;

@@ -1,4 +1,5 @@
-//! The extensions that CREATE EXTENSION can install: what each adds to the catalogs, and its code.
+//! The extensions that CREATE EXTENSION can install: the catalog objects that each one adds, and the code that
+//! implements them.
 
 mod bloom;
 mod boolean_query;
@@ -44,17 +45,17 @@ use redoubt_version::PostgresVersion;
 use rustc_hash::FxHashMap;
 use std::sync::{LazyLock, OnceLock};
 
-/// What PostgreSQL keeps in an extension's control file and script.
+/// A built-in extension. It holds the information that PostgreSQL has in an extension's control file and script.
 pub struct Extension {
-    /// Its name.
+    /// The extension's name.
     pub name: &'static str,
-    /// Its first version here; see [`later_versions`].
+    /// The earliest version that Redoubt provides; see also [`later_versions`].
     pub version: &'static str,
-    /// Its comment when it is installed.
+    /// The comment that is set on the extension when it is installed.
     pub comment: &'static str,
     /// Whether the CREATE privilege on the database is enough to install it.
     pub trusted: bool,
-    /// Declares its objects.
+    /// The function that declares the extension's objects.
     pub define: fn(&mut Definition),
 }
 
@@ -85,10 +86,10 @@ static EXTENSIONS: &[Extension] = &[
     vector::EXTENSION,
 ];
 
-/// The extensions that have crates of their own.
+/// The extensions that are implemented in separate crates.
 static OTHERS: OnceLock<&[Extension]> = OnceLock::new();
 
-/// Lets the engine find the extensions' code. It must be called before a catalog is read.
+/// Registers the extensions' functions with the engine. This must be called before any catalog is read.
 pub fn register(others: &'static [Extension]) {
     static CODE: LazyLock<FxHashMap<String, Code>> = LazyLock::new(|| {
         let mut code = FxHashMap::default();
@@ -104,12 +105,13 @@ pub fn register(others: &'static [Extension]) {
         code
     });
     OTHERS.get_or_init(|| others);
-    // Most symbols that come here are those of the session's functions, and need no table.
+    // Most symbols looked up here belong to functions that the session implements, so avoid building the table for
+    // them.
     extension::register(|symbol| {
         if symbol.contains(':') {
             CODE.get(symbol).copied().or_else(|| vector::outdated_code(symbol))
         } else if symbol == "unaccent_dict" {
-            // Applications declare this one again, as IMMUTABLE, in order to index it.
+            // Applications redeclare this function as IMMUTABLE in order to use it in an index.
             Some(Code::Scalar(|context, args| {
                 let symbol = if args.len() == 1 {
                     "unaccent:unaccent(text)"
@@ -125,23 +127,23 @@ pub fn register(others: &'static [Extension]) {
 }
 
 impl Extension {
-    /// All but [`SCRIPTED`].
+    /// Returns all extensions except those in [`SCRIPTED`].
     pub fn all() -> impl Iterator<Item = &'static Extension> {
         EXTENSIONS.iter().chain(OTHERS.get().copied().unwrap_or_default())
     }
 
-    /// The SQL that completes [`Extension::install`]. Most have none.
+    /// Returns the SQL script to run after [`Extension::install`]. It is empty for most extensions.
     pub fn script(&self) -> String {
         self.definition(PostgresVersion::current()).scripts.concat()
     }
 
-    /// The symbols of its functions that only answer `0A000`.
+    /// Returns the symbols of the extension's stub functions, which only raise error `0A000`.
     pub fn unbuilt_symbols(&self) -> Vec<String> {
         let functions = self.definition(PostgresVersion::current()).functions;
         functions.iter().filter(|function| !function.is_built).map(|function| function.symbol(self)).collect()
     }
 
-    /// The extension of this name.
+    /// Looks up an extension by name.
     pub fn named(name: &str) -> Option<&'static Extension> {
         Self::all().find(|extension| extension.name == name)
     }

@@ -1,7 +1,8 @@
-//! `ltree`: paths of labels in a tree, and patterns over them.
+//! The `ltree` extension: paths of labels in a tree, and patterns that match them.
 //!
-//! All three types are stored as their text. A dot sorts before every character of a label, so paths sort by labels.
-//! A hyphen would not: the key has a slash for it, and the text follows the key.
+//! All three types are stored as text. A dot sorts before every character allowed in a label, so paths sort label by
+//! label. The exception is the hyphen: it is replaced by a slash in the key, and the original text is stored after the
+//! key.
 
 mod pattern;
 mod search;
@@ -131,7 +132,8 @@ impl<'a> Path<'a> {
         Ok(Path(self.0[start as usize..end.min(count) as usize].to_vec()))
     }
 
-    /// Negative numbers count from the end; a start does so up to twice, as in PostgreSQL.
+    /// Implements `subpath`. Negative numbers count from the end. As in PostgreSQL, this adjustment is applied up to
+    /// twice to `start`.
     fn subpath(&self, start: i64, len: i64) -> PgResult<Self> {
         let count = self.0.len() as i64;
         let from_end = |at: i64| if at < 0 { count + at } else { at };
@@ -163,7 +165,7 @@ impl IntoDatum for Path<'_> {
     }
 }
 
-/// The longest path that is a proper ancestor of all.
+/// Returns the longest path that is a proper ancestor of all `paths`.
 fn common_ancestor(paths: &[Datum]) -> PgResult<Datum> {
     let mut common: Option<Vec<&str>> = None;
     for path in paths {

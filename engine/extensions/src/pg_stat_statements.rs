@@ -1,6 +1,6 @@
-//! `pg_stat_statements`: calls, time and rows of statements.
+//! The `pg_stat_statements` extension: call counts, times and row counts per statement.
 //!
-//! The server owns the counters, so the session crate has the code of the three functions.
+//! The counters belong to the server, so the extension's three functions are implemented in the session crate.
 
 mod fingerprint;
 mod tokens;
@@ -25,7 +25,7 @@ pub(crate) const EXTENSION: Extension = Extension {
 
 const MAX_QUERY_BYTES: usize = 16 * 1024;
 
-/// The view's columns, in runs of one type. Version 1.12 adds those with `+` and drops those with `-`.
+/// The view's columns, in groups of the same type. Version 1.12 adds the columns marked `+` and drops those marked `-`.
 const COLUMNS: &[(&str, &str)] = &[
     ("oid", "userid dbid"),
     ("bool", "toplevel"),
@@ -80,44 +80,45 @@ fn define(x: &mut Definition) {
     .is_public = false;
 }
 
-/// A statement's query id.
+/// Computes a statement's query ID.
 pub fn query_id(text: &str) -> Option<i64> {
     Fingerprint::of(text).map(|print| print.id)
 }
 
-/// A statement's query id, and its text without constants.
+/// Returns a statement's query ID, and its text with the constants replaced by parameters.
 pub fn normalized_statement(text: &str) -> Option<(i64, String)> {
     Fingerprint::of(text).map(|print| (print.id, print.query()))
 }
 
-/// One execution of a statement, or one fetch of several.
+/// Measurements of one execution of a statement, or of one fetch if its rows are fetched in batches.
 #[derive(Clone, Copy, Debug)]
 pub struct StatementRun {
     /// The current role.
     pub user: Oid,
     /// The session's database.
     pub database: Oid,
-    /// How long it took.
+    /// The execution time.
     pub time_ms: f64,
-    /// How long its planning took, if it was planned and that is tracked.
+    /// The planning time, if the statement was planned and planning is tracked.
     pub planning_ms: Option<f64>,
     /// Rows returned or changed.
     pub rows: i64,
-    /// Blocks hit and read, temporary blocks read and written, records and bytes of redo, microseconds of reading.
+    /// Resource usage, in this order: blocks hit, blocks read, temporary blocks read, temporary blocks written, redo
+    /// records, redo bytes, and microseconds spent reading.
     pub used: [u64; 7],
     /// False if the client has more rows to fetch.
     pub is_complete: bool,
-    /// False in a routine.
+    /// False for a statement that runs inside a function or procedure.
     pub is_top_level: bool,
 }
 
-/// The counters of one server.
+/// The `pg_stat_statements` counters of one server.
 pub struct StatementStatistics {
     max_entries: usize,
     state: Mutex<State>,
 }
 
-/// User, database, query id, and whether a client has sent it.
+/// The key of an entry: user, database, query ID, and whether the statement is top-level (sent by a client).
 type Key = (Oid, Oid, i64, bool);
 
 #[derive(Clone, Default)]
@@ -134,9 +135,9 @@ struct Entry {
     calls: Times,
     used: [i64; 7],
     rows: i64,
-    /// Time of fetches whose statement has not ended yet.
+    /// The accumulated time of fetches from a statement that has not finished yet.
     pending_ms: f64,
-    /// Runs, less a hundredth at each eviction: statements of the past make room in the end.
+    /// The number of runs, reduced by 1% at each eviction so that statements that no longer run are eventually evicted.
     usage: u64,
     since_us: i64,
     extremes_since_us: i64,
@@ -147,12 +148,12 @@ struct Times {
     count: i64,
     total_ms: f64,
     total_squared_ms: f64,
-    /// The least and the greatest since they were reset.
+    /// The minimum and maximum time since they were last reset.
     extremes_ms: Option<(f64, f64)>,
 }
 
 impl StatementStatistics {
-    /// Counters for at most so many different statements.
+    /// Creates counters for at most `max_entries` distinct statements.
     pub fn new(max_entries: usize) -> Self {
         StatementStatistics {
             max_entries,
@@ -160,7 +161,7 @@ impl StatementStatistics {
         }
     }
 
-    /// Counts a run of the statement `text`.
+    /// Records a run of the statement `text`.
     pub fn count(&self, text: &str, run: StatementRun, with_utility: bool) {
         let Some(print) = Fingerprint::of(text).filter(|print| with_utility || !print.is_utility) else {
             return;
@@ -181,8 +182,8 @@ impl StatementStatistics {
         state.entries.entry(key).or_insert_with(new).add(run);
     }
 
-    /// Forgets the statements of a user, a database and a query id, or only their least and greatest times; 0 stands for
-    /// any. Returns when it has.
+    /// Removes the entries that match a user, a database and a query ID, where 0 matches any value. With
+    /// `only_min_max`, only resets their minimum and maximum times. Returns the time of the reset.
     pub fn reset(&self, user: Oid, database: Oid, id: i64, only_extremes: bool) -> i64 {
         let (mut state, now_us) = (self.state.lock(), timestamp::now_us());
         state.entries.retain(|key, entry| {
@@ -200,7 +201,7 @@ impl StatementStatistics {
         now_us
     }
 
-    /// The row of `pg_stat_statements_info`.
+    /// Returns the row of `pg_stat_statements_info`.
     pub fn info(&self) -> Datum {
         let state = self.state.lock();
         let desc = TupleDesc::new([
@@ -210,7 +211,8 @@ impl StatementStatistics {
         record(types::RECORD, &desc, vec![Datum::Int8(state.evictions), Datum::TimestampTz(state.reset_us)])
     }
 
-    /// The rows of `pg_stat_statements`. `may_read` tells whose statements the reader may see.
+    /// Returns the rows of `pg_stat_statements`. `may_read` decides whether the caller may see a given user's
+    /// statements.
     pub fn rows(&self, desc: &TupleDesc, with_text: bool, may_read: impl Fn(Oid) -> bool) -> Vec<Datum> {
         let entries = self.state.lock().entries.clone();
         let row = |((user, database, id, is_top_level), entry): (Key, Entry)| {
@@ -230,7 +232,7 @@ impl StatementStatistics {
 }
 
 impl State {
-    /// Drops the least used twentieth.
+    /// Evicts the least used 5% of the entries.
     fn evict(&mut self) {
         let mut by_usage: Vec<_> = self.entries.iter().map(|(key, entry)| (entry.usage, *key)).collect();
         by_usage.sort_unstable();
@@ -275,7 +277,8 @@ impl Entry {
             // Zero, as in PostgreSQL without `track_io_timing` and `jit`.
             name if name.ends_with("_time") => Datum::Float8(0.0),
             "query" | "queryid" => Datum::Null,
-            // No block is ever dirty, written or local, and the log has no full page images. There are no workers.
+            // These counters are always 0: no block is ever dirty, written or local, the log has no full page images,
+            // and there are no parallel workers.
             _ => Datum::Int8(0),
         }
     }
@@ -290,7 +293,8 @@ impl Times {
         self.total_squared_ms += time_ms * time_ms;
     }
 
-    /// What the first word of a column's name asks for.
+    /// Returns the statistic named by the first word of `column`: `min`, `max`, `mean`, `stddev`, or otherwise the
+    /// total.
     fn figure_ms(&self, column: &str) -> f64 {
         let mean = |total: f64| total / self.count.max(1) as f64;
         match column.split('_').next() {

@@ -1,4 +1,5 @@
-//! `pg_trgm`: similarity of texts by the groups of three characters that their words share.
+//! The `pg_trgm` extension: text similarity based on shared trigrams, which are groups of three consecutive characters
+//! in a word.
 
 mod gist;
 mod search;
@@ -22,10 +23,10 @@ const THRESHOLD: &str = "pg_trgm.similarity_threshold";
 const WORD_THRESHOLD: &str = "pg_trgm.word_similarity_threshold";
 const STRICT_THRESHOLD: &str = "pg_trgm.strict_word_similarity_threshold";
 
-/// About the memory that cutting a word into trigrams takes, for each of its bytes.
+/// The approximate memory needed to split a word into trigrams, per byte of the word.
 const WORD_BYTES: usize = 16;
 
-/// Three characters of ASCII, or the hash of three others.
+/// Three ASCII characters, or the hash of three characters that are not all ASCII.
 type Trigram = [u8; 3];
 
 fn define(x: &mut Definition) {
@@ -103,7 +104,7 @@ fn words(text: &str, letters: Letters) -> impl Iterator<Item = &str> {
     text.split(move |c| !letters.is_alphanumeric(c)).filter(|word| !word.is_empty())
 }
 
-/// The trigrams of a part of a word, in order. A word has two spaces before it and one after it.
+/// Returns the trigrams of part of a word, in order. A word is padded with two spaces before it and one after it.
 fn trigrams_of_part(part: &str, starts_word: bool, ends_word: bool) -> Vec<Trigram> {
     let (before, after) = (if starts_word { "  " } else { "" }, if ends_word { " " } else { "" });
     let padded = [before, &Letters::Unicode.lower_text(part), after].concat();
@@ -112,7 +113,8 @@ fn trigrams_of_part(part: &str, starts_word: bool, ends_word: bool) -> Vec<Trigr
     groups.map(|bytes| bytes.try_into().unwrap_or_else(|_| hashed(bytes))).collect()
 }
 
-/// `show_trgm` prints this hash, so it is PostgreSQL's: a CRC-32 whose table is reflected and whose shifts are not.
+/// Hashes a multibyte trigram. `show_trgm` prints the hash, so it must match PostgreSQL's: a CRC-32 with a reflected
+/// table but non-reflected shifts.
 fn hashed(bytes: &[u8]) -> Trigram {
     let entry = |index: u32| (0..8).fold(index, |crc, _| (crc >> 1) ^ ((crc & 1) * 0xedb8_8320));
     let crc = bytes.iter().fold(u32::MAX, |crc, byte| entry((crc >> 24) ^ u32::from(*byte)) ^ (crc << 8));
@@ -120,9 +122,10 @@ fn hashed(bytes: &[u8]) -> Trigram {
     trigram
 }
 
-/// A text's trigrams, sorted and each once.
+/// Returns the trigrams of `text`, sorted and without duplicates.
 fn trigrams(text: &str, letters: Letters) -> PgResult<Vec<Trigram>> {
-    /// A long text has few distinct trigrams. They are sorted whenever there are so many more.
+    /// The list is sorted and deduplicated after about this many additions, because even a long text has few distinct
+    /// trigrams.
     const UNSORTED: usize = 1 << 16;
     let (mut all, mut sorted) = (Vec::new(), 0);
     for word in words(text, letters) {
@@ -174,17 +177,17 @@ fn has_similar_word(ctx: &CallContext<'_>, sought: &str, text: &str, strict: boo
     )
 }
 
-/// A trigram at its place in a text.
+/// One occurrence of a trigram in a text.
 struct Occurrence {
-    /// Its place among the text's distinct trigrams.
+    /// The trigram's index among the text's distinct trigrams.
     number: usize,
     is_sought: bool,
     may_start: bool,
     may_end: bool,
 }
 
-/// The best similarity of `sought` to a stretch of the text's trigrams: of whole words, if `strict`. As in
-/// PostgreSQL the search is greedy: the start of the stretch never moves back.
+/// Returns the greatest similarity between `sought` and a contiguous range of the text's trigrams. If `strict`, the
+/// range must consist of whole words. As in PostgreSQL, the search is greedy: the start of the range never moves back.
 fn word_similarity(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool) -> PgResult<f32> {
     let letters = Letters::of_database(ctx.env);
     let (sought, distinct) = (trigrams(sought, letters)?, trigrams(text, letters)?);

@@ -1,4 +1,4 @@
-//! `pgcrypto`: digests, password hashes, ciphers, and OpenPGP messages.
+//! The `pgcrypto` extension: digests, password hashes, ciphers, and OpenPGP messages.
 
 mod armor;
 mod cipher;
@@ -29,7 +29,7 @@ const MAX_RANDOM_BYTES: usize = 1024;
 
 fn define(x: &mut Definition) {
     if x.postgres >= PostgresVersion::V18 {
-        // The ciphers have no such mode.
+        // Always false: the cipher implementations have no FIPS mode.
         x.function("fips_mode() bool", |_, _| Ok(redoubt_functions::Datum::Bool(false))).volatile();
     }
     for data in ["text", "bytea"] {
@@ -53,7 +53,7 @@ fn define(x: &mut Definition) {
     armor::define(x);
 }
 
-/// The digest of some data, or with a key their HMAC.
+/// A function that computes the digest of its first argument, or the HMAC if a key is given.
 type Hash = fn(&[u8], Option<&[u8]>) -> Vec<u8>;
 
 fn hash_named(name: &str) -> PgResult<Hash> {
@@ -86,7 +86,7 @@ fn some_random_bytes(count: i32) -> PgResult<Vec<u8>> {
     }
 }
 
-/// The bytes of a `text` or a `bytea`.
+/// Returns the bytes of a `text` or `bytea` value.
 fn bytes_of(value: &Datum) -> PgResult<&[u8]> {
     match value {
         Datum::Text(text) => Ok(text.as_bytes()),

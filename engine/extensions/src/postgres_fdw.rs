@@ -1,4 +1,5 @@
-//! `postgres_fdw`. The code is in `engine/commands/src/postgres_fdw.rs`, and the session answers for the symbols.
+//! The `postgres_fdw` extension. It is implemented in `engine/commands/src/postgres_fdw.rs`, and the session provides
+//! its functions.
 
 use crate::Extension;
 use crate::definition::Definition;

@@ -1,5 +1,5 @@
-//! The types in `regress`, the library of PostgreSQL's suite: a circle written `(x,y,r)`, and four integers.
-//! Also its tests of encodings, which run the server's own converters.
+//! Parts of `regress`, the C library of PostgreSQL's regression suite: the types `widget` (a circle written `(x,y,r)`)
+//! and `city_budget` (four integers), and the encoding tests, which run the server's own converters.
 
 use crate::calls::{invalid_parameter, record, scalar};
 use redoubt_error::{PgError, PgResult};
@@ -20,14 +20,15 @@ pub(crate) fn code(symbol: &str) -> Option<Code> {
         })),
         "widget_out" | "int44out" => Code::Scalar(output),
         "pt_in_widget" => Code::Scalar(|ctx, args| crate::calls::call(ctx, "pt_contained_circle", args)),
-        // Values in memory are shared by reference already.
+        // There is nothing to do, because in-memory values are already shared by reference.
         "make_tuple_indirect" => Code::Scalar(|_, args| Ok(args[0].clone())),
         _ => return None,
     })
 }
 
 const TEXT_ONLY: TypeIo = TypeIo {
-    // The suite has this type as its example of one whose errors cannot be caught.
+    // The regression suite uses this type as its example of an input function whose errors cannot be caught as soft
+    // errors.
     input: |text, _, env| {
         io::input(types::CIRCLE, -1, text.trim().trim_matches(['(', ')']), env).map_err(|error| {
             if !io::is_soft(&error) {
@@ -55,7 +56,8 @@ static BUDGET: ExtensionType = ExtensionType {
     to_json: None,
 };
 
-/// Clients that escape a string put these bytes for a broken character. Each encoding with longer characters must refuse them.
+/// Checks that every multibyte encoding rejects the bytes that clients substitute for an invalid character when they
+/// escape a string.
 fn check_encodings() -> PgResult<Datum> {
     for encoding in (0..).map_while(Encoding::numbered).filter(|encoding| encoding.longest_bytes() > 1) {
         let mut marker: &[u8] = if encoding == Encoding::UTF8 { b"\xC0 " } else { b"\x8D " };
@@ -72,7 +74,8 @@ fn check_encodings() -> PgResult<Datum> {
     Ok(Datum::Void)
 }
 
-/// How many bytes were converted, and to what. A conversion that `stops` ends at a bad character without an error.
+/// Converts `bytes` between encodings, and returns the number of bytes converted and the result. If `stops` is true,
+/// conversion ends at an invalid character instead of raising an error.
 fn convert_prefix(bytes: &[u8], from: &str, to: &str, stops: bool) -> PgResult<Datum> {
     let named = |name: &str| {
         Encoding::named(name).ok_or_else(|| invalid_parameter(format!("invalid encoding name \"{name}\"")))
@@ -101,7 +104,7 @@ fn write_widget(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     Err(value.mismatch("widget"))
 }
 
-/// Numbers that are left out are 0.
+/// Parses a `city_budget`. Omitted numbers are 0.
 fn read_budget(text: &str, _: i32, env: &dyn Env) -> PgResult<Datum> {
     let numbers = text
         .split(',')

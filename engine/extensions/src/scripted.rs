@@ -1,6 +1,7 @@
-//! Built-in extensions whose code is the server's own. Their scripts run as those from files do.
+//! Built-in extensions that are installed by an SQL script, and whose functions are part of the server. The scripts run
+//! the same way as extension scripts read from files.
 
-/// A control file and the script of its first version.
+/// A built-in extension defined by a control file and the script for its first version.
 pub struct Scripted {
     /// The extension's name.
     pub name: &'static str,
@@ -10,7 +11,7 @@ pub struct Scripted {
     pub script: &'static str,
 }
 
-/// The scripts that lead to later versions, under the names that files would have.
+/// The update scripts to later versions, keyed by the file names that they would have on disk.
 const UPDATES: &[(&str, &str)] = &[
     ("amcheck--1.3--1.5.sql", include_str!("../scripts/amcheck--1.3--1.5.sql")),
     ("lo--1.1--1.2.sql", ""),
@@ -20,13 +21,13 @@ const UPDATES: &[(&str, &str)] = &[
 ];
 
 impl Scripted {
-    /// The update script of this name, or else the first version's.
+    /// Returns the update script with this file name or, if there is none, the first version's script.
     pub fn script_named(&self, file: &str) -> &'static str {
         UPDATES.iter().find(|(name, _)| *name == file).map_or(self.script, |(_, text)| text)
     }
 }
 
-/// All of them.
+/// All scripted extensions.
 pub static SCRIPTED: &[Scripted] = &[
     Scripted {
         name: "amcheck",
@@ -98,7 +99,7 @@ pub static SCRIPTED: &[Scripted] = &[
         control: "default_version = 1.2 \n relocatable = on \n comment = 'facts about the TLS connection'",
         script: include_str!("../scripts/sslinfo.sql"),
     },
-    // A new database has it. Its members come from the catalogs' facts.
+    // `plpgsql` is installed in every new database. Its members come from the built-in catalog data.
     Scripted {
         name: "plpgsql",
         control: "default_version = 1.0 \n schema = pg_catalog \n trusted = on \n comment = 'the language PL/pgSQL'",

@@ -1,6 +1,6 @@
-//! `tablefunc`: pivot tables, walks through trees, and normally distributed numbers.
+//! The `tablefunc` extension: pivot tables, tree traversal, and normally distributed random numbers.
 //!
-//! Values go from the queries to the result as text, and names and categories are compared as text.
+//! Values are passed from the queries to the result as text, and row names and categories are compared as text.
 
 mod connectby;
 
@@ -43,7 +43,7 @@ fn define(x: &mut Definition) {
     }
 }
 
-/// By the method of Box and Muller.
+/// Generates normally distributed numbers with the Box-Muller transform.
 fn normal_rand(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let (count, mean, deviation): (i32, f64, f64) = (arg(args, 0)?, arg(args, 1)?, arg(args, 2)?);
     if count < 0 {
@@ -57,7 +57,7 @@ fn normal_rand(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     })))
 }
 
-/// The types of a query's columns, and its rows.
+/// Runs a query, and returns its column types and its rows as text.
 fn select(ctx: &CallContext<'_>, query: &str) -> PgResult<(Vec<Oid>, Vec<TextRow>)> {
     let (types, rows) = ctx.env.select(ctx, query)?;
     let text = |(value, oid): (&Datum, &Oid)| {
@@ -79,7 +79,7 @@ fn result_columns(ctx: &CallContext<'_>) -> PgResult<TupleDesc> {
     }
 }
 
-/// A row of the result. Missing columns are NULL, and surplus ones are left out.
+/// Builds a result row from text values. Missing columns are NULL, and extra values are ignored.
 fn result_row<'t>(
     ctx: &CallContext<'_>,
     desc: &TupleDesc,
@@ -99,7 +99,8 @@ fn wrong_result(detail: impl Into<String>) -> PgError {
     PgError::new(code::DATATYPE_MISMATCH, "invalid return type").detail(detail)
 }
 
-/// The symbols of `$libdir/tablefunc` by which users declare a `crosstab` with result columns of their own.
+/// Looks up the symbols of `$libdir/tablefunc` that users refer to when they declare a `crosstab` function with their
+/// own result columns.
 pub(crate) fn code(symbol: &str) -> Option<redoubt_functions::extension::Code> {
     let function: redoubt_functions::SrfFn = match symbol {
         "crosstab" => crosstab,
@@ -113,7 +114,8 @@ fn wrong_source(detail: &str) -> PgError {
     invalid_parameter("invalid source data SQL statement").detail(detail)
 }
 
-/// Values fill the columns from the left, whatever their categories.
+/// Implements `crosstab` without a category query. Values fill the columns from left to right, regardless of their
+/// category.
 fn crosstab(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let (desc, (types, source)) = (result_columns(ctx)?, select(ctx, arg(args, 0)?)?);
     match (&types[..], &desc.attrs[..]) {
@@ -134,7 +136,7 @@ fn crosstab(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     }))
 }
 
-/// The position of each category among the value columns.
+/// Runs the category query, and returns each category's position among the value columns.
 fn categories(ctx: &CallContext<'_>, query: &str) -> PgResult<FxHashMap<Option<String>, usize>> {
     let mut positions = FxHashMap::default();
     for (at, row) in select(ctx, query)?.1.into_iter().enumerate() {

@@ -1,4 +1,5 @@
-//! `autoinc` and `moddatetime`. The code of trigger functions is in `engine/routines/src/routine/library_triggers.rs`.
+//! The `autoinc` and `moddatetime` extensions. Their trigger functions are implemented in
+//! `engine/routines/src/routine/library_triggers.rs`.
 
 use crate::Extension;
 

@@ -1,4 +1,5 @@
-//! `tsm_system_rows`: a sample of so many rows. Its code is in `engine/exec/src/nodes/sample_rows.rs`.
+//! The `tsm_system_rows` extension: samples a given number of rows from a table. It is implemented in
+//! `engine/exec/src/nodes/sample_rows.rs`.
 
 use crate::Extension;
 use crate::definition::Definition;
@@ -12,6 +13,6 @@ pub(crate) const EXTENSION: Extension = Extension {
 };
 
 fn define(x: &mut Definition) {
-    // Nothing calls it: the analyzer knows the method by this symbol.
+    // The handler is never called: the analyzer recognizes the sampling method by this symbol.
     x.not_built("system_rows(internal) tsm_handler").volatile();
 }

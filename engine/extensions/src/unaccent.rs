@@ -1,4 +1,4 @@
-//! `unaccent`: Latin letters and signs without their diacritics.
+//! The `unaccent` extension: removes diacritics from Latin letters and symbols.
 
 use crate::Extension;
 use crate::calls::{array, scalar};
@@ -11,7 +11,8 @@ use std::sync::LazyLock;
 pub(crate) const EXTENSION: Extension =
     Extension { name: "unaccent", version: "1.1", comment: "text without diacritics", trusted: true, define };
 
-/// Each line of the file has a replacement, then the characters that PostgreSQL 15's `unaccent` gives it for.
+/// The replacement for each character. Each line of the file has a replacement, followed by the characters that
+/// PostgreSQL 15's `unaccent` maps to it.
 static REPLACEMENTS: LazyLock<FxHashMap<char, &str>> = LazyLock::new(|| {
     let lines = include_str!("unaccent/replacements.tsv").lines().filter_map(|line| line.split_once('\t'));
     lines.flat_map(|(plain, accented)| accented.chars().map(move |c| (c, plain))).collect()

@@ -1,4 +1,4 @@
-//! `uuid-ossp`: UUIDs of versions 1, 3, 4 and 5 (RFC 4122).
+//! The `uuid-ossp` extension: UUIDs of versions 1, 3, 4 and 5 (RFC 4122).
 
 use crate::Extension;
 use crate::calls::{random_bytes, scalar};
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 pub(crate) const EXTENSION: Extension =
     Extension { name: "uuid-ossp", version: "1.1", comment: "UUID generators", trusted: true, define };
 
-/// From 1582-10-15, where the clock of version 1 starts, to 2000-01-01.
+/// The number of microseconds from 1582-10-15, the epoch of version 1 UUIDs, to 2000-01-01.
 const EPOCH_US: i64 = 152_384 * 86_400_000_000;
 
 fn define(x: &mut Definition) {
@@ -51,7 +51,7 @@ fn named<D: Digest>(version: u8, space: &Datum, name: &str) -> PgResult<Datum> {
     Ok(with_version(version, std::array::from_fn(|at| hash[at])))
 }
 
-/// The clock sequence and node of this process: random, in place of a network card's address.
+/// Returns this process's clock sequence and node ID. They are random, rather than based on a MAC address.
 fn own_node() -> PgResult<[u8; 8]> {
     static NODE: OnceLock<[u8; 8]> = OnceLock::new();
     match NODE.get() {
@@ -61,12 +61,12 @@ fn own_node() -> PgResult<[u8; 8]> {
 }
 
 fn timed(env: &dyn Env, mut node: [u8; 8]) -> Datum {
-    /// In units of 100 ns. No two calls get the same.
+    /// The next timestamp to use, in units of 100 ns. No two calls get the same value.
     static NEXT_TICK: AtomicU64 = AtomicU64::new(0);
     NEXT_TICK.fetch_max((env.clock_timestamp_us() + EPOCH_US).unsigned_abs() * 10, Relaxed);
     let tick = NEXT_TICK.fetch_add(1, Relaxed);
     let time = (tick << 32) | ((tick >> 16) & 0xffff_0000) | (tick >> 48);
-    // A local multicast address is no card's.
+    // Set the multicast and locally administered bits, so that the node ID cannot be a real MAC address.
     node[2] |= 3;
     with_version(1, ((u128::from(time) << 64) | u128::from(u64::from_be_bytes(node))).to_be_bytes())
 }

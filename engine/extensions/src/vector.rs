@@ -1,4 +1,5 @@
-//! `vector`: dense, half-precision, sparse and binary vectors and distances between them, with pgvector's interface.
+//! The `vector` extension, with pgvector's interface: dense, half-precision, sparse and binary vectors, and distances
+//! between them.
 
 mod classes;
 mod dense;
@@ -32,7 +33,8 @@ static HALFVEC: ExtensionType =
 static SPARSEVEC: ExtensionType =
     ExtensionType { name: "sparsevec", io: sparse::IO, subscript: None, to_json: None };
 
-/// Earlier releases declared `halfvec` and `sparsevec` without the casts that enforce a column's dimensions.
+/// Returns code that raises an error for the old typmod input symbols of `halfvec` and `sparsevec`. Earlier releases
+/// declared these types without the casts that enforce a column's dimensions.
 pub(crate) fn outdated_code(symbol: &str) -> Option<Code> {
     let refuse: ScalarFn = |_, _| {
         Err(PgError::unsupported("type halfvec or sparsevec in this installation of extension \"vector\"")
@@ -64,7 +66,8 @@ fn define(x: &mut Definition) {
     classes::define(x);
 }
 
-/// A type with its order, its modifier, the cast that enforces that, and the casts from arrays.
+/// Declares a vector type with its sort order, its type modifier, the cast that enforces the modifier, and the casts
+/// from arrays.
 fn define_type(
     x: &mut Definition,
     code: &'static ExtensionType,

@@ -1,8 +1,8 @@
-//! The versions that later PostgreSQL versions give the built-in extensions.
+//! The newer versions of the built-in extensions that come with later PostgreSQL versions.
 
 use redoubt_version::PostgresVersion::{self, V18};
 
-/// An extension's rows are in ascending order.
+/// Rows of (extension, PostgreSQL version, extension version). The rows of each extension are in ascending order.
 const LATER: &[(&str, PostgresVersion, &str)] = &[
     ("amcheck", V18, "1.5"),
     ("btree_gist", V18, "1.8"),
@@ -20,7 +20,7 @@ const LATER: &[(&str, PostgresVersion, &str)] = &[
     ("postgres_fdw", V18, "1.2"),
 ];
 
-/// The versions after an extension's first that this cluster has, in ascending order.
+/// Returns the versions of an extension, other than its first, that are available in this cluster, in ascending order.
 pub fn later_versions(extension: &str) -> impl Iterator<Item = &'static str> {
     let rows = LATER
         .iter()
@@ -28,7 +28,7 @@ pub fn later_versions(extension: &str) -> impl Iterator<Item = &'static str> {
     rows.map(|(.., version)| *version)
 }
 
-/// The PostgreSQL version that brought a version of an extension.
+/// Returns the PostgreSQL version that introduced the given version of an extension.
 pub(crate) fn postgres_of(extension: &str, version: &str) -> PostgresVersion {
     LATER
         .iter()

@@ -1,4 +1,4 @@
-//! The properties and parts of a geometry.
+//! Accessor functions, which return the properties and parts of a geometry.
 
 use crate::calls::{error, paced, progress};
 use crate::edit::collections::homogenized;
@@ -107,12 +107,12 @@ fn define_parts(x: &mut Definition) {
     x.function("st_boundary(geometry) geometry", scalar!(|g: Geometry| g.map(boundary)));
 }
 
-/// Whether the first and the last position agree in X, Y and Z.
+/// Whether the first and last positions of a path have the same X, Y and Z.
 pub(crate) fn ends_meet(mut path: impl Iterator<Item = Coord>) -> bool {
     path.next().is_some_and(|first| place(first) == place(path.last().unwrap_or(first)))
 }
 
-/// 0 for points, 1 for curves, 2 for surfaces and 3 for solids.
+/// Returns the topological dimension: 0 for points, 1 for curves, 2 for surfaces and 3 for solids.
 pub(crate) fn dimension(shape: &Shape, dims: Dims) -> i32 {
     match shape.kind() {
         Kind::Point | Kind::MultiPoint => 0,
@@ -129,7 +129,7 @@ pub(crate) fn dimension(shape: &Shape, dims: Dims) -> i32 {
     }
 }
 
-/// The rings of a single surface, as curves.
+/// Returns the rings of a single surface as curves, or `None` for other shapes.
 pub(crate) fn rings(shape: Shape) -> Option<Vec<Shape>> {
     match shape {
         Shape::Polygon(rings) => Some(rings.into_iter().map(Shape::LineString).collect()),
@@ -165,7 +165,7 @@ fn is_curve(g: &Geometry) -> bool {
     Kind::MultiCurve.admits(g.kind())
 }
 
-/// A single shape is its own first member.
+/// Returns the members of a collection. Any other non-empty shape is treated as its own only member.
 fn members(shape: &Shape) -> &[Shape] {
     match shape {
         _ if shape.is_empty() => &[],
@@ -178,12 +178,12 @@ fn patches(g: &Geometry) -> Option<&[Shape]> {
     (g.kind() == Kind::PolyhedralSurface).then(|| members(&g.shape))
 }
 
-/// Counts from 1.
+/// Returns the item at the 1-based position `n`.
 fn nth<T: Clone>(items: &[T], n: i32) -> Option<T> {
     items.get(usize::try_from(n).ok()?.checked_sub(1)?).cloned()
 }
 
-/// Counts from 1, or back from -1.
+/// Returns vertex `n` of a curve, counting from 1 at the start or from -1 at the end.
 fn vertex(g: &Geometry, n: i32) -> Option<Geometry> {
     let path = is_curve(g).then(|| Vec::from_iter(g.shape.coords()))?;
     nth(&path, if n < 0 { n + 1 + path.len() as i32 } else { n }).map(|at| g.with(point(at)))
@@ -219,7 +219,7 @@ fn boundary(shape: Shape) -> Shape {
         | Kind::CompoundCurve
         | Kind::MultiLineString
         | Kind::MultiCurve => {
-            // The places where an odd number of curves end.
+            // The boundary consists of the points at which an odd number of curves end.
             let mut odd = HashMap::new();
             let ends = Vec::from_iter(
                 shape.paths().flat_map(|path| path.first().into_iter().chain(path.last())).copied(),
@@ -246,14 +246,15 @@ fn boundary(shape: Shape) -> Shape {
     }
 }
 
-/// Whether PostGIS stores a box with it.
+/// Whether PostGIS would store a bounding box with this shape.
 fn is_boxed(shape: &Shape) -> bool {
     let is_plain =
         matches!(shape.kind(), Kind::Point | Kind::MultiPoint | Kind::LineString | Kind::MultiLineString);
     !(shape.is_empty() || is_plain && shape.members().len() < 2 && shape.coords().nth(2).is_none())
 }
 
-/// Its size in PostGIS, which applications compare with numbers that they took there.
+/// Returns the size that the geometry would have in PostGIS. Applications compare it with sizes that they measured in
+/// PostGIS.
 fn serialized_bytes(g: &Geometry) -> usize {
     fn words(shape: &Shape) -> usize {
         1 + match shape {

@@ -1,6 +1,7 @@
 //! Bounding boxes, and the values of `box2d` and `box3d`.
 //!
-//! Both types are stored alike, in little-endian order: X, Y and Z of the lower corner, those of the upper, the SRID.
+//! Both types have the same little-endian storage format: X, Y and Z of the lower corner, X, Y and Z of the upper
+//! corner, and the SRID.
 
 use crate::calls::progress;
 use crate::model::{Coord, Dims, Shape};
@@ -9,7 +10,7 @@ use redoubt_extensions::calls::damaged;
 use redoubt_functions::Datum;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 
-/// The least and the greatest of each ordinate.
+/// A bounding box: the minimum and maximum of each ordinate.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 #[allow(missing_docs)]
 pub struct Bounds {
@@ -17,7 +18,7 @@ pub struct Bounds {
     pub max: Coord,
 }
 
-/// A value of `box3d`, or of `box2d`, whose Z and SRID are 0.
+/// A `box3d` or `box2d` value. In a `box2d`, Z and the SRID are 0.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs)]
 pub struct BoxValue {
@@ -26,21 +27,21 @@ pub struct BoxValue {
 }
 
 impl Bounds {
-    /// Of one position.
+    /// Returns the bounding box of a single position.
     pub fn at(coord: Coord) -> Bounds {
         Bounds { min: coord, max: coord }
     }
 
-    /// Around both.
+    /// Returns the smallest box that contains both boxes.
     pub fn union(self, other: Bounds) -> Bounds {
-        // `f64::min` may return either zero, and these bits become part of a key.
+        // Avoid `f64::min`, which may return either of 0 and -0: these bits become part of a key.
         Bounds {
             min: self.min.zip(other.min, |a, b| if b < a || a.is_nan() { b } else { a }),
             max: self.max.zip(other.max, |a, b| if b > a || a.is_nan() { b } else { a }),
         }
     }
 
-    /// Whether they share a place in the plane.
+    /// Whether the two boxes intersect in the XY plane.
     pub fn intersects(&self, other: &Bounds) -> bool {
         self.min.x <= other.max.x
             && other.min.x <= self.max.x
@@ -48,12 +49,12 @@ impl Bounds {
             && other.min.y <= self.max.y
     }
 
-    /// Grown on both sides.
+    /// Returns the box expanded by `by` on both sides of each axis.
     pub fn expanded(self, by: Coord) -> Bounds {
         Bounds { min: self.min.zip(by, |a, b| a - b), max: self.max.zip(by, |a, b| a + b) }
     }
 
-    /// Rounded outwards to single precision, as the operators on boxes see it.
+    /// Returns the box rounded outwards to single precision, which is what the bounding box operators compare.
     pub fn rounded(self) -> Bounds {
         let down = |value: f64| {
             let near = (value as f32).clamp(f32::MIN, f32::MAX);
@@ -62,7 +63,7 @@ impl Bounds {
         Bounds { min: self.min.zip(self.min, |a, _| down(a)), max: self.max.zip(self.max, |a, _| -down(-a)) }
     }
 
-    /// Its outline, clockwise from the lower corner.
+    /// Returns the box as a polygon, running clockwise from the lower corner.
     pub fn polygon(self) -> Shape {
         let Bounds { min, max } = self;
         Shape::Polygon(vec![vec![min, Coord { y: max.y, ..min }, max, Coord { y: min.y, ..max }, min]])
@@ -86,7 +87,8 @@ impl Bounds {
     }
 }
 
-/// An arc's center and radius; none if it is straight. Stored keys depend on this arithmetic.
+/// Returns the center and radius of an arc, or `None` if the arc is a straight line. Stored keys depend on this exact
+/// arithmetic.
 pub fn circle_through([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> {
     progress(1);
     let (ax, ay, bx, by) = (middle.x - start.x, middle.y - start.y, end.x - start.x, end.y - start.y);
@@ -102,7 +104,7 @@ pub fn circle_through([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> 
 }
 
 impl BoxValue {
-    /// A `box2d`.
+    /// Builds a `box2d` value from the X and Y bounds.
     pub fn flat(Bounds { min, max }: Bounds) -> BoxValue {
         BoxValue { bounds: Bounds { min: Coord::xy(min.x, min.y), max: Coord::xy(max.x, max.y) }, srid: 0 }
     }

@@ -1,4 +1,4 @@
-//! From closures to SQL functions. Each runs under [`guard`].
+//! Helpers for writing SQL functions as closures. Every such function runs inside [`guard`].
 
 use crate::model::Geometry;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -12,19 +12,21 @@ use std::any::Any;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-/// A `ScalarFn` of a closure with typed arguments: `scalar!(|g: Geometry| ...)`, or `scalar!(ctx, |g: Geometry| ...)`.
+/// Builds a `ScalarFn` from a closure with typed arguments: `scalar!(|g: Geometry| ...)`, or `scalar!(ctx, |g:
+/// Geometry| ...)`.
 #[macro_export]
 macro_rules! scalar {
     ($($closure:tt)+) => { $crate::guarded!(redoubt_functions::extension::IntoDatum::into_datum; $($closure)+) };
 }
 
-/// An `SrfFn` of such a closure, which returns something to iterate over.
+/// Builds an `SrfFn` from a closure with typed arguments that returns an iterable.
 #[macro_export]
 macro_rules! set {
     ($($closure:tt)+) => { $crate::guarded!(redoubt_extensions::calls::rows; $($closure)+) };
 }
 
-/// The `FinalFn` that goes with [`gather`]: `gathered!(ctx, |rows| ...)`, where each row holds the aggregate's arguments.
+/// Builds the `FinalFn` of an aggregate whose transition function is [`gather`]: `gathered!(ctx, |rows| ...)`. Each row
+/// contains the aggregate's arguments.
 #[macro_export]
 macro_rules! gathered {
     ($ctx:pat, |$rows:ident| $body:expr) => {
@@ -35,7 +37,7 @@ macro_rules! gathered {
     };
 }
 
-/// What [`scalar`] and [`set`] share.
+/// The common implementation of [`scalar`] and [`set`].
 #[macro_export]
 macro_rules! guarded {
     ($result:path; || $body:expr) => { |_, _| $crate::calls::guard(|| $result($body)) };
@@ -51,17 +53,19 @@ macro_rules! guarded {
     };
 }
 
-/// A step takes some tens of nanoseconds, and allocates at most some hundred bytes.
+/// The number of work steps between interrupt checks. A step takes tens of nanoseconds and allocates at most a few
+/// hundred bytes.
 const STEPS_PER_CHECK: usize = 4096;
 
 thread_local! {
-    /// Since interrupts were last checked.
+    /// The number of work steps since interrupts were last checked.
     static STEPS: Cell<usize> = const { Cell::new(0) };
     static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs what calls [`progress`] or a geometry library. It also turns a panic into an error: the libraries panic on some
-/// invalid shapes, and hold no state of the server.
+/// Runs code that calls [`count_steps`] or a geometry library, and converts unwinding into an error. That includes
+/// panics: the libraries panic on some invalid shapes, and they contain no server state that could be left
+/// inconsistent.
 pub fn guard<T>(run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     let was_guarded = IS_GUARDED.replace(true);
     if !was_guarded {
@@ -83,8 +87,9 @@ fn reason_of(payload: Box<dyn Any + Send>) -> PgError {
     })
 }
 
-/// Counts steps of work, and checks interrupts after some thousands. If the statement is to end, it unwinds to [`guard`].
-/// So it also serves where no error can be returned: in iterators, in comparisons, and in what an R-tree asks of its items.
+/// Counts steps of work, and checks for interrupts every few thousand steps. If the statement must be aborted, it
+/// unwinds to [`guard`]. It can therefore be used where no error can be returned: in iterators, in comparison
+/// functions, and in R-tree callbacks.
 #[inline]
 pub fn progress(steps: usize) {
     STEPS.with(|sum| {
@@ -105,12 +110,13 @@ fn check_or_unwind() {
     }
 }
 
-/// The same items, each of which is a step of [`progress`].
+/// Wraps an iterator so that each item counts as one step for [`count_steps`].
 pub fn paced<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
     items.into_iter().inspect(|_| progress(1))
 }
 
-/// An argument. One past the last is NULL, so that a closure with `Option`s serves several overloads.
+/// Returns the argument at `position`. A missing argument reads as NULL, so one closure with `Option` parameters can
+/// implement several overloads.
 pub fn argument<'a, T: FromDatum<'a>>(args: &'a [Datum], position: usize) -> PgResult<T> {
     if position < args.len() {
         redoubt_functions::extension::arg(args, position)
@@ -119,7 +125,7 @@ pub fn argument<'a, T: FromDatum<'a>>(args: &'a [Datum], position: usize) -> PgR
     }
 }
 
-/// An error under `XX000`, as most of PostGIS's are.
+/// Returns an error with SQLSTATE `XX000`, which PostGIS uses for most of its errors.
 pub fn error(message: impl Into<String>) -> PgError {
     PgError::new(code::INTERNAL_ERROR, message)
 }
@@ -129,11 +135,11 @@ pub fn notice(env: &dyn Env, message: impl Into<String>) {
     env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
 }
 
-/// The elements of a `geometry[]` that are not NULL.
+/// The non-NULL elements of a `geometry[]`.
 pub struct Geometries(pub Vec<Geometry>);
 
 impl Geometries {
-    /// The same of an aggregate's first argument.
+    /// Collects the non-NULL values of an aggregate's first argument.
     pub fn of_rows(rows: &[Vec<Datum>]) -> PgResult<Geometries> {
         Self::decode(rows.iter().filter_map(|row| row.first()))
     }
@@ -153,7 +159,7 @@ impl FromDatum<'_> for Geometries {
     }
 }
 
-/// The result of a function that returns an array.
+/// Builds the result of a function that returns an array.
 pub fn result_array(
     ctx: &CallContext<'_>,
     elements: impl IntoIterator<Item = impl IntoDatum>,
@@ -163,7 +169,7 @@ pub fn result_array(
     array(info.elem, elements)
 }
 
-/// The result of a function that returns a composite type or has OUT arguments.
+/// Builds the result of a function that returns a composite type or has OUT arguments.
 pub fn result_row(ctx: &CallContext<'_>, fields: Vec<Datum>) -> PgResult<Datum> {
     Ok(match ctx.result_desc {
         Some(desc) if ctx.result_type == types::RECORD => record(types::RECORD, desc, fields),
@@ -171,7 +177,8 @@ pub fn result_row(ctx: &CallContext<'_>, fields: Vec<Datum>) -> PgResult<Datum> 
     })
 }
 
-/// Declares an aggregate with a state of its own, and its two functions. Overloads may share them by name.
+/// Declares an aggregate with an `internal` state, and its transition and final functions. Overloads may share these
+/// functions by using the same names.
 pub fn aggregate(
     x: &mut Definition,
     signature: &str,
@@ -193,7 +200,7 @@ pub fn aggregate(
     x.functions.push(declared);
 }
 
-/// The `TransFn` that keeps every row.
+/// A `TransFn` that stores every input row in the aggregate's state.
 pub fn gather(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let gathered = state.get_or_make(|_| Ok(Gathered::default()))?;
     gathered.bytes +=
@@ -202,7 +209,7 @@ pub fn gather(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgRe
     Ok(())
 }
 
-/// The rows that [`gather`] has kept.
+/// Returns the rows that [`gather`] has stored.
 pub fn gathered_rows(state: &AggState) -> &[Vec<Datum>] {
     state.get::<Gathered>().map_or(&[], |gathered| &gathered.rows)
 }

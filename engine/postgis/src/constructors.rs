@@ -1,4 +1,4 @@
-//! Geometries from numbers and from simpler geometries.
+//! Constructors, which build geometries from numbers and from simpler geometries.
 
 use crate::boxes::Bounds;
 use crate::calls::{Geometries, aggregate, argument, error, gather, notice};
@@ -77,7 +77,7 @@ pub(crate) fn define(x: &mut Definition) {
     );
 }
 
-/// The ordinates, and perhaps an SRID.
+/// Builds a point. The arguments are its ordinates, optionally followed by an SRID.
 fn point<const Z: bool, const M: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (dims, mut ordinates) = (Dims { z: Z, m: M }, [0.0; 4]);
     for (at, ordinate) in ordinates[..dims.count()].iter_mut().enumerate() {

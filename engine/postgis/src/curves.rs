@@ -1,4 +1,4 @@
-//! Between curves and straight segments.
+//! Conversions between curves and straight segments.
 
 mod fitting;
 
@@ -39,7 +39,7 @@ pub(crate) fn define(x: &mut Definition) {
     }
 }
 
-/// With 32 segments in place of each quarter of a circle.
+/// Approximates the arcs of a shape by straight segments, using 32 segments per quarter circle.
 pub(crate) fn linearized(shape: Shape) -> PgResult<Shape> {
     Stroke { tolerance: 32.0, meaning: 0, flags: 0 }.shape(shape)
 }
@@ -55,7 +55,7 @@ fn as_curve(shape: Shape) -> Shape {
     }
 }
 
-/// With polygons in place of triangles, and plain collections of faces.
+/// Replaces triangles by polygons, and TINs and polyhedral surfaces by plain geometry collections.
 pub(crate) fn without_surfaces(shape: Shape) -> Shape {
     match shape {
         Shape::Triangle(ring) => Shape::Polygon(Vec::from_iter((!ring.is_empty()).then_some(ring))),
@@ -116,7 +116,7 @@ impl Stroke {
         Ok(out)
     }
 
-    /// The angle of one segment.
+    /// Returns the angle that one segment spans on an arc of this radius.
     fn step(&self, radius: f64) -> PgResult<f64> {
         let tolerance = self.tolerance;
         let rule = match self.meaning {

@@ -1,4 +1,5 @@
-//! A row for each part, ring, segment or point of a geometry, with the path that leads to it.
+//! `ST_Dump` and its variants, which return a row for each part, ring, segment or point of a geometry, together with
+//! its index path.
 
 use crate::calls::{error, result_row};
 use crate::model::{Coord, Geometry, Shape};
@@ -73,7 +74,7 @@ impl Dump<'_> {
         Ok(())
     }
 
-    /// A row for each run of so many positions.
+    /// Emits a row for each run of `length` consecutive positions.
     fn windows(&mut self, leaf: &Shape, length: usize, shape: fn(&[Coord]) -> Shape) -> PgResult<()> {
         let has_rings = matches!(leaf, Shape::Polygon(_) | Shape::Triangle(_));
         for (path, ring) in leaf.paths().zip(1..) {

@@ -1,4 +1,4 @@
-//! Editors. Those here change each position by itself.
+//! Geometry editing functions. The ones in this file change each position independently.
 
 mod affine;
 pub(crate) mod collections;
@@ -75,7 +75,8 @@ fn moved(mut g: Geometry, to: impl Fn(Coord) -> Coord) -> Geometry {
     g
 }
 
-/// With just the ordinates that have a default here.
+/// Gives the geometry Z if `z` is set and M if `m` is set, and removes them otherwise. The arguments are the values for
+/// ordinates that are added.
 fn forced(mut g: Geometry, z: Option<f64>, m: Option<f64>) -> Geometry {
     let (had, dims) = (g.dims, Dims { z: z.is_some(), m: m.is_some() });
     if dims != had {
@@ -112,7 +113,7 @@ fn swapped(g: Geometry, names: &str) -> PgResult<Geometry> {
     }))
 }
 
-/// Clears the bits that so many decimals do not need.
+/// Clears the mantissa bits that are not needed for `decimals` decimal places.
 fn quantized(value: f64, decimals: f64) -> f64 {
     if !value.is_normal() {
         return value;

@@ -1,4 +1,4 @@
-//! Text and binary forms, a module each. Here are the functions of the well-known two.
+//! Text and binary geometry formats, each in its own module. This file has the SQL functions for WKT and WKB.
 
 mod geohash;
 pub(crate) mod geojson;
@@ -24,11 +24,11 @@ use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{CallContext, Datum, Env, ScalarFn};
 
-/// Of well-known text or binary.
+/// A dialect of well-known text (WKT) or well-known binary (WKB).
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Dialect {
     Iso,
-    /// With the SRID, and PostGIS's own marks of Z and M.
+    /// PostGIS's EWKT or EWKB, which includes the SRID and has its own way of marking Z and M.
     Extended,
 }
 
@@ -121,7 +121,8 @@ fn define_readers(x: &mut Definition) {
     }
 }
 
-/// Text or binary, and perhaps an SRID. Unless `KIND` is 0, any other kind gives NULL.
+/// Parses WKT or WKB, with an optional SRID argument. If `KIND` is not 0, the result is NULL for any other geometry
+/// type.
 fn read_standard<const KIND: u8>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     guard(|| {
         let (g, warning) = match argument::<&Datum>(args, 0)? {
@@ -144,7 +145,8 @@ fn read_standard<const KIND: u8>(ctx: &CallContext<'_>, args: &[Datum]) -> PgRes
     })
 }
 
-/// A writer's overload for `text` settles calls with a bare literal, which would fit both types.
+/// Returns the geometry argument of an output function, parsing it if it is `text`. The `text` overloads exist to
+/// resolve calls with an untyped literal, which would match both `geometry` and `geography`.
 fn operand(ctx: &CallContext<'_>, value: &Datum) -> PgResult<Geometry> {
     match value {
         Datum::Text(text) => types::parse(text, ctx.env),
@@ -152,7 +154,8 @@ fn operand(ctx: &CallContext<'_>, value: &Datum) -> PgResult<Geometry> {
     }
 }
 
-/// `EPSG:4326`, or the URN; none for the unknown system.
+/// Returns the name of a spatial reference system, such as `EPSG:4326`, or its URN. Returns `None` for the unknown
+/// SRID 0.
 fn system_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String>> {
     if srid == 0 {
         return Ok(None);
@@ -166,14 +169,14 @@ fn system_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String
     }))
 }
 
-/// Refuses a shape with anything in it that a form cannot hold.
+/// Returns an error if the shape contains a geometry type that the format `form` cannot represent.
 fn check_kinds(shape: &Shape, form: &str, also: &[Kind]) -> PgResult<()> {
     shape
         .kind_outside(also)
         .map_or(Ok(()), |kind| Err(error(format!("a {} cannot be written as {form}", kind.name()))))
 }
 
-/// Whether a path ends where it begins, in the plane. NaN is a place like any other.
+/// Whether a path ends at the X and Y where it starts. NaN compares equal to NaN.
 pub(crate) fn is_closed(path: &[Coord]) -> bool {
     let same = |a: f64, b: f64| a == b || a.is_nan() && b.is_nan();
     path.first().zip(path.last()).is_some_and(|(a, b)| same(a.x, b.x) && same(a.y, b.y))

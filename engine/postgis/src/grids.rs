@@ -12,7 +12,7 @@ use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{Attribute, CallContext, Datum, Rows, TupleDesc, types};
 use std::ops::RangeInclusive;
 
-/// The square that Web Mercator's tiles divide.
+/// The square extent that Web Mercator tiles subdivide.
 const WEB_MERCATOR: &str =
     "SRID=3857;LINESTRING(-20037508.342789244 -20037508.342789244,20037508.342789244 20037508.342789244)";
 
@@ -60,7 +60,7 @@ fn tile(zoom: i32, x: i32, y: i32, world: Stored<'_>, margin: f64) -> PgResult<G
     })
 }
 
-/// By the length of an edge. Odd columns of hexagons lie half a row higher.
+/// A grid of squares or hexagons with the given edge length. Odd columns of hexagons are shifted up by half a row.
 #[derive(Clone, Copy)]
 enum Tiling {
     Squares(f64),
@@ -68,7 +68,8 @@ enum Tiling {
 }
 
 impl Tiling {
-    /// Neighbours compute a shared corner from the same numbers, so no gap opens.
+    /// Returns the grid cell `(i, j)`. Adjacent cells compute a shared corner from the same numbers, so there are no
+    /// gaps between them.
     fn cell(self, i: i32, j: i32, origin: Coord, srid: i32) -> PgResult<Datum> {
         let (column, row) = (f64::from(i), f64::from(j));
         let at = |x, y| Coord::xy(origin.x + x, origin.y + y);

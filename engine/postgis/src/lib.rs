@@ -1,4 +1,5 @@
-//! The extension `postgis`, written from PostGIS's manual and its answers. `README.md` has the map.
+//! The `postgis` extension, written from PostGIS's manual and its observed results. See `README.md` for an overview of
+//! the code.
 
 mod accessors;
 pub mod boxes;
@@ -20,7 +21,7 @@ mod types;
 use redoubt_extensions::Extension;
 use redoubt_extensions::definition::Definition;
 
-/// The extension, under the version of PostGIS whose answers it gives.
+/// The `postgis` extension. Its version is that of the PostGIS release whose results it reproduces.
 pub const EXTENSION: Extension = Extension {
     name: "postgis",
     version: "3.3.2",

@@ -1,11 +1,13 @@
-//! Versions, short forms of other functions, and the views and functions that describe and change spatial columns.
+//! Version functions, shorthand wrappers for other functions, and the views and functions that describe and alter
+//! spatial columns.
 
 use crate::{EXTENSION, scalar};
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::Datum;
 use redoubt_version::PostgresVersion;
 
-/// Clients choose features by these. They name the libraries of the PostGIS whose answers are the reference.
+/// The reported GEOS and PROJ versions, which clients use to detect features. They are the versions used by the
+/// reference PostGIS build.
 const GEOS: &str = "3.11.1-CAPI-1.17.1";
 const PROJ: &str = "9.1.1";
 

@@ -1,17 +1,19 @@
-//! A geometry in memory. Unlike those of the crate `geo` it has Z and M, curves, surfaces and empty points.
+//! The in-memory representation of a geometry. Unlike the types of the `geo` crate, it supports Z and M, curves,
+//! surfaces and empty points.
 
 use crate::boxes::Bounds;
 use crate::calls::{error, paced, progress};
 use redoubt_error::{PgError, PgResult, code};
 
-/// How deep collections may lie in each other. Every reader and the stored form enforce it, so other code may recurse.
+/// The maximum nesting depth of collections. All parsers and the stored format enforce it, so other code can safely
+/// recurse.
 pub const MAX_DEPTH: usize = 200;
-/// Longitude and latitude on WGS 84.
+/// The SRID for longitude and latitude on WGS 84.
 pub const WGS84: i32 = 4326;
-/// The greatest SRID.
+/// The largest valid SRID.
 pub const MAX_SRID: i32 = 999_999;
 
-/// A position. An ordinate that its geometry lacks is 0.
+/// A position. Z and M are 0 if the geometry does not have them.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 #[allow(missing_docs)]
 pub struct Coord {
@@ -21,7 +23,7 @@ pub struct Coord {
     pub m: f64,
 }
 
-/// The ordinates besides X and Y.
+/// Which of the optional ordinates, Z and M, a geometry has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub struct Dims {
@@ -29,7 +31,7 @@ pub struct Dims {
     pub m: bool,
 }
 
-/// A type of shapes, with its number in type modifiers and stored values.
+/// A geometry type. The discriminant is the type's number in type modifiers and stored values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs)]
 pub enum Kind {
@@ -50,46 +52,47 @@ pub enum Kind {
     Tin,
 }
 
-/// Positions and how they are joined.
+/// A geometry's positions and structure, without its SRID and dimensions.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Shape {
-    /// None if it is empty.
+    /// A point, or `None` for an empty point.
     Point(Option<Coord>),
-    /// Straight segments.
+    /// A line made of straight segments.
     LineString(Vec<Coord>),
-    /// Arcs through three positions each; the last of one begins the next.
+    /// A sequence of arcs, each through three positions. The last position of one arc is the first of the next.
     CircularString(Vec<Coord>),
-    /// A closed ring of four positions.
+    /// A triangle, as a closed ring of four positions.
     Triangle(Vec<Coord>),
-    /// Closed rings, the shell first.
+    /// A polygon, as closed rings: the shell first, then the holes.
     Polygon(Vec<Vec<Coord>>),
-    /// Any other kind. The members of a compound curve are its sections, those of a curve polygon its rings.
+    /// A shape of any other geometry type. The members of a compound curve are its sections, and those of a curve
+    /// polygon are its rings.
     Collection(Kind, Vec<Shape>),
 }
 
 /// A value of `geometry` or `geography`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Geometry {
-    /// Its reference system; 0 if that is unknown.
+    /// The ID of the spatial reference system, or 0 if it is unknown.
     pub srid: i32,
-    /// The ordinates of all its positions.
+    /// Whether the positions have Z and M.
     pub dims: Dims,
-    /// Its shape.
+    /// The geometry's positions and structure.
     pub shape: Shape,
 }
 
 impl Coord {
-    /// A position in the plane.
+    /// Creates a 2D position.
     pub const fn xy(x: f64, y: f64) -> Coord {
         Coord { x, y, z: 0.0, m: 0.0 }
     }
 
-    /// Whether X and Y are equal.
+    /// Whether two positions have the same X and Y.
     pub fn same_xy(self, other: Coord) -> bool {
         self.x == other.x && self.y == other.y
     }
 
-    /// X, Y, and those of Z and M that are there.
+    /// Returns X and Y, followed by Z and M if `dims` includes them.
     pub fn ordinates(self, dims: Dims) -> impl Iterator<Item = f64> {
         [self.x, self.y, if dims.z { self.z } else { self.m }, self.m].into_iter().take(dims.count())
     }
@@ -101,7 +104,7 @@ impl Coord {
         Coord { x: next(true), y: next(true), z: next(dims.z), m: next(dims.m) }
     }
 
-    /// Combines each ordinate with the same of another position.
+    /// Combines each ordinate with the corresponding ordinate of `other`, using `f`.
     pub fn zip(self, other: Coord, f: impl Fn(f64, f64) -> f64) -> Coord {
         Coord { x: f(self.x, other.x), y: f(self.y, other.y), z: f(self.z, other.z), m: f(self.m, other.m) }
     }
@@ -126,17 +129,17 @@ impl Dims {
     pub const XYM: Dims = Dims { z: false, m: true };
     pub const XYZM: Dims = Dims { z: true, m: true };
 
-    /// From 2 to 4.
+    /// Returns the number of ordinates per position, from 2 to 4.
     pub fn count(self) -> usize {
         2 + usize::from(self.z) + usize::from(self.m)
     }
 
-    /// The ordinates that either has.
+    /// Returns the dimensions that are present in either operand.
     pub fn union(self, other: Dims) -> Dims {
         Dims { z: self.z || other.z, m: self.m || other.m }
     }
 
-    /// 2 for Z plus 1 for M.
+    /// Returns the dimensions as bit flags: 2 for Z, plus 1 for M.
     pub fn flags(self) -> u8 {
         u8::from(self.z) << 1 | u8::from(self.m)
     }
@@ -145,14 +148,14 @@ impl Dims {
         Dims { z: flags & 2 != 0, m: flags & 1 != 0 }
     }
 
-    /// What follows the name of a kind.
+    /// Returns the suffix for a geometry type's name: `Z`, `M`, `ZM` or nothing.
     pub fn suffix(self) -> &'static str {
         ["", "M", "Z", "ZM"][usize::from(self.flags())]
     }
 }
 
 impl Kind {
-    /// All with their names, in the order of their numbers.
+    /// All geometry types with their names, in numeric order.
     pub const ALL: [(Kind, &str); 15] = [
         (Kind::Point, "Point"),
         (Kind::LineString, "LineString"),
@@ -171,17 +174,17 @@ impl Kind {
         (Kind::Tin, "Tin"),
     ];
 
-    /// The inverse of `as u8`.
+    /// Returns the geometry type with this number. It is the inverse of `as u8`.
     pub fn from_number(number: u8) -> Option<Kind> {
         Some(Kind::ALL.get(usize::from(number).checked_sub(1)?)?.0)
     }
 
-    /// As in messages: `MultiPoint`.
+    /// Returns the type's name as it appears in messages, such as `MultiPoint`.
     pub fn name(self) -> &'static str {
         Kind::ALL[self as usize - 1].1
     }
 
-    /// The narrowest collection for several of this kind.
+    /// Returns the most specific collection type that can contain several shapes of this type.
     pub fn multi(self) -> Kind {
         match self {
             Kind::Point => Kind::MultiPoint,
@@ -194,7 +197,7 @@ impl Kind {
         }
     }
 
-    /// The kind of the members that WKT does not name.
+    /// Returns the default member type of a collection, which is the one that WKT writes without a type name.
     pub fn plain_member(self) -> Option<Kind> {
         match self {
             Kind::MultiPoint => Some(Kind::Point),
@@ -207,7 +210,7 @@ impl Kind {
         }
     }
 
-    /// Whether it may have such a member.
+    /// Whether a collection of this type can contain a member of the type `member`.
     pub fn admits(self, member: Kind) -> bool {
         self.plain_member() == Some(member)
             || matches!(
@@ -221,7 +224,7 @@ impl Kind {
 }
 
 impl Shape {
-    /// A shape without positions.
+    /// Creates an empty shape of the given type.
     pub fn empty(kind: Kind) -> Shape {
         match kind {
             Kind::Point => Shape::Point(None),
@@ -233,14 +236,14 @@ impl Shape {
         }
     }
 
-    /// The narrowest collection of these members.
+    /// Builds a collection of the most specific type that can contain `members`.
     pub fn collect(members: Vec<Shape>) -> Shape {
         let shared =
             members.first().map(Shape::kind).filter(|kind| members.iter().all(|one| one.kind() == *kind));
         Shape::Collection(shared.map_or(Kind::GeometryCollection, Kind::multi), members)
     }
 
-    /// Its kind.
+    /// Returns the shape's geometry type.
     pub fn kind(&self) -> Kind {
         match self {
             Shape::Point(_) => Kind::Point,
@@ -252,7 +255,7 @@ impl Shape {
         }
     }
 
-    /// Whether it covers no place.
+    /// Whether the shape is empty, meaning that it contains no points.
     pub fn is_empty(&self) -> bool {
         progress(1);
         match self {
@@ -263,12 +266,13 @@ impl Shape {
         }
     }
 
-    /// A collection's members; none of another shape.
+    /// Returns the members of a collection, or an empty slice for any other shape.
     pub fn members(&self) -> &[Shape] {
         if let Shape::Collection(_, members) = self { members } else { &[] }
     }
 
-    /// Its single points, curves and surfaces. Unlike in [`Shape::leaves`], compound curves and curve polygons stay whole.
+    /// Splits the shape into its individual points, curves and surfaces. Unlike with [`Shape::leaves`], compound curves
+    /// and curve polygons are not split.
     pub fn into_parts(self) -> Vec<Shape> {
         progress(1);
         match self {
@@ -279,14 +283,15 @@ impl Shape {
         }
     }
 
-    /// The first kind in it that is neither one of the seven simple ones nor in `also`.
+    /// Returns the first geometry type in the shape that is neither one of the seven simple feature types nor in
+    /// `also`.
     pub fn kind_outside(&self, also: &[Kind]) -> Option<Kind> {
         progress(1);
         let own = Some(self.kind()).filter(|kind| *kind > Kind::GeometryCollection && !also.contains(kind));
         own.or_else(|| self.members().iter().find_map(|member| member.kind_outside(also)))
     }
 
-    /// The shapes in it that are no collections, at any depth; or itself.
+    /// Iterates over the non-collection shapes at any depth. A shape that is not a collection yields itself.
     pub fn leaves(&self) -> impl Iterator<Item = &Shape> {
         let (mut current, mut outer) = (std::slice::from_ref(self).iter(), Vec::new());
         std::iter::from_fn(move || {
@@ -303,7 +308,7 @@ impl Shape {
         })
     }
 
-    /// Changes each of [`Shape::leaves`].
+    /// Applies `edit` to each shape that [`Shape::leaves`] would return.
     pub fn edit_leaves(&mut self, edit: &mut dyn FnMut(&mut Shape)) {
         progress(1);
         match self {
@@ -312,7 +317,7 @@ impl Shape {
         }
     }
 
-    /// The positions of each point, line and ring.
+    /// Iterates over the position lists of all points, lines and rings.
     pub fn paths(&self) -> impl Iterator<Item = &[Coord]> {
         self.leaves().flat_map(|leaf| {
             let (path, rings): (Option<&[Coord]>, &[Vec<Coord>]) = match leaf {
@@ -327,7 +332,7 @@ impl Shape {
         })
     }
 
-    /// Changes each of [`Shape::paths`].
+    /// Applies `edit` to each position list that [`Shape::paths`] would return.
     pub fn edit_paths(&mut self, mut edit: impl FnMut(&mut [Coord])) {
         self.edit_leaves(&mut |leaf| match leaf {
             Shape::Point(point) => edit(point.as_mut_slice()),
@@ -337,22 +342,22 @@ impl Shape {
         });
     }
 
-    /// All positions, in order.
+    /// Iterates over all positions in order.
     pub fn coords(&self) -> impl Iterator<Item = Coord> {
         self.paths().flat_map(|path| path.chunks(1024)).inspect(|run| progress(run.len())).flatten().copied()
     }
 
-    /// Changes each position.
+    /// Applies `edit` to each position.
     pub fn edit_coords(&mut self, mut edit: impl FnMut(&mut Coord)) {
         self.edit_paths(|path| paced(path).for_each(&mut edit));
     }
 
-    /// Whether a circular string is in it.
+    /// Whether the shape contains a circular string.
     pub fn has_arc(&self) -> bool {
         self.leaves().any(|leaf| leaf.kind() == Kind::CircularString)
     }
 
-    /// The box around it, arcs included; none if it is empty.
+    /// Returns the bounding box, including the extent of arcs, or `None` if the shape is empty.
     pub fn bounds(&self) -> Option<Bounds> {
         if let Shape::Point(at) = self {
             return at.map(Bounds::at);
@@ -370,32 +375,32 @@ impl Shape {
 }
 
 impl Geometry {
-    /// A point in the plane.
+    /// Creates a 2D point.
     pub fn point(srid: i32, x: f64, y: f64) -> Geometry {
         Geometry { srid, dims: Dims::XY, shape: Shape::Point(Some(Coord::xy(x, y))) }
     }
 
-    /// With its shape changed.
+    /// Returns the geometry with `change` applied to its shape.
     pub fn map(self, change: impl FnOnce(Shape) -> Shape) -> Geometry {
         Geometry { shape: change(self.shape), ..self }
     }
 
-    /// Another shape with this one's SRID and dimensions.
+    /// Returns a geometry with the given shape, and this geometry's SRID and dimensions.
     pub fn with(&self, shape: Shape) -> Geometry {
         Geometry { srid: self.srid, dims: self.dims, shape }
     }
 
-    /// Its kind.
+    /// Returns the geometry type.
     pub fn kind(&self) -> Kind {
         self.shape.kind()
     }
 
-    /// Whether it covers no place.
+    /// Whether the geometry is empty, meaning that it contains no points.
     pub fn is_empty(&self) -> bool {
         self.shape.is_empty()
     }
 
-    /// Refuses an operand in another reference system. `function` begins the message.
+    /// Returns an error if `other` has a different SRID. The message starts with `function`.
     pub fn check_same_srid(&self, other: &Geometry, function: &str) -> PgResult<()> {
         check_same_srid(function, (self.kind(), self.srid), (other.kind(), other.srid))
     }
@@ -409,7 +414,7 @@ pub(crate) fn check_same_srid(function: &str, a: (Kind, i32), b: (Kind, i32)) ->
     Err(error(format!("{function}: Operation on mixed SRID geometries {a} != {b}")))
 }
 
-/// The depth of the members of a collection at `depth`.
+/// Returns the depth of the members of a collection that is at `depth`, or an error if that exceeds [`MAX_DEPTH`].
 pub(crate) fn deeper(depth: usize) -> PgResult<usize> {
     if depth >= MAX_DEPTH {
         return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "collections are nested too deeply")

@@ -1,4 +1,5 @@
-//! The functions of PostGIS's manual that answer `0A000`. They exist so that views and routines that use them can be restored.
+//! Stubs for the functions in PostGIS's manual that are not implemented and raise error `0A000`. They exist so that
+//! views and routines that use them can be restored.
 
 use crate::calls::{aggregate, gather};
 use redoubt_error::PgError;
@@ -35,7 +36,8 @@ const FUNCTIONS: &[&str] = &[
 
 pub(crate) fn define(x: &mut Definition) {
     for signature in FUNCTIONS {
-        // With a default of NULL, a strict one would return NULL instead.
+        // The stubs must not be strict: with an argument that defaults to NULL, they would return NULL instead of
+        // raising the error.
         x.not_built(signature).called_on_null();
     }
     let first = x.functions.len();

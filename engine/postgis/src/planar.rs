@@ -1,4 +1,5 @@
-//! Computing with `geometry`: predicates, measures, overlays and the like. `planar/README.md` has the map.
+//! Planar computations on `geometry`: predicates, measurements, overlays and so on. See `planar/README.md` for an
+//! overview.
 
 mod arcs;
 mod area;
@@ -31,11 +32,11 @@ pub(crate) use functions::define;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::memory;
 
-/// The most vertices that one step may add.
+/// The maximum number of vertices that one operation may add.
 const MAX_VERTICES: usize = 10_000_000;
-/// A crossing multiplies three coordinates, which must not overflow.
+/// The largest allowed coordinate. Computing an intersection multiplies three coordinates, which must not overflow.
 const MAX_COORDINATE: f64 = 1e100;
-/// About what a vertex takes with its segment, its index entries and their copies.
+/// The approximate working memory per vertex, including its segment, its index entries and their copies.
 const WORKING_VERTEX_BYTES: usize = 256;
 
 fn check_limit(count: usize, limit: usize, what: &str) -> PgResult<()> {
@@ -53,7 +54,7 @@ fn check_vertices(count: usize) -> PgResult<()> {
     check_limit(count, MAX_VERTICES, "vertices")
 }
 
-/// Asks for the memory to compute with so many vertices.
+/// Reserves the working memory for a computation on `count` vertices.
 fn claim_vertices(count: usize) -> PgResult<()> {
     memory::claim(count.saturating_mul(WORKING_VERTEX_BYTES))
 }

@@ -1,4 +1,4 @@
-//! Indexes and their estimates, the functions of `geography`, and reference systems.
+//! Spatial indexes and their selectivity estimates, the `geography` functions, and spatial reference systems.
 
 mod classes;
 mod epsg;
@@ -18,10 +18,11 @@ pub(crate) use reference::{authority, is_geographic, is_north_first, srid_of, tr
 
 use redoubt_extensions::definition::Definition;
 
-/// `pg_proc.procost` of what looks at whole shapes.
+/// The `pg_proc.procost` of functions that process entire shapes.
 const COST: f32 = 500.0;
 
-/// It comes after the planar predicates, which it gives their support function.
+/// Declares this module's objects. It must run after the planar predicates are declared, because it sets their support
+/// function.
 pub(crate) fn define(x: &mut Definition) {
     estimates::define(x);
     operators::define(x);

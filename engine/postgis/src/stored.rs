@@ -1,15 +1,15 @@
-//! The stored form of `geometry` and `geography`. All of it is the key, so values sort by these bytes.
+//! The storage format of `geometry` and `geography`. The whole value is its key, so values sort by these bytes.
 //!
-//! | bytes | what |
+//! | bytes | contents |
 //! |---|---|
-//! | 8 | the place of the box's center on a Hilbert curve, big-endian; 0 if it is empty |
-//! | 1 | `EMPTY`, `BOXED` or `POINT` |
-//! | 32 | if `BOXED`: least X and Y, greatest X and Y, each in bytes that sort as the numbers do |
-//! | | a shape; if `POINT`, only its ordinates |
+//! | 8 | the Hilbert curve position of the bounding box's center, big-endian; 0 for an empty value |
+//! | 1 | the layout: `EMPTY`, `BOXED` or `POINT` |
+//! | 32 | if `BOXED`: minimum X and Y, maximum X and Y, each encoded to sort in numeric order |
+//! | | the shape; if `POINT`, only its ordinates |
 //! | 3 | the SRID times 4, plus 2 for Z and 1 for M, big-endian |
 //!
-//! A shape is its kind in a byte and a list: of positions, of lists of positions, or of shapes. A list begins with its
-//! length in 4 bytes. Lengths and ordinates are little-endian.
+//! A shape is one byte for its geometry type, followed by a list of positions, of position lists, or of shapes. A list
+//! starts with its length in 4 bytes. Lengths and ordinates are little-endian.
 
 use crate::boxes::Bounds;
 use crate::calls::{error, guard, paced, progress};
@@ -23,16 +23,16 @@ const EMPTY: u8 = 0;
 const BOXED: u8 = 1;
 const POINT: u8 = 2;
 
-/// A `geometry` or `geography` that has not been decoded.
+/// A `geometry` or `geography` in its storage format, with its shape not yet decoded.
 #[derive(Clone, Copy, Debug)]
 pub struct Stored<'a> {
-    /// The whole value.
+    /// The bytes of the whole value.
     pub bytes: &'a [u8],
-    /// Its reference system.
+    /// The ID of the spatial reference system.
     pub srid: i32,
-    /// Its ordinates.
+    /// Whether the positions have Z and M.
     pub dims: Dims,
-    /// Its kind.
+    /// The geometry type.
     pub kind: Kind,
     layout: u8,
     corners: &'a [[u8; 8]],
@@ -40,7 +40,7 @@ pub struct Stored<'a> {
 }
 
 impl<'a> Stored<'a> {
-    /// Reads the ends of a value.
+    /// Parses the header and the trailer of a stored value, without decoding its shape.
     pub fn new(bytes: &'a [u8]) -> PgResult<Self> {
         let Some(&[layout @ EMPTY..=POINT, ref rest @ .., a, b, c]) = bytes.get(8..) else {
             return Err(damaged());
@@ -63,17 +63,17 @@ impl<'a> Stored<'a> {
         })
     }
 
-    /// Whether it covers no place.
+    /// Whether the geometry is empty, meaning that it contains no points.
     pub fn is_empty(&self) -> bool {
         self.layout == EMPTY
     }
 
-    /// Its position, if it is a point and not empty.
+    /// Returns the position, if the geometry is a non-empty point.
     pub fn point(&self) -> Option<Coord> {
         (self.layout == POINT).then(|| coord(self.shape, self.dims))
     }
 
-    /// Its exact box in the plane; none if it is empty. [`Shape::bounds`] has Z and M too.
+    /// Returns the exact 2D bounding box, or `None` if the geometry is empty. Use [`Shape::bounds`] to include Z and M.
     pub fn bounds(&self) -> Option<Bounds> {
         let corner = |x, y| Coord::xy(from_sortable(x), from_sortable(y));
         match *self.corners {
@@ -82,7 +82,7 @@ impl<'a> Stored<'a> {
         }
     }
 
-    /// All of it.
+    /// Decodes the whole geometry.
     pub fn decode(&self) -> PgResult<Geometry> {
         progress(1);
         let shape = match self.point() {
@@ -95,7 +95,7 @@ impl<'a> Stored<'a> {
         Ok(Geometry { srid: self.srid, dims: self.dims, shape })
     }
 
-    /// As [`Geometry::check_same_srid`].
+    /// Like [`Geometry::check_same_srid`], for stored values.
     pub fn check_same_srid(&self, other: &Stored<'_>, function: &str) -> PgResult<()> {
         check_same_srid(function, (self.kind, self.srid), (other.kind, other.srid))
     }
@@ -148,12 +148,14 @@ impl Geometry {
     }
 }
 
-/// The systems whose curve fills a rectangle around the origin, with its width and height as powers of two. They are the
-/// smallest that give a PostGIS server's order; the test `sort_key` measures them.
+/// The SRIDs whose Hilbert curve fills a rectangle around the origin, each with the base-2 logarithms of the
+/// rectangle's width and height. These are the smallest rectangles that reproduce a PostGIS server's sort order; the
+/// test `sort_key` determines them.
 const CURVE_FRAMES: [(i32, [u32; 2]); 3] = [(3395, [26, 26]), (3857, [26, 26]), (WGS84, [9, 8])];
 
-/// The curve runs through the bits of single-precision numbers. A frame is laid over the numbers
-/// from 1 to 2, which are evenly spaced.
+/// Returns the Hilbert curve position of a bounding box's center. The curve runs over the bits of single-precision
+/// numbers. For an SRID in `CURVE_FRAMES`, the rectangle is first mapped to the numbers from 1 to 2, which are evenly
+/// spaced.
 pub(crate) fn sort_position(bounds: Bounds, srid: i32) -> u64 {
     let Bounds { min, max } = bounds.rounded();
     let center = min.zip(max, |low, high| f64::from(((low + high) / 2.0) as f32));
@@ -165,9 +167,10 @@ pub(crate) fn sort_position(bounds: Bounds, srid: i32) -> u64 {
     hilbert(cell(1, center.y), cell(0, center.x))
 }
 
-/// The distance of a cell along the Hilbert curve of order 32.
+/// Returns the distance of a cell along the Hilbert curve of order 32.
 pub fn hilbert(x: u32, y: u32) -> u64 {
-    /// By orientation and four bits each of X and Y: the next orientation, and eight bits of the distance.
+    /// A lookup table that maps the current orientation and four bits each of X and Y to the next orientation and eight
+    /// bits of the distance.
     static STEPS: [u16; 1024] = {
         let (mut steps, mut at) = ([0; 1024], 0);
         while at < 1024 {
@@ -194,7 +197,8 @@ pub fn hilbert(x: u32, y: u32) -> u64 {
     distance
 }
 
-/// Processors differ in the NaNs that they compute; equal values must have equal bytes.
+/// Returns the bits of a float, using one canonical NaN. Processors produce different NaNs, but equal values must have
+/// equal bytes.
 fn bits(value: f64) -> u64 {
     if value.is_nan() { 0x7FF8 << 48 } else { value.to_bits() }
 }

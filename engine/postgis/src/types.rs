@@ -1,4 +1,4 @@
-//! The types `geometry` and `geography`: input and output, order, and casts.
+//! The types `geometry` and `geography`: input and output, ordering, and casts.
 
 pub(crate) mod boxes;
 mod modifier;
@@ -74,7 +74,7 @@ pub(crate) fn define(x: &mut Definition) {
     );
 }
 
-/// A literal: hexadecimal WKB, GeoJSON or WKT.
+/// Parses a geometry literal, which may be hexadecimal WKB, GeoJSON or WKT.
 pub(crate) fn parse(text: &str, env: &dyn Env) -> PgResult<Geometry> {
     let g = match wkt::split_srid(text) {
         Some((srid, hex)) if hex.starts_with('0') => Geometry { srid, ..wkb::read_hex(hex)? },
@@ -85,7 +85,7 @@ pub(crate) fn parse(text: &str, env: &dyn Env) -> PgResult<Geometry> {
     Ok(with_valid_srid(g, env))
 }
 
-/// Brings a user's SRID into range, with a notice.
+/// Maps a user-supplied SRID into the valid range, and sends a notice if that changes it.
 pub(crate) fn valid_srid(srid: i32, env: &dyn Env) -> i32 {
     match srid {
         0..=MAX_SRID => srid,
@@ -105,14 +105,15 @@ pub(crate) fn with_valid_srid(g: Geometry, env: &dyn Env) -> Geometry {
     Geometry { srid: valid_srid(g.srid, env), ..g }
 }
 
-/// Makes a `geography`: without curves, in a system of longitudes and latitudes, and within their ranges.
+/// Converts a geometry to a `geography`. It must have no curves and a longitude/latitude reference system. Out-of-range
+/// coordinates are wrapped.
 pub(crate) fn geography(mut g: Geometry, env: &dyn Env) -> PgResult<Geometry> {
     if let Some(kind) = g.shape.kind_outside(&[]) {
         return Err(invalid_parameter(format!("a {} cannot be a geography", kind.name())));
     }
     g.srid = geographic_srid(g.srid, env)?;
     let mut has_wrapped = false;
-    // What rounding has pushed over the edge is put back silently.
+    // Values that are only out of range because of rounding are clamped without a notice.
     let mut limited = |value: f64, most: f64, wrap: fn(f64) -> f64| {
         if value.abs() - most > 1e-10 {
             has_wrapped = true;
@@ -128,7 +129,7 @@ pub(crate) fn geography(mut g: Geometry, env: &dyn Env) -> PgResult<Geometry> {
     Ok(g)
 }
 
-/// An angle from -180 to 180 degrees.
+/// Normalizes an angle to the range from -180 to 180 degrees.
 pub(crate) fn longitude(degrees: f64) -> f64 {
     match degrees % 360.0 {
         turn if turn > 180.0 => turn - 360.0,
@@ -137,7 +138,7 @@ pub(crate) fn longitude(degrees: f64) -> f64 {
     }
 }
 
-/// The latitude that is reached along a meridian, perhaps across a pole.
+/// Normalizes an angle to the latitude that is reached by travelling that far along a meridian, possibly across a pole.
 pub(crate) fn latitude(degrees: f64) -> f64 {
     let turn = longitude(degrees);
     if turn.abs() > 90.0 { 180f64.copysign(turn) - turn } else { turn }

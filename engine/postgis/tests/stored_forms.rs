@@ -1,4 +1,5 @@
-//! The bytes in tables and indexes. A release has to read them as they are here: a change needs a migration.
+//! Pins the bytes stored in tables and indexes. Every release must be able to read them exactly as they appear here, so
+//! any change requires a migration.
 
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::Datum;
@@ -122,7 +123,8 @@ fn track() -> Geometry {
     Geometry { srid: 3857, dims: Dims::XYM, shape: Shape::LineString(path) }
 }
 
-/// All of a value is its key, which B-trees sort and hashes read.
+/// Asserts that a value is stored as the bytes `hex`. The whole value must be in its key, which is what B-trees sort
+/// and hash functions read.
 fn stored_as(value: impl IntoDatum, hex: &str) -> Datum {
     let datum = value.into_datum().expect("it is stored");
     let (key, rest) = datum.as_extension().expect("it has bytes");

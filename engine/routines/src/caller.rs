@@ -1,4 +1,4 @@
-//! What a routine is given by the session that calls it.
+//! The context and services that the calling session provides to a routine.
 
 use crate::routine::Routines;
 use redoubt_analyze::Params;
@@ -11,37 +11,38 @@ use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// What a routine runs with.
+/// The context in which a routine runs.
 #[derive(Clone, Copy)]
 pub struct Caller<'a> {
-    /// The transaction of its statements.
+    /// The transaction that the routine's statements run in.
     pub tx: Transaction<'a>,
-    /// The bodies that the session has compiled.
+    /// The session's cache of compiled routine bodies.
     pub routines: &'a Routines,
-    /// Runs what is not planned.
+    /// The session's interface for running utility statements and cursors.
     pub host: &'a dyn RoutineHost,
 }
 
-/// The names and types of a statement's columns.
+/// The names and types of a statement's result columns.
 pub type Columns = Arc<[(Arc<str>, ColumnType)]>;
 
-/// What a cursor reads.
+/// The statement that a cursor reads its rows from.
 #[derive(Clone)]
 pub enum CursorQuery {
-    /// A query that changes no rows.
+    /// A query that does not modify rows.
     Planned(Planned),
-    /// A statement that changes rows. It runs at the first fetch, and is planned again if DDL has changed its tables by then.
+    /// A data-modifying statement. It runs at the first fetch, and is replanned if DDL has changed its tables by then.
     Change(Planned, Box<DmlStatement>, Params),
-    /// EXECUTE, SHOW, EXPLAIN, FETCH or CALL. It runs at the first fetch.
+    /// An EXECUTE, SHOW, EXPLAIN, FETCH or CALL statement. It runs at the first fetch.
     Utility(Box<UtilityStatement>, Params, Columns),
 }
 
-/// Takes the rows that a FETCH delivers.
+/// A callback that receives the rows of a FETCH.
 pub type Sink<'a> = &'a mut dyn FnMut(&[Datum], &dyn Env) -> PgResult<()>;
 
-/// Utility statements and cursors, which are the session's (PostgreSQL's SPI).
+/// The interface through which routines run utility statements and use cursors, both of which belong to the session. It
+/// corresponds to PostgreSQL's SPI.
 pub trait RoutineHost {
-    /// Runs a utility statement and gives its command tag.
+    /// Runs a utility statement and returns its command tag.
     fn run_utility(
         &self,
         utility: &UtilityStatement,
@@ -49,7 +50,7 @@ pub trait RoutineHost {
         bound: Bound<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String>;
-    /// The columns of a utility statement, if it returns rows. It is not run.
+    /// Returns the result columns of a utility statement without running it, or `None` if it returns no rows.
     fn describe_utility(&self, utility: &UtilityStatement, params: &Params) -> PgResult<Option<Columns>>;
     /// Opens a cursor, which may outlive the call.
     fn open_cursor(
@@ -60,14 +61,15 @@ pub trait RoutineHost {
         scroll: Option<bool>,
         text: &str,
     ) -> PgResult<()>;
-    /// Moves a cursor; gives its columns and how many rows were passed.
+    /// Moves a cursor, passing the rows to `sink`. Returns the cursor's columns and the number of rows that it moved
+    /// over.
     fn advance_cursor(
         &self,
         name: &str,
         direction: FetchDirection,
         sink: Sink<'_>,
     ) -> PgResult<(Columns, u64)>;
-    /// Lets a cursor outlive its transaction, however that ends.
+    /// Makes a cursor holdable, so that it outlives its transaction whether that commits or rolls back.
     fn hold_cursor(&self, name: &str) -> PgResult<()>;
     /// Closes a cursor.
     fn close_cursor(&self, name: &str) -> PgResult<()>;

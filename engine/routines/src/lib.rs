@@ -1,4 +1,4 @@
-//! Functions, procedures and triggers that users write, in SQL and PL/pgSQL; see README.md.
+//! User-defined functions, procedures and triggers, in SQL and PL/pgSQL. See README.md.
 
 pub mod caller;
 pub mod plpgsql;

@@ -1,4 +1,4 @@
-//! PL/pgSQL (PostgreSQL's src/pl/plpgsql): see the README beside the modules.
+//! PL/pgSQL (PostgreSQL's src/pl/plpgsql). See the README in this module's directory.
 
 mod assign;
 mod cast;
@@ -41,7 +41,7 @@ use redoubt_txn::Snapshot;
 use run::Flow;
 use std::sync::Arc;
 
-/// A call that gives one value.
+/// Calls a PL/pgSQL function that returns a single value.
 pub fn call(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
@@ -62,7 +62,7 @@ pub fn call(
     call.run(caller, Some(&env.scope.env()), args, |machine, returned| machine.result(returned))
 }
 
-/// A call that gives any number of them.
+/// Calls a set-returning PL/pgSQL function.
 pub fn call_set(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
@@ -82,12 +82,12 @@ pub fn call_set(
     })
 }
 
-/// What a function sees that changes nothing: the same as its caller.
+/// Returns the caller's snapshot if the function is not VOLATILE. Such a function sees the same data as its caller.
 fn callers(env: &StatementEnv<'_>, row: &PgProc) -> Option<Snapshot> {
     (!row.is_volatile()).then(|| env.scope.snapshot.clone())
 }
 
-/// A call of a function.
+/// A call of a PL/pgSQL function or procedure.
 struct Call<'a> {
     row: &'a Arc<PgProc>,
     shape: CallShape,
@@ -118,7 +118,7 @@ impl Call<'_> {
     }
 }
 
-/// Runs a function whose arguments are in their places.
+/// Runs the body of a function whose arguments have already been stored in its variables.
 #[inline]
 fn run_body<T>(
     mut machine: Machine<'_>,
@@ -144,7 +144,7 @@ fn run_body<T>(
     result
 }
 
-/// The function as it is now, for calls of this shape.
+/// Returns the compiled function for calls with this signature, recompiling it if the cached one is out of date.
 fn compiled(
     caller: Caller<'_>,
     env: Option<&StatementEnv<'_>>,
@@ -186,11 +186,11 @@ fn compiled(
     Ok(function)
 }
 
-/// Whether a function's body can be compiled (`plpgsql_validator`). Warnings point into the client's statement if
-/// the body `begins` there.
+/// Checks that a function's body compiles (`plpgsql_validator`). If `begins` gives the body's offset in the client's
+/// statement, warning positions refer to that statement.
 ///
 /// # Errors
-/// PostgreSQL's, with positions in the body.
+/// The same errors as in PostgreSQL, with positions relative to the body.
 pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc, begins: Option<usize>) -> PgResult<()> {
     let catalog = scope.catalog();
     let shown = |oid| catalog.format_type(oid, None, &scope.path);
@@ -205,7 +205,7 @@ pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc, begins: Opti
             return invalid(format!("PL/pgSQL functions cannot accept type {}", shown(*oid)?));
         }
     }
-    // What polymorphic types stand for is known only when the function is called.
+    // The actual types of polymorphic parameters are only known when the function is called.
     let arguments: Vec<Oid> = row.proargtypes.iter().map(|oid| stand_in(*oid)).collect();
     let row = Arc::new(row.clone());
     let source = Source {
@@ -222,7 +222,7 @@ pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc, begins: Opti
     compile(scope, &source).map(drop)
 }
 
-/// DO. Errors of its text have positions in it.
+/// Runs a DO block. Errors from compiling it have positions relative to `text`.
 pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResult<()> {
     let scope = StatementScope::current(caller.tx)?;
     let name = "inline_code_block";
@@ -242,13 +242,13 @@ pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResu
     let depth = &caller.tx.state.call_depth;
     depth.set(depth.get() + 1);
     let machine = Machine::new(caller, &function, None, atomic);
-    // A position in an error is from now on one in a statement that the client has not sent.
+    // From here on, error positions refer to internal statements rather than to text that the client sent.
     let result = run_body(machine, |_, _| Ok(()));
     depth.set(depth.get() - 1);
     result
 }
 
-/// Runs a procedure in PL/pgSQL and gives its output parameters.
+/// Runs a PL/pgSQL procedure and returns its output parameters.
 pub(crate) fn run_procedure(
     caller: Caller<'_>,
     row: &Arc<PgProc>,
@@ -256,13 +256,13 @@ pub(crate) fn run_procedure(
     args: &[Datum],
     atomic: bool,
 ) -> PgResult<Datum> {
-    // Transactions cannot end while settings or the user are borrowed.
+    // A procedure cannot end transactions while SECURITY DEFINER or a SET clause is in effect.
     let atomic = atomic || row.prosecdef || row.proconfig.is_some();
     let call = Call { row, shape, callers: None, expected: None, atomic };
     call.run(caller, None, args, |machine, returned| machine.result(returned))
 }
 
-/// A type in the place of a polymorphic one, for checking.
+/// Returns a concrete type to use in place of a polymorphic one when validating a function.
 fn stand_in(oid: Oid) -> Oid {
     match oid {
         types::ANYARRAY | types::ANYCOMPATIBLEARRAY => types::INT4_ARRAY,
@@ -273,7 +273,7 @@ fn stand_in(oid: Oid) -> Oid {
     }
 }
 
-/// `f(integer,text)`, as messages have it (`format_procedure`).
+/// Formats a function's signature for messages, such as `f(integer,text)` (PostgreSQL's `format_procedure`).
 fn signature(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<String> {
     let catalog = scope.catalog();
     let name = catalog.reg_name(redoubt_functions::RegKind::Procedure, row.oid, &scope.path)?;

@@ -1,4 +1,4 @@
-//! Functions that users write: the way from a call to the language that the function is in.
+//! The language-independent part of calling a user-defined function.
 
 pub(crate) mod builtin_triggers;
 mod cache;
@@ -30,21 +30,23 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::FIRST_NORMAL_OID;
 use std::sync::Arc;
 
-/// What a call counts as against `max_stack_depth`: about what one takes of PostgreSQL's stack.
+/// The amount that each call counts against `max_stack_depth`. It is roughly the stack space that a call uses in
+/// PostgreSQL.
 const CALL_KB: i64 = 3;
-/// Each call plans and runs statements, and begins with at least this much of stack. The deepest one that is allowed needs 12 MB.
+/// The minimum free stack space at the start of a call. Each call plans and runs statements, and the most deeply nested
+/// statement that is allowed needs 12 MB.
 const STACK_LEFT_BYTES: usize = 14 << 20;
-/// The stack grows by this much when less is left.
+/// The amount by which the stack grows when less than `MIN_FREE_STACK_BYTES` is free.
 const STACK_GROWTH_BYTES: usize = 48 << 20;
 
-/// The function that is called.
+/// Returns the `pg_proc` row of the function being called.
 pub fn called(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<Arc<PgProc>> {
     let oid: Oid = context.function;
     let row = env.catalog.proc_by_oid(oid)?;
     row.ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))
 }
 
-/// Runs a function's body or a DO block, within `max_stack_depth`.
+/// Runs a function's body or a DO block, enforcing `max_stack_depth` and growing the stack if necessary.
 pub fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     let depth = &tx.state.call_depth;
     let limit_kb = tx.settings.int(Parameter::MaxStackDepth);
@@ -64,7 +66,7 @@ pub fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> Pg
     result.inspect_err(|_| tx.abort_dropped_queries())
 }
 
-/// Runs a function's body one level deeper, as its owner and under its own settings where it says so.
+/// Runs a function's body as a nested call, applying its SECURITY DEFINER and SET clauses if it has any.
 pub fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     tx.audit_call(row)?;
     let command = tx.txn().command();
@@ -74,14 +76,14 @@ pub fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() -> PgResu
         (false, Some(_)) => with_settings_of(tx, row, run),
         (true, _) => tx.as_owner(row.proowner, || with_settings_of(tx, row, run)),
     });
-    // A procedure may have ended the transaction; then there is no command to go back to.
+    // A procedure may have ended the transaction, in which case there is no command to resume.
     if row.prokind != 'p' {
         tx.txn().resume_command(command);
     }
     result
 }
 
-/// Does something under the settings that a function is defined with (SET).
+/// Runs a closure with a function's SET clauses applied.
 pub fn with_settings_of<T>(
     tx: Transaction<'_>,
     row: &PgProc,
@@ -90,21 +92,21 @@ pub fn with_settings_of<T>(
     tx.with_set_clauses(row.proconfig.as_deref().unwrap_or_default(), run)
 }
 
-/// The types of a call's arguments; the declared ones where the caller does not know.
+/// Returns the actual types of a call's arguments, or the declared types if the caller did not supply them.
 pub(crate) fn argument_types(row: &PgProc, context: &CallContext<'_>, args: &[Datum]) -> Vec<Oid> {
     if context.arg_types.len() == args.len() { context.arg_types.to_vec() } else { row.proargtypes.clone() }
 }
 
-/// The refusal of COMMIT or ROLLBACK in a loop over a statement that changes rows.
+/// Returns the error for a COMMIT or ROLLBACK inside a loop over a data-modifying statement.
 pub fn commit_in_changing_loop() -> PgError {
     let message = "cannot perform transaction commands inside a cursor loop that is not read-only";
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
 
-/// `pg_language.lanname`.
+/// The `pg_language.lanname` of PL/pgSQL.
 pub const PLPGSQL: &str = "plpgsql";
 
-/// The error for a language that the database lacks.
+/// Returns the error for a language that does not exist in the database.
 pub fn missing_language(name: &str) -> PgError {
     let error = PgError::new(code::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist"));
     if name == PLPGSQL {
@@ -114,7 +116,8 @@ pub fn missing_language(name: &str) -> PgError {
     }
 }
 
-/// Whether backslashes begin escapes in the plain constants of a body, or of text made at run time.
+/// Whether backslashes start escapes in ordinary string constants (`standard_conforming_strings` is off), for a
+/// function's body or, if `row` is `None`, for dynamic SQL.
 pub(crate) fn has_escapes(tx: Transaction<'_>, row: Option<&PgProc>) -> bool {
     if row.is_some_and(|row| (1..FIRST_NORMAL_OID).contains(&row.oid)) {
         return false;

@@ -1,7 +1,7 @@
-//! The GiST class of `cube`: an R-tree.
+//! The GiST operator class for `cube`, an R-tree.
 //!
-//! A key is the least number of dimensions among its values, in a byte, and the sides of the box around them. A query is its
-//! strategy, in a byte, and the operand.
+//! A key is one byte with the smallest number of dimensions among the values it covers, followed by the sides of their
+//! bounding box. A query is one byte with the strategy number, followed by the operand.
 
 use super::value::{Cube, Metric, Side};
 use redoubt_error::PgResult;
@@ -60,7 +60,7 @@ impl GistClass for Cubes {
         match strategy {
             OVERLAPS => key.beside(&query).all(|(a, b)| a.overlaps(b)),
             EQUALS | CONTAINS => key.contains(&query),
-            // A value is contained whatever the query says of the dimensions that the value lacks.
+            // Containment ignores the dimensions that the value does not have, whatever the query's bounds are there.
             CONTAINED => key.beside(&query).take(dimensions.into()).all(|(a, b)| a.overlaps(b)),
             _ => true,
         }
@@ -72,7 +72,8 @@ impl GistClass for Cubes {
         write(a.0.min(b.0), a.1.union(&b.1), key);
     }
 
-    /// By the lengths of the sides: a volume is 0 if one dimension is flat, and overflows if there are many.
+    /// Computes the penalty from side lengths rather than volume, because a volume is 0 if one dimension is flat and
+    /// overflows if there are many dimensions.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
         let (key, added) = (read(key).1, read(added).1);
         key.beside(&added).fold((0.0, 0.0), |(growth, size), (key, added)| {
@@ -83,7 +84,7 @@ impl GistClass for Cubes {
         })
     }
 
-    /// At the median of the dimension in which the centres lie widest apart.
+    /// Splits at the median of the dimension in which the box centres are most widely spread.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         let cubes = Vec::from_iter(keys.iter().map(|key| read(key).1));
         let centre = |cube: &Cube, at| cube.side(at).0.midpoint(cube.side(at).1);

@@ -1,4 +1,4 @@
-//! The text of a `cube`: `1, 2`, `(1, 2)`, `(1, 2),(3, 4)` or `[(1, 2),(3, 4)]`.
+//! The text format of `cube`: `1, 2`, `(1, 2)`, `(1, 2),(3, 4)` or `[(1, 2),(3, 4)]`.
 
 use super::value::{Cube, MAX_DIMENSIONS, with_limit};
 use redoubt_error::{PgError, PgResult, code};
@@ -46,7 +46,7 @@ fn malformed() -> PgError {
     PgError::new(code::INVALID_TEXT_REPRESENTATION, "invalid input syntax for cube")
 }
 
-/// The text from the next token on.
+/// A parser that holds the remaining input, starting at the next token.
 struct Parser<'a>(&'a str);
 
 impl<'a> Parser<'a> {
@@ -88,7 +88,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Of the longest number that the text starts with.
+/// Returns the length of the longest number at the start of `text`.
 fn number_length(text: &[u8]) -> Option<usize> {
     let past_one =
         |at: usize, of: &[u8]| at + usize::from(text.get(at).is_some_and(|byte| of.contains(byte)));

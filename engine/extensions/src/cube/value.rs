@@ -1,8 +1,9 @@
 //! `cube` values, their geometry and their binary format.
 //!
-//! The key orders by the lower bounds, the upper bounds, and the number of dimensions, which is its last byte. It lists the
-//! lower bounds that are not 0, then the upper bounds that differ from the lower. Each is a byte for its dimension and eight
-//! for its value, and `END` closes a list. If that does not give the corners as they were written, they follow the key.
+//! A value's key sorts by the lower bounds, then the upper bounds, then the number of dimensions, which is its last
+//! byte. The key lists the lower bounds that are not 0, then the upper bounds that differ from the lower bound. Each
+//! entry is one byte for the dimension and eight for the value, and `END` terminates each list. If the key does not
+//! reproduce the corners exactly as they were entered, they are stored after it.
 
 use crate::calls::damaged;
 use redoubt_error::{PgError, PgResult, code};
@@ -10,11 +11,13 @@ use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum};
 use redoubt_functions::{Datum, Env};
 
 pub(super) const MAX_DIMENSIONS: usize = 100;
-/// A bound below what an omitted one means has its dimension for a byte, and one above has the complement. This lies between.
+/// The byte that terminates a list of bounds in a key. An entry starts with its dimension number if the bound is below
+/// the default for an omitted entry, and with the complement of that number if it is above. This byte sorts between the
+/// two.
 const END: u8 = 128;
-/// The rank of 0.
+/// The `sortable_bits` encoding of 0.
 const ZERO: u64 = 1 << 63;
-/// In the header of the binary format.
+/// The flag in the binary format's header that marks a point.
 const IS_POINT: u32 = 1 << 31;
 
 /// The coordinates of two opposite corners in one dimension, in either order.
@@ -31,7 +34,7 @@ pub(super) enum Metric {
 }
 
 impl Metric {
-    /// The distance, from those in each dimension.
+    /// Combines the distances along each dimension into the total distance.
     pub(super) fn of(self, gaps: impl Iterator<Item = f64>) -> f64 {
         match self {
             Metric::Taxicab => gaps.fold(0.0, |sum, gap| sum + gap),
@@ -41,7 +44,8 @@ impl Metric {
     }
 }
 
-/// Unlike `f64::min`, it is defined for zeros of both signs: of equal or unordered numbers it is the second.
+/// Returns the smaller number, or `b` if they are equal or unordered. Unlike with `f64::min`, the result is well
+/// defined for zeros of different signs.
 pub(super) fn lesser(a: f64, b: f64) -> f64 {
     if a < b { a } else { b }
 }
@@ -93,7 +97,7 @@ impl Cube {
         Cube::between(at, at)
     }
 
-    /// From what [`Side::to_bytes`] gives.
+    /// Decodes a cube from sides that were encoded by [`Side::to_bytes`].
     pub(super) fn from_bytes(bytes: &[u8]) -> Cube {
         let sides = bytes.as_chunks().0.as_chunks().0.iter();
         Cube(sides.map(|[a, b]| Side(f64::from_le_bytes(*a), f64::from_le_bytes(*b))).collect())
@@ -108,17 +112,17 @@ impl Cube {
         self.0.iter().all(|side| rank(side.0) == rank(side.1))
     }
 
-    /// A cube lies at 0 in the dimensions that it lacks.
+    /// Returns the side in dimension `at`. A cube is at 0 in the dimensions that it does not have.
     pub(super) fn side(&self, at: usize) -> Side {
         self.0.get(at).copied().unwrap_or_default()
     }
 
-    /// The sides of both, in each dimension that either has.
+    /// Pairs up the sides of two cubes, for every dimension that either of them has.
     pub(super) fn beside(&self, other: &Cube) -> impl Iterator<Item = (Side, Side)> {
         (0..self.0.len().max(other.0.len())).map(move |at| (self.side(at), other.side(at)))
     }
 
-    /// Only the dimensions of the contained cube count.
+    /// Whether this cube contains `other`. Only the dimensions that `other` has are compared.
     pub(super) fn contains(&self, other: &Cube) -> bool {
         self.beside(other).take(other.0.len()).all(|(a, b)| a.contains(b))
     }
@@ -132,7 +136,7 @@ impl Cube {
     }
 }
 
-/// A number's place in the order of `float8`.
+/// Maps a number to an integer that has the same sort order as `float8`.
 fn rank(number: f64) -> u64 {
     let size = if number.is_nan() { f64::NAN } else { number }.abs().to_bits();
     if number < 0.0 { ZERO - size } else { ZERO + size }

@@ -1,15 +1,15 @@
-//! Lawrence Philips's Double Metaphone, in the variant that PostgreSQL answers with. The crate `rphonetic` has another,
-//! which differs on names such as Javier.
+//! Lawrence Philips's Double Metaphone algorithm, in the variant that PostgreSQL implements. The `rphonetic` crate
+//! implements a different variant, which disagrees on names such as Javier.
 
 const CODE_LETTERS: usize = 4;
 const VOWELS: &str = "A|E|I|O|U|Y";
-/// Rules may look past the end of the word, and find blanks there.
+/// Spaces appended to the word, because rules may look past its end.
 const PADDING: &[u8] = b"     ";
 
-/// The primary sound, the alternate one, and how many letters make them.
+/// The primary sound, the alternate sound, and the number of input letters that they consume.
 type Sound = (&'static str, &'static str, usize);
 
-/// The primary code and the alternate one.
+/// Returns the primary and the alternate Double Metaphone code of `text`.
 pub(super) fn codes(text: &str) -> (String, String) {
     let word = [text.to_ascii_uppercase().as_bytes(), PADDING].concat();
     let is_slavic = text.contains(['W', 'w', 'K', 'k']) || word.windows(2).any(|pair| pair == b"CZ");
@@ -26,11 +26,12 @@ pub(super) fn codes(text: &str) -> (String, String) {
     (primary, alternate)
 }
 
-/// A letter in its word. Patterns are lists of spellings, with `|` between them.
+/// The position of a letter in the word being encoded. The patterns that its methods take are alternative spellings
+/// separated by `|`.
 struct Place<'a> {
     word: &'a [u8],
     at: usize,
-    /// Or Germanic.
+    /// Whether the word looks Slavic or Germanic.
     is_slavic: bool,
 }
 
@@ -56,7 +57,7 @@ impl Place<'_> {
         self.at == 0 && self.is(pattern)
     }
 
-    /// How many letters there are from this one on.
+    /// Returns the number of letters left in the word, including the current one.
     fn left(&self) -> usize {
         self.word.len() - PADDING.len() - self.at
     }
@@ -65,7 +66,7 @@ impl Place<'_> {
         self.has(Some(0), "VAN |VON |SCH")
     }
 
-    /// One letter, or two if the next is among `merged`.
+    /// Returns the number of letters to consume: two if the next letter matches `merged`, otherwise one.
     fn span(&self, merged: &str) -> usize {
         1 + usize::from(self.near(1, merged))
     }
@@ -104,7 +105,7 @@ impl Place<'_> {
             b'X' if self.left() == 1 && self.near(-2, "AU|OU") => both("", 1),
             b'X' => both("KS", self.span("C|X")),
             b'Z' => self.z(),
-            // PostgreSQL takes these bytes for Ç and Ñ of Latin-1, whatever the encoding.
+            // PostgreSQL treats these bytes as the Latin-1 letters Ç and Ñ, regardless of the encoding.
             0xC7 => both("S", 1),
             0xD1 => both("N", 1),
             _ => both("", 1),

@@ -1,4 +1,4 @@
-//! Lawrence Philips's Metaphone, in the variant that PostgreSQL answers with.
+//! Lawrence Philips's Metaphone algorithm, in the variant that PostgreSQL implements.
 
 use crate::calls::invalid_parameter;
 use redoubt_error::{PgError, PgResult, code};
@@ -33,7 +33,7 @@ fn is_vowel(letter: u8) -> bool {
     b"AEIOU".contains(&letter)
 }
 
-/// The sound of letters that are special at the start of a word, and how many they are.
+/// Applies the special rules for the start of a word. Returns the resulting sound and the number of letters consumed.
 fn opening(word: &[u8]) -> (Option<u8>, usize) {
     match *word {
         [b'A', second @ b'E', ..]
@@ -46,7 +46,7 @@ fn opening(word: &[u8]) -> (Option<u8>, usize) {
     }
 }
 
-/// The sound that `rest` begins with, and how many letters make it.
+/// Returns the sound at the start of `rest`, and the number of letters that it consumes.
 fn sound<'a>(before: &[u8], rest: &'a [u8]) -> (&'a str, usize) {
     let back = |count: usize| before.len().checked_sub(count).map_or(0, |at| before[at]);
     let ahead = |count: usize| rest.get(count).copied().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! `hstore` from and to arrays, rows and JSON.
+//! Conversions between `hstore` and arrays, rows and JSON.
 
 use super::value::Hstore;
 use crate::calls::{array, record, scalar};
@@ -66,7 +66,7 @@ fn to_matrix(hstore: &Hstore) -> PgResult<ArrayValue> {
     ArrayValue::with_dims(types::TEXT, &dims, array(types::TEXT, hstore.strings())?.elems)
 }
 
-/// The first argument with its type's present columns; NULL becomes a row of NULLs.
+/// Returns the first argument as a row with its type's current columns. A NULL argument becomes a row of NULLs.
 fn first_row(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<RecordValue> {
     let not_a_row = || PgError::new(code::DATATYPE_MISMATCH, "first argument must be a rowtype");
     let mut type_oid = match arg::<&Datum>(args, 0)? {
@@ -109,7 +109,8 @@ fn populate_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(row)
 }
 
-/// With `loose`, values that look like numbers or booleans become such.
+/// Converts an `hstore` to JSON text. If `loose` is true, values that look like numbers or booleans become JSON numbers
+/// or booleans.
 pub(super) fn to_json(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<String> {
     let quoted = |text: &str| io::output_string(&Jsonb::String(text.into()).into_datum(), types::JSONB, env);
     let is_number = |text: &str| -> PgResult<bool> {

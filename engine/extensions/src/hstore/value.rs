@@ -1,7 +1,8 @@
 //! `hstore` values and their formats.
 //!
-//! Stored as all keys and values in turn, a zero, the number of pairs, and for each string twice the offset of its end,
-//! plus one for NULL. Numbers have 32 bits and are big-endian, so the bytes sort as PostgreSQL sorts the values.
+//! The stored form is the alternating keys and values, a zero byte, the number of pairs, and then for each string its
+//! end offset times two, plus one if it is NULL. The numbers are 32-bit big-endian, so the bytes sort in the same order
+//! as PostgreSQL sorts the values.
 
 use crate::calls::{damaged, stored_text, syntax_error};
 use redoubt_error::{PgError, PgResult, code};
@@ -12,12 +13,12 @@ pub(super) const IO: TypeIo = TypeIo { input, output, recv, send };
 
 pub(super) type Pair<'a> = (&'a str, Option<&'a str>);
 
-/// Pairs by the length of their keys, then by the keys.
+/// The pairs of an `hstore`, sorted by key length and then by key.
 #[derive(Default)]
 pub(super) struct Hstore<'a>(Vec<Pair<'a>>);
 
 impl<'a> Hstore<'a> {
-    /// Of pairs with one key, the first is kept.
+    /// Sorts the pairs into an `hstore`. If a key occurs more than once, its first pair is kept.
     pub(super) fn new(pairs: impl IntoIterator<Item = Pair<'a>>) -> Self {
         let mut pairs = Vec::from_iter(pairs);
         pairs.sort_by_key(|(key, _)| (key.len(), *key));
@@ -39,7 +40,7 @@ impl<'a> Hstore<'a> {
         self.0.iter().copied()
     }
 
-    /// Keys and values in turn.
+    /// Returns the keys and values, alternating.
     pub(super) fn strings(&self) -> impl Iterator<Item = Option<&'a str>> {
         self.pairs().flat_map(|(key, value)| [Some(key), value])
     }
@@ -82,7 +83,7 @@ impl<'a> FromDatum<'a> for Hstore<'a> {
 
 impl IntoDatum for Hstore<'_> {
     fn into_datum(self) -> PgResult<Datum> {
-        // The values may share one string, and each is stored in full.
+        // Several values may borrow the same string, but each is stored in full.
         let size = self.strings().map(|string| string.map_or(0, str::len) + 4).sum::<usize>() + 5;
         redoubt_functions::text::check_allocation(size)?;
         redoubt_functions::memory::claim(2 * size)?;
@@ -122,13 +123,13 @@ impl Parser<'_> {
         }
     }
 
-    /// The next character that is no space.
+    /// Skips whitespace and returns the next character without consuming it.
     fn skip_spaces(&mut self) -> Option<char> {
         while self.take_if(is_space).is_some() {}
         self.peek()
     }
 
-    /// A string in quotes, or one that goes up to a space or to `stop`.
+    /// Parses a quoted string, or an unquoted one that ends at whitespace or at `stop`.
     fn string(&mut self, stop: char) -> PgResult<String> {
         let quoted = self.take_if(|c| c == '"').is_some();
         let goes_on = |c: char| if quoted { c != '"' } else { c != stop && !is_space(c) };

@@ -1,4 +1,4 @@
-//! Rows of domains.
+//! Creates the catalog rows for an extension's domains.
 
 use super::Installer;
 use crate::definition::Domain;

@@ -1,4 +1,4 @@
-//! Rows of functions, aggregates and casts.
+//! Creates the catalog rows for an extension's functions, aggregates and casts.
 
 use super::Installer;
 use crate::definition::{Aggregate, Argument, Function};
@@ -11,11 +11,11 @@ use redoubt_functions::extension::Code;
 
 const C_LANGUAGE: Oid = 13;
 const SQL_LANGUAGE: Oid = 14;
-/// The grantee that stands for every role.
+/// The grantee OID that represents all roles.
 const PUBLIC: Oid = 0;
 
 impl<'a> Installer<'a> {
-    /// Creates a function with its operators and its cast.
+    /// Creates a function, together with the operators and the cast that it implements.
     pub(super) fn function(&mut self, function: &'a Function) -> PgResult<Oid> {
         let row = self.proc_row(function)?;
         if self.ddl.find_function(self.schema, &function.name, &row.proargtypes)?.is_some() {
@@ -58,7 +58,7 @@ impl<'a> Installer<'a> {
         self.add_member(class::RELATION, view)
     }
 
-    /// Notes the privileges that a member starts with: `pg_dump` writes only what has changed since.
+    /// Records a member's initial privileges in `pg_init_privs`, so that `pg_dump` writes only later changes to them.
     fn initial_privileges(&self, member: ObjectAddress, grants: &[(Oid, Privileges)]) -> PgResult<Acl> {
         let item = |&(grantee, privileges)| AclItem {
             grantee,

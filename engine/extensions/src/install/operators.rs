@@ -1,4 +1,4 @@
-//! Rows of operators and operator classes.
+//! Creates the catalog rows for an extension's operators and operator classes.
 
 use super::Installer;
 use crate::definition::{Operator, OperatorClass};
@@ -8,7 +8,7 @@ use redoubt_catalog::{BTREE, HASH};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, types};
 
-/// The B-tree family that orders distances.
+/// The OID of the B-tree operator family that distances are sorted by.
 const FLOAT_OPS: Oid = 1970;
 
 impl Installer<'_> {
@@ -54,7 +54,7 @@ impl Installer<'_> {
         self.functions.get(&*name).map_or_else(|| self.built_in_function(&name), |own| Ok(*own))
     }
 
-    /// 0 if there is none.
+    /// Returns the OID of the built-in function with this name, or 0 if there is none.
     fn built_in_function(&self, name: &str) -> PgResult<Oid> {
         let found = self.ddl.view().procs_by_name(name)?;
         Ok(found.iter().map(|row| row.oid).find(|oid| *oid < FIRST_UNPINNED_OID).unwrap_or(0))
@@ -79,7 +79,7 @@ impl Installer<'_> {
     pub(super) fn operator_class(&mut self, class: &OperatorClass) -> PgResult<()> {
         let (name, method, input) = (class.name.as_str(), class.method, self.type_oid(class.type_name)?);
         let family = self.family(method, class.family.unwrap_or(name))?;
-        // An extension that an earlier release has installed lacks its own key types.
+        // If an earlier release installed the extension, the extension's own key types do not exist.
         let is_installed = |key: &&str| {
             redoubt_functions::builtin_type_by_name(key).is_some()
                 || self.functions.contains_key(&*format!("{key}_in"))
@@ -133,7 +133,8 @@ impl Installer<'_> {
         Ok(())
     }
 
-    /// Number, right operand and function. A B-tree class has a comparison for each type that it has operators for.
+    /// Returns a class's support functions, as (support number, right operand type, function). A B-tree class has one
+    /// comparison function for each type that it has operators for.
     fn support_functions(&self, class: &OperatorClass, input: Oid) -> PgResult<Vec<(i16, Oid, Oid)>> {
         let mut found = Vec::new();
         for (number, name) in &class.support {
@@ -154,7 +155,7 @@ impl Installer<'_> {
         Ok(found)
     }
 
-    /// A built-in operator, or else the extension's own, and the type of its result.
+    /// Looks up an operator, preferring a built-in one to the extension's own. Returns its OID and its result type.
     pub(super) fn find_operator(&self, name: &str, left: Oid, right: Oid) -> PgResult<(Oid, Oid)> {
         let named = self.ddl.view().operators_by_name(name)?;
         let fitting = named.iter().filter(|row| {

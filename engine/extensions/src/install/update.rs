@@ -1,4 +1,5 @@
-//! Brings an extension that an earlier release has installed up to its present definition, or to a later version.
+//! Updates an extension that an earlier release installed, either to the current definition of the same version or to a
+//! later version.
 
 use super::{Installer, io_names};
 use crate::Extension;
@@ -10,20 +11,21 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
 impl Extension {
-    /// Adds the functions and operator classes that are missing, and says whether there were any.
+    /// Adds any missing functions and operator classes. Returns whether anything was added.
     ///
     /// # Errors
-    /// Those of [`Extension::install`].
+    /// The same as for [`Extension::install`].
     pub fn add_missing_members(&self, ddl: Ddl<'_>, installed: &PgExtension) -> PgResult<bool> {
         let definition = self.definition_of(&installed.extversion);
         Ok(definition.has_grown
             && Installer::new(ddl, self, &definition, installed, installed.extowner).update()?)
     }
 
-    /// Turns the members of the installed version into those of a later one. New ones belong to `owner`.
+    /// Updates the extension's members from the installed version to a later one. New members are owned by `owner`.
     ///
     /// # Errors
-    /// `2BP01` if something needs a member that goes; those of [`Extension::install`].
+    /// `2BP01` if another object depends on a member that must be dropped. Otherwise the same as for
+    /// [`Extension::install`].
     pub fn update_to(
         &self,
         ddl: Ddl<'_>,
@@ -39,7 +41,8 @@ impl Extension {
     }
 }
 
-/// The function of another version that differs at most in the names of its arguments.
+/// Finds the function in another version's definition that is identical to `function` except possibly for argument
+/// names.
 fn counterpart<'d>(function: &Function, other: &'d Definition) -> Option<&'d Function> {
     let types =
         |function: &Function| Vec::from_iter(function.arguments.iter().map(|one| one.type_name.clone()));
@@ -49,7 +52,8 @@ fn counterpart<'d>(function: &Function, other: &'d Definition) -> Option<&'d Fun
 }
 
 impl Installer<'_> {
-    /// Versions differ in functions, their views, and operator classes.
+    /// Replaces the members of the `old` version with those of the new one. Versions can differ in functions, their
+    /// views, and operator classes.
     fn replace(&mut self, old: &Definition) -> PgResult<()> {
         let new = self.definition;
         for gone in old.functions.iter().filter(|function| counterpart(function, new).is_none()) {
@@ -132,7 +136,7 @@ impl Installer<'_> {
                 )?;
             }
         }
-        // A class is new if its support functions are.
+        // An operator class must be created if one of its support functions was just added.
         for class in &definition.classes {
             if class.support.iter().any(|(_, name)| added.contains(&name)) {
                 self.operator_class(class)?;

@@ -1,18 +1,18 @@
-//! Where the hyphens of a number go. That depends on the range that an agency has assigned it from.
+//! Hyphenation of standard numbers. The hyphen positions depend on the range from which an agency assigned the number.
 
 use std::sync::LazyLock;
 
-/// The first and the last prefix without hyphens, and the first with them.
+/// A range of prefixes: the first and last prefix without hyphens, and the first prefix with hyphens.
 type Range = (String, String, &'static str);
 
-/// The ranges of publishers, and those of the first three digits. Both ascend.
+/// The publisher ranges, and the ranges of the first three digits. Both lists are sorted in ascending order.
 static RANGES: LazyLock<(Vec<Range>, Vec<Range>)> = LazyLock::new(|| {
     let lines = include_str!("ranges.tsv").lines().filter_map(|line| line.split_once('\t'));
     let ranges = lines.map(|(first, last)| (first.replace('-', ""), last.replace('-', ""), first));
     ranges.partition(|(_, _, pattern)| pattern.contains('-'))
 });
 
-/// The twelve digits before the check digit, with their hyphens.
+/// Inserts hyphens into the twelve digits that precede the check digit.
 pub(super) fn hyphenated(digits: &str) -> String {
     let pattern = [&RANGES.0, &RANGES.1].into_iter().find_map(|ranges| {
         let (_, last, pattern) =

@@ -1,6 +1,7 @@
-//! The values of all types of `isn`, and their texts.
+//! The value representation shared by all `isn` types, and its text formats.
 //!
-//! The key is a big-endian integer of eight bytes: twice the 13-digit number, and one more if it is marked as invalid.
+//! A value's key is an eight-byte big-endian integer: the 13-digit number times two, plus one if it is marked as
+//! invalid.
 
 use super::hyphens::hyphenated;
 use crate::calls::damaged;
@@ -37,12 +38,12 @@ impl Kind {
 pub(super) struct Number {
     /// The twelve digits before the check digit.
     pub body: i64,
-    /// False if it was entered with a wrong check digit, or with `!`.
+    /// False if the number was entered with a wrong check digit or with a trailing `!`.
     pub is_valid: bool,
 }
 
 impl Number {
-    /// `?` stands for the right check digit.
+    /// Parses a number of the given kind. A `?` in place of the check digit is replaced by the correct digit.
     pub(super) fn parse(text: &str, wanted: Kind, env: &dyn Env) -> PgResult<Number> {
         let name = wanted.name();
         let unmarked = text.strip_suffix('!').unwrap_or(text);
@@ -85,7 +86,7 @@ impl Number {
         self.finished(self.hyphenated() + "-", Kind::Ean13)
     }
 
-    /// Books of the prefix 979 have no short form.
+    /// Formats the number in its short form. ISBNs with the prefix 979 have none, and use the long form.
     pub(super) fn short_text(self) -> String {
         let long = self.hyphenated();
         let start = match self.kind() {
@@ -112,7 +113,7 @@ impl Number {
         text
     }
 
-    /// By the first four digits.
+    /// Determines the kind of number from its first four digits.
     fn kind(self) -> Kind {
         match self.body / 100_000_000 {
             ..1000 => Kind::Upc,
@@ -123,7 +124,8 @@ impl Number {
         }
     }
 
-    /// It brings a weighted sum of the digits that the form shows to a multiple of 10 or 11. Places count from the right.
+    /// Computes the check value, which brings a weighted sum of the digits shown in `form` to a multiple of 10 or 11.
+    /// Digit positions count from the right.
     fn check_value(self, form: Kind) -> i64 {
         let digits =
             |places: std::ops::Range<u32>| places.map(move |place| self.body / 10_i64.pow(place) % 10);
@@ -145,7 +147,7 @@ impl Number {
     }
 }
 
-/// The form that a number is written in, which its length tells; its body; and its check digit.
+/// Splits a number into its format (which is determined by its length), its body and its check digit.
 fn recognize(symbols: &str) -> Option<(Kind, i64, char)> {
     let mut rest = symbols.chars();
     let (check, digits) = (rest.next_back()?, rest.as_str());

@@ -1,4 +1,4 @@
-//! Labels, and the patterns `lquery` and `ltxtquery`: reading, printing and matching.
+//! Parsing, printing and matching of labels and of the pattern types `lquery` and `ltxtquery`.
 
 use super::{MAX_LEVELS, Path, check_levels, text_of};
 use crate::boolean_query::BooleanQuery;
@@ -13,12 +13,12 @@ pub(super) type TextQuery<'a> = BooleanQuery<Word<'a>>;
 
 pub(super) struct Lquery<'a>(pub Vec<Level<'a>>);
 
-/// What some labels in a row must be.
+/// One dot-separated item of an `lquery`, which matches a run of consecutive labels.
 pub(super) struct Level<'a> {
     negated: bool,
-    /// Alternatives; none for `*`.
+    /// The alternative labels. Empty for `*`.
     words: Vec<Word<'a>>,
-    /// The least and the greatest number of labels, if written.
+    /// The minimum and maximum number of labels to match, if the item has a quantifier.
     repeat: Option<(usize, usize)>,
 }
 
@@ -40,7 +40,7 @@ impl<'a> Scanner<'a> {
         Scanner { type_name, text, rest: text, letters }
     }
 
-    /// The whole text, as items between dots.
+    /// Parses the entire input as items separated by dots.
     pub(super) fn dotted<T>(&mut self, item: fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
         let items = self.separated('.', item)?;
         if self.rest.is_empty() { Ok(items) } else { Err(self.unexpected()) }
@@ -153,9 +153,10 @@ impl<'a> Lquery<'a> {
         Scanner::new("lquery", text, letters).dotted(Scanner::level).map(Lquery)
     }
 
-    /// Follows all ways through the path at once, so the time is at most labels times levels.
+    /// Whether the pattern matches `path`. All possible matches are tracked at once, so the time is bounded by the
+    /// number of labels times the number of levels.
     pub(super) fn matches(&self, path: &Path) -> PgResult<bool> {
-        // How many labels the levels so far can have taken, ascending.
+        // The possible numbers of labels consumed by the levels so far, in ascending order.
         let mut taken = vec![0];
         for level in &self.0 {
             interrupts::check()?;
@@ -178,7 +179,7 @@ impl<'a> Lquery<'a> {
 }
 
 impl<'a> Level<'a> {
-    /// The one label that it stands for, if so.
+    /// Returns the label if this level matches exactly one literal label.
     pub(super) fn exact(&self) -> Option<&'a str> {
         match &self.words[..] {
             [only] if !self.negated && self.repeat.is_none() => only.exact(),

@@ -1,4 +1,4 @@
-//! The operators that search paths and arrays of paths, and their GiST classes.
+//! The search operators on `ltree` and `ltree[]`, and their GiST operator classes.
 
 use super::pattern::{Level, Lquery, TextQuery};
 use super::{Path, sort_key, text_of};
@@ -58,7 +58,7 @@ pub(super) fn define(x: &mut Definition) {
         .with(&[(WORDS, "@", "ltxtquery"), (ANY_PATTERN, "?", "lquery[]")]);
 }
 
-/// An operator and its commutator. Each has a twin beginning with `^` that uses no index.
+/// Declares an operator and its commutator. Each also gets a variant with the prefix `^` that does not use an index.
 fn define_test<const TEST: i16>(
     x: &mut Definition,
     name: &str,
@@ -89,7 +89,7 @@ fn define_first<const TEST: i16>(x: &mut Definition, name: &str, right: &str, op
     .operator(operator);
 }
 
-/// An array's elements, or a value by itself.
+/// Returns the elements of an array, or a scalar value as a slice of one element.
 pub(super) fn elements(value: &Datum) -> PgResult<&[Datum]> {
     match value {
         Datum::Array(array) if array.ndim() > 1 => {
@@ -100,7 +100,7 @@ pub(super) fn elements(value: &Datum) -> PgResult<&[Datum]> {
     }
 }
 
-/// What a path is tested against.
+/// A condition that a path is tested against.
 enum Query<'a> {
     AncestorOf(Path<'a>),
     DescendantOf(Path<'a>),
@@ -129,7 +129,8 @@ impl<'a> Query<'a> {
     }
 }
 
-/// The first path that passes the test with any of the queries. Each path and each query is parsed once.
+/// Returns the first of `paths` that matches any of `queries` under the strategy `test`. Each path and each query is
+/// parsed only once.
 fn first<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Option<&'a Datum>> {
     let (mut unread, paths, mut read) = (elements(queries)?.iter(), elements(paths)?, Vec::<Query>::new());
     for value in paths {

@@ -1,4 +1,4 @@
-//! What makes two statements the same: their tokens, apart from constants.
+//! Statement fingerprints. Two statements count as the same if their tokens are equal apart from constants.
 
 use super::tokens::{Role, Tokens};
 use redoubt_sql::lexer::{byte_range, lex};
@@ -13,13 +13,14 @@ pub(super) struct Fingerprint<'a> {
     pub id: i64,
     pub is_utility: bool,
     text: &'a str,
-    /// The statement with the comments that are shown.
+    /// The byte range of the statement, including the comments that are displayed with it.
     whole: Range<usize>,
     tokens: Tokens<'a>,
 }
 
 impl<'a> Fingerprint<'a> {
-    /// None for a text without a statement. A comment beyond a semicolon belongs to another statement.
+    /// Computes the fingerprint of `text`, or `None` if it contains no statement. A comment on the other side of a
+    /// semicolon belongs to another statement.
     pub(super) fn of(text: &'a str) -> Option<Self> {
         let lexed = lex(text);
         let mut ranges = Vec::from_iter(lexed.tokens.iter().map(|token| byte_range(token.span)));
@@ -44,11 +45,11 @@ impl<'a> Fingerprint<'a> {
         Some(Fingerprint { id, is_utility, text, whole: start..end, tokens })
     }
 
-    /// The statement with parameters in place of its constants.
+    /// Returns the statement's text with its constants replaced by parameters.
     pub(super) fn query(mut self) -> String {
         self.tokens.keep_repeated_keys();
         let all = &self.tokens.all;
-        // A list may have swallowed parameters, so the others are numbered anew.
+        // A collapsed list may have contained parameters, so the remaining parameters are renumbered.
         let has_list = all.iter().any(|token| token.role == Role::List);
         let own = all.iter().filter_map(|token| token.text.strip_prefix('$')?.parse::<u32>().ok());
         let mut number = u64::from(own.max().filter(|_| !has_list).unwrap_or(0));

@@ -1,5 +1,6 @@
-//! Which tokens of a statement PostgreSQL would replace by parameters. It decides by the analyzed query; tokens give
-//! nearly the same answer, and a statement whose plan is cached is never parsed.
+//! Finds the tokens of a statement that PostgreSQL would replace by parameters. PostgreSQL uses the analyzed query for
+//! this. Using tokens gives nearly the same result, and also works for statements with a cached plan, which are never
+//! parsed.
 
 use redoubt_version::Behavior;
 use std::ops::Range;
@@ -7,7 +8,7 @@ use std::ops::Range;
 const QUERY_STARTS: [&str; 9] =
     ["select", "values", "table", "with", "insert", "update", "delete", "merge", "("];
 const SET_OPERATIONS: [&str; 3] = ["union", "intersect", "except"];
-/// Reserved words that end a list of output columns or of keys, as do the set operations.
+/// Reserved words that end a list of output columns or of sort or grouping keys. The set operations also do.
 const CLAUSES: [&str; 12] =
     ["from", "where", "group", "having", "window", "order", "limit", "offset", "fetch", "for", "on", "into"];
 /// Numbers in parentheses after one of these words are a length or a precision.
@@ -35,10 +36,10 @@ const WITH_MODIFIERS: [&str; 22] = [
     "varchar",
     "varying",
 ];
-/// Words that go on with the name of a type.
+/// Words that can continue a type name.
 const IN_TYPE_NAMES: [&str; 9] =
     ["precision", "varying", "character", "char", "with", "without", "time", "zone", "array"];
-/// A minus after one of these words is a sign.
+/// Keywords after which a minus is a sign rather than a subtraction.
 const BEFORE_OPERANDS: [&str; 22] = [
     "select",
     "distinct",
@@ -66,18 +67,18 @@ const BEFORE_OPERANDS: [&str; 22] = [
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// It is shown, and tells statements apart.
+    /// The token is displayed and is part of the fingerprint.
     Plain,
-    /// The same, although it may look like a constant: part of a type, or a column's position.
+    /// Like `Plain`, but the token may look like a constant: it is part of a type, or a column position.
     Fixed,
-    /// It is shown, but does not tell statements apart.
+    /// The token is displayed but is not part of the fingerprint.
     Noise,
-    /// `$n`.
+    /// A parameter reference, `$n`.
     Parameter,
     Constant,
-    /// The first token of a list of constants whose length does not matter.
+    /// The first token of a list of constants. The length of the list does not affect the fingerprint.
     List,
-    /// A further token of a constant or a list.
+    /// A token after the first one of a constant or a list.
     Continuation,
 }
 
@@ -85,9 +86,10 @@ pub(super) struct Token<'a> {
     pub text: &'a str,
     pub start: usize,
     pub role: Role,
-    /// The index of the next token. For an opening bracket, that of the token behind the closing one.
+    /// The index of the next token at the same nesting level. For an opening bracket, this is the token after the
+    /// closing bracket.
     next: usize,
-    /// The index of the bracket that it is in.
+    /// The index of the enclosing opening bracket.
     parent: Option<usize>,
 }
 
@@ -110,7 +112,7 @@ impl<'a> Tokens<'a> {
         Tokens { all }
     }
 
-    /// Marks the constants from a token on.
+    /// Marks the constants of a query, starting at the token `from`.
     pub(super) fn mark_query(&mut self, from: usize) {
         for at in from..self.all.len() {
             if self.all[at].role != Role::Plain {
@@ -144,7 +146,8 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Utility statements keep most of their constants. Unlike in PostgreSQL, they lose their passwords.
+    /// Marks the constants of a utility statement, most of which stay in the text. Unlike in PostgreSQL, passwords are
+    /// replaced.
     pub(super) fn mark_utility(&mut self) {
         for at in 1..self.all.len() {
             if self.is(at - 1, "password") && self.is_constant(at) {
@@ -173,7 +176,8 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// A key that repeats an output column or another key only refers to it, so its constants stay in the text.
+    /// Keeps the constants of sort and grouping keys that repeat an output column or another key. Such a key is only a
+    /// reference to the other expression, so its constants stay in the text.
     pub(super) fn keep_repeated_keys(&mut self) {
         let mut repeated = Vec::new();
         for select in (0..self.all.len()).filter(|at| self.is(*at, "select")) {
@@ -205,7 +209,8 @@ impl<'a> Tokens<'a> {
         self.text(at).eq_ignore_ascii_case(word)
     }
 
-    /// Empty beyond either end, so that callers may look back with `wrapping_sub`.
+    /// Returns a token's text, or an empty string if `at` is out of range, so that callers can look back with
+    /// `wrapping_sub`.
     fn text(&self, at: usize) -> &'a str {
         self.all.get(at).map_or("", |token| token.text)
     }
@@ -214,18 +219,18 @@ impl<'a> Tokens<'a> {
         self.all.get(at).map_or(self.all.len(), |token| token.next)
     }
 
-    /// The tokens between a bracket and the closing one.
+    /// Returns the range of tokens between an opening bracket and its closing bracket.
     fn inside(&self, open: usize) -> Range<usize> {
         open + 1..self.behind(open).saturating_sub(1).max(open + 1)
     }
 
-    /// The tokens of a range, without those in brackets and the closing brackets.
+    /// Iterates over the top-level tokens of a range, skipping the contents of brackets and the closing brackets.
     fn siblings(&self, range: Range<usize>) -> impl Iterator<Item = usize> {
         let end = range.end.min(self.all.len());
         std::iter::successors(Some(range.start), |at| Some(self.behind(*at))).take_while(move |at| *at < end)
     }
 
-    /// The parts between commas.
+    /// Splits a range of tokens at its top-level commas.
     fn items(&self, list: Range<usize>) -> Vec<Range<usize>> {
         let ends = self.siblings(list.clone()).filter(|at| self.text(*at) == ",").chain([list.end]);
         let mut start = list.start;
@@ -236,7 +241,7 @@ impl<'a> Tokens<'a> {
         self.all.get_mut(range).into_iter().flatten().for_each(|token| token.role = role);
     }
 
-    /// Marks tokens that are replaced together.
+    /// Marks a range of tokens that are replaced by a single parameter.
     fn mark_span(&mut self, range: Range<usize>, role: Role) {
         self.mark(range.clone(), Role::Continuation);
         self.mark(range.start..range.start + 1, role);
@@ -252,12 +257,12 @@ impl<'a> Tokens<'a> {
                 || (self.is(at, "null") && self.is(back(1), "from") && self.is(back(2), "distinct"));
             return !is_test && !self.is_any(back(1), &["is", ".", "as"]);
         }
-        // The grammar turns these two into constants.
+        // The grammar turns the ALL of `LIMIT ALL` and the field name of `EXTRACT` into constants.
         (self.is(back(1), "limit") && self.is(at, "all"))
             || (self.text(back(1)) == "(" && self.is(back(2), "extract") && self.is(at + 1, "from"))
     }
 
-    /// Whether a minus is part of a number. A cast binds more tightly than it does.
+    /// Whether the minus at `at` is the sign of a number. It is not if the number has a cast, which binds more tightly.
     fn is_sign(&self, at: usize) -> bool {
         let before = at.wrapping_sub(1);
         is_number(self.text(at + 1))
@@ -291,13 +296,14 @@ impl<'a> Tokens<'a> {
     }
 
     fn end_of_clause(&self, from: usize) -> usize {
-        // Not in `t.order`, `AS order`, `IS DISTINCT FROM` and `WITHIN GROUP`.
+        // The words do not start a clause in `t.order`, `AS order`, `IS DISTINCT FROM` and `WITHIN GROUP`.
         let is_keyword = |at: usize| !self.is_any(at.wrapping_sub(1), &[".", "as", "distinct", "within"]);
         let is_end = |at: &usize| self.ends_select(*at) || (self.is_any(*at, &CLAUSES) && is_keyword(*at));
         self.siblings(from..self.all.len()).find(is_end).unwrap_or(self.all.len())
     }
 
-    /// The expressions of the GROUP BY, DISTINCT ON or query's ORDER BY that begins here, if one does.
+    /// Returns the key expressions of the GROUP BY, DISTINCT ON or query-level ORDER BY clause that starts at `at`, if
+    /// there is one.
     fn keys(&self, at: usize) -> Vec<Range<usize>> {
         let is_of_query = || self.all[at].parent.is_none_or(|open| self.is_any(open + 1, &QUERY_STARTS));
         let is_grouping = self.is(at + 1, "by") && self.is(at, "group");
@@ -332,7 +338,7 @@ impl<'a> Tokens<'a> {
         keys
     }
 
-    /// Whether a key is the expression of an output column, which may have an alias.
+    /// Whether `key` is the same expression as the output column `column`, ignoring the column's alias.
     fn repeats(&self, key: &Range<usize>, column: &Range<usize>) -> bool {
         let is_same = |(a, b): (usize, usize)| match self.text(a) {
             quoted if quoted.ends_with(['\'', '"', '$']) => quoted == self.text(b),
@@ -346,7 +352,7 @@ impl<'a> Tokens<'a> {
         has_alias_at_most && key.clone().zip(column.clone()).all(is_same)
     }
 
-    /// Marks the list of an IN or an ARRAY that begins at this bracket, if it has only constants and parameters.
+    /// Marks the IN or ARRAY list that starts at the bracket `open`, if it contains only constants and parameters.
     fn mark_list(&mut self, open: usize) {
         let back = |count| open.wrapping_sub(count);
         let is_in = self.text(open) == "(" && self.is(back(1), "in");
@@ -365,7 +371,7 @@ impl<'a> Tokens<'a> {
         if items.len() < 2 || !items.into_iter().flatten().all(is_value) {
             return;
         }
-        // `IN (...)` and `= ANY (ARRAY[...])` are the same statement.
+        // `IN (...)` and `= ANY (ARRAY[...])` get the same fingerprint.
         if is_in {
             self.mark(back(1)..list.end + 1, Role::Noise);
         } else if self.text(back(4)) == "=" && self.is(back(3), "any") && self.text(list.end + 1) == ")" {
@@ -374,7 +380,7 @@ impl<'a> Tokens<'a> {
         self.mark_span(list, Role::List);
     }
 
-    /// Marks the value of a SET. Only the first of several is replaced.
+    /// Marks the value of a SET statement. If there are several values, only the first is replaced.
     fn mark_set(&mut self) {
         let has_scope = self.is_any(1, &["local", "session"]) && !self.is_any(2, &["=", "to", "."]);
         let mut at = 2 + usize::from(has_scope);
@@ -397,7 +403,8 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Marks the name of a savepoint, a prepared transaction or a prepared statement, and the words that are optional.
+    /// Marks the name of a savepoint, prepared transaction or prepared statement as a constant, and optional keywords
+    /// as noise.
     fn mark_name(&mut self) {
         let last = self.all.len() - 1;
         let has_name = match self.is_any(0, &["begin", "commit", "rollback"]) {

@@ -1,10 +1,10 @@
-//! The GiST class of trigrams.
+//! The GiST operator class for trigrams.
 //!
-//! A key is a signature and then a byte: each of its texts has at least so many trigrams. Without that, every text that
-//! shares a word with the query would seem nearer than the nearest one is. Keys of format 4 lack the byte, and so do the
-//! keys above them.
+//! A key is a signature followed by a count byte, which is a lower bound on the number of trigrams in each text under
+//! the key. Without the count, every text that shares a word with the query would appear closer than the true nearest
+//! text. Keys written in format 4 have no count byte, and neither do their ancestors.
 //!
-//! A query is that of the signatures and then, for `<->`, its number of trigrams.
+//! A query is the signature class's query, followed for `<->` by the query's number of trigrams.
 
 use super::search::TRIGRAMS;
 use super::trigrams;
@@ -13,9 +13,10 @@ use redoubt_functions::extension::Letters;
 use redoubt_functions::{DISTANCE_STRATEGY, Datum, Env, GistClass, Penalty};
 use std::sync::LazyLock;
 
-/// `<->`. The other distances compare with a part of the text, whatever else it has.
+/// The strategy number of `<->`, which compares whole texts. The other distances compare with part of a text and ignore
+/// the rest.
 const WHOLE_DISTANCE: i16 = DISTANCE_STRATEGY + 1;
-/// A longer signature may fill its entry, and gets no count.
+/// The longest signature that gets a count byte. A longer one may already fill its index entry.
 const MAX_SIGNATURE_BYTES: usize = 512;
 
 pub(super) static CLASS: Counted = Counted { signature_bytes: 128 };
@@ -56,7 +57,7 @@ impl GistClass for Counted {
             .compress(value, out)?;
         let text = value.as_str()?;
         let mut count = trigrams(text, Letters::Ascii)?.len();
-        // Keys are made without a session, and must hold in either kind of locale.
+        // Keys are built without a session, so the count must be a lower bound in both ASCII and Unicode locales.
         if !text.is_ascii() {
             count = count.min(trigrams(text, Letters::Unicode)?.len());
         }
@@ -82,13 +83,15 @@ impl GistClass for Counted {
         true
     }
 
-    /// A text is nearest if it shares all the trigrams that it may, and has as few others as it can.
+    /// Returns a lower bound on the distance, by assuming that a text shares every trigram that the signature allows
+    /// and has as few other trigrams as the count allows.
     fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let ((signature, count), (terms, sought)) = (self.split(key), split_query(query));
         let missing_share = TRIGRAMS.least_distance(signature, terms);
         let (Some(count), 1..) = (count, sought) else { return missing_share };
         let shared = ((1.0 - missing_share) * sought as f64).round() as usize;
-        // Rounded as the operator does it, so that a row need not wait for all that tie with it.
+        // Round the same way as the operator does, so that a row can be returned before all rows with the same distance
+        // have been found.
         (1.0 - super::ratio(shared, sought + usize::from(count).saturating_sub(shared))).into()
     }
 

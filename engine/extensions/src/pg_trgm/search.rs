@@ -1,4 +1,5 @@
-//! The trigrams that a text must have to be similar to another, or to match a pattern.
+//! Index conditions for `pg_trgm`: the trigrams that a text must contain to be similar to another text or to match a
+//! pattern.
 
 use super::{STRICT_THRESHOLD, THRESHOLD, Trigram, WORD_THRESHOLD, ratio, trigrams, trigrams_of_part};
 use crate::index::terms::{Need, Term, Terms};
@@ -28,7 +29,8 @@ pub(super) const OPERATORS: &[(i16, &str, &str)] = &[
     (EQUAL, "=", "text"),
 ];
 
-/// Keys are made without a session, so they hold the trigrams by the letters of either kind of locale.
+/// Returns the index terms of a text. Keys are built without a session, so they include the trigrams for both ASCII and
+/// Unicode locales.
 fn of_value(value: &Datum) -> PgResult<Vec<Term>> {
     let text = value.as_str()?;
     let mut all = trigrams(text, Letters::Ascii)?;
@@ -53,7 +55,7 @@ fn of_query(value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<Need> {
         }
         _ => return Ok(Need::all(terms(trigrams(text, letters)?))),
     })?;
-    // A text is most similar when it has no trigrams but the shared ones.
+    // Find the minimum number of shared trigrams by assuming the best case, in which a text has no other trigrams.
     let all = trigrams(text, letters)?;
     let too_few = (0..=all.len()).take_while(|shared| f64::from(ratio(*shared, all.len())) < threshold);
     Ok(Need::at_least(too_few.count(), terms(all)))

@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::arg;
 use redoubt_functions::{ArrayValue, Datum};
 
-/// So many bytes fill a line of 76 characters.
+/// The number of input bytes that fill one 76-character line of Base64.
 const LINE_BYTES: usize = 57;
 
 pub(super) fn define(x: &mut Definition) {
@@ -30,7 +30,7 @@ fn corrupt() -> PgError {
     failure("Corrupt ascii-armor")
 }
 
-/// The line with the CRC-24.
+/// Returns the checksum line, which contains the CRC-24 of `data`.
 fn checksum(data: &[u8]) -> String {
     let shift = |crc: u32, _| (crc << 1) ^ ((crc >> 23) * 0x0186_4cfb);
     let crc = data.iter().fold(0x00b7_04ce, |crc, byte| (0..8).fold(crc ^ (u32::from(*byte) << 16), shift));
@@ -69,7 +69,7 @@ fn header_part<'a>(value: &'a Datum, part: &str) -> PgResult<&'a str> {
     Err(invalid_parameter(format!("header {part} must not contain {forbidden}")))
 }
 
-/// The lines between BEGIN and END.
+/// Returns the lines between the BEGIN and END lines.
 fn inner_lines(text: &str) -> Option<Vec<&str>> {
     let mut lines: Vec<&str> =
         text.lines().skip_while(|line| !line.starts_with("-----BEGIN")).skip(1).collect();

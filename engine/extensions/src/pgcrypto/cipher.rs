@@ -1,4 +1,4 @@
-//! Block ciphers chosen at run time, and `encrypt` and `decrypt` over them.
+//! Block ciphers selected at run time, and the SQL functions `encrypt` and `decrypt` that use them.
 
 use super::failure;
 use crate::calls::{invalid_parameter, scalar};
@@ -33,7 +33,7 @@ pub(super) fn define(x: &mut Definition) {
     );
 }
 
-/// A cipher with its key.
+/// A block cipher initialized with a key.
 pub(super) trait Cipher {
     fn block_bytes(&self) -> usize;
     fn encrypt(&self, block: &mut [u8]);
@@ -54,7 +54,7 @@ impl<C: BlockCipherEncrypt + BlockCipherDecrypt> Cipher for C {
     }
 }
 
-/// AES with the shortest size of key that holds this one.
+/// Returns AES with the smallest key size that fits `key`.
 pub(super) fn aes(key: &[u8]) -> Box<dyn Cipher> {
     match key.len() {
         ..=16 => keyed::<aes::Aes128>(&resized(key, 16)),
@@ -64,7 +64,7 @@ pub(super) fn aes(key: &[u8]) -> Box<dyn Cipher> {
 }
 
 pub(super) fn blowfish(key: &[u8]) -> Box<dyn Cipher> {
-    // The cipher goes round its key, so one that is too short may be repeated.
+    // Blowfish cycles through its key, so repeating a key that is too short does not change the result.
     let key = resized(key, key.len().clamp(1, 56));
     keyed::<blowfish::Blowfish>(&key.repeat(if key.len() < 4 { 4 } else { 1 }))
 }
@@ -85,12 +85,12 @@ fn keyed<C: Cipher + KeyInit + 'static>(key: &[u8]) -> Box<dyn Cipher> {
     Box::new(C::new_from_slice(key).expect("the key was given a valid length"))
 }
 
-/// Cut, or filled with zeros.
+/// Returns `bytes` truncated or zero-padded to `len`.
 fn resized(bytes: &[u8], len: usize) -> Vec<u8> {
     bytes.iter().copied().chain(std::iter::repeat(0)).take(len).collect()
 }
 
-/// What `algorithm[-mode][/pad:padding]` asks for.
+/// The cipher, block mode and padding specified by a string of the form `algorithm[-mode][/pad:padding]`.
 struct Mode {
     cipher: Box<dyn Cipher>,
     chained: bool,

@@ -1,4 +1,5 @@
-//! `crypt` by DES (FIPS 46-3), traditional and extended. The salt changes the cipher itself, so no library's will do.
+//! The traditional and extended DES (FIPS 46-3) schemes of `crypt`. The salt modifies the cipher itself, so a library's
+//! DES cannot be used.
 
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -20,7 +21,7 @@ const SUBKEY_CHOICE: [u8; 48] = [
 const PERMUTATION: [u8; 32] = [
     16, 7, 20, 21, 29, 12, 28, 17, 1, 15, 23, 26, 5, 18, 31, 10, 2, 8, 24, 14, 32, 27, 3, 9, 19, 13, 30, 6, 22, 11, 4, 25,
 ];
-/// A row of a box in each number, a column in each digit.
+/// The DES S-boxes. Each number is one row of a box, and each hexadecimal digit one column.
 #[rustfmt::skip]
 const BOXES: [[u64; 4]; 8] = [
     [0xe4d1_2fb8_3a6c_5907, 0x0f74_e2d1_a6cb_9538, 0x41e8_d62b_fc97_3a50, 0xfc82_4917_5b3e_a06d],
@@ -33,19 +34,19 @@ const BOXES: [[u64; 4]; 8] = [
     [0xd284_6fb1_a93e_50c7, 0x1fd8_a374_c56b_0e92, 0x7b41_9ce2_06ad_f358, 0x21e7_4a8d_fc90_356b],
 ];
 
-/// With a salt of two digits.
+/// Computes a traditional DES hash, which has a two-digit salt.
 pub(super) fn traditional(password: &[u8], salt: &[u8]) -> PgResult<String> {
     Ok(shown(encrypt(key_of(password), 0, number(salt), TRADITIONAL_ROUNDS)?))
 }
 
-/// With all of the password, and a salt of four digits.
+/// Computes an extended DES hash, which uses the whole password and a four-digit salt.
 pub(super) fn extended(password: &[u8], salt: &[u8], rounds: u32) -> PgResult<String> {
     let fold = |key, part| encrypt(key, key, 0, 1).map(|block| block ^ key_of(part));
     let key = password.chunks(8).skip(1).try_fold(key_of(password), fold)?;
     Ok(shown(encrypt(key, 0, number(salt), rounds)?))
 }
 
-/// Lowest digit first; what is no digit counts as 0.
+/// Decodes a base-64 number, least significant digit first. An invalid digit counts as 0.
 pub(super) fn number(digits: &[u8]) -> u32 {
     let value = |digit| DIGITS.iter().position(|known| known == digit).unwrap_or(0) as u32;
     digits.iter().rfold(0, |number, digit| number << 6 | value(digit))
@@ -59,7 +60,7 @@ fn shown(block: u64) -> String {
     (0..11).rev().map(|at| char::from(DIGITS[(u128::from(block) << 2 >> (6 * at)) as usize & 63])).collect()
 }
 
-/// The bits at these places, which count from 1 at the highest of `width`.
+/// Selects and permutes bits by a DES table. Positions count from 1 at the most significant of `width` bits.
 fn chosen(bits: u64, width: u8, places: &[u8]) -> u64 {
     places.iter().fold(0, |out, place| out << 1 | bits >> (width - place) & 1)
 }
@@ -81,7 +82,8 @@ fn encrypt(key: u64, block: u64, salt: u32, rounds: u32) -> PgResult<u64> {
     Ok(initial.iter().zip((0..64).rev()).fold(0, |out, (place, at)| out | (state >> at & 1) << (64 - place)))
 }
 
-/// `swapped` has the bits that change places between the halves of the expanded block.
+/// The DES round function. `swapped` is the mask of bits that the salt exchanges between the two halves of the expanded
+/// block.
 fn feistel(half: u32, subkey: u64, swapped: u64) -> u64 {
     let expanded = (0..8).fold(0, |out, at| out << 6 | u64::from(half.rotate_left(4 * at + 5) & 63));
     let differing = (expanded ^ expanded >> 24) & swapped;

@@ -1,4 +1,4 @@
-//! `crypt` and `gen_salt`: bcrypt, and the schemes over MD5, SHA-2 and DES.
+//! Password hashing with `crypt` and `gen_salt`: bcrypt, and the schemes based on MD5, SHA-2 and DES.
 
 use super::des_crypt::{self, DIGITS};
 use super::{failure, sha_crypt};
@@ -39,7 +39,7 @@ fn gen_salt(scheme: &str, cost: i32) -> PgResult<String> {
         }
         "des" => Ok(CRYPT_BASE64.encode(random_bytes::<3>()?)[..2].into()),
         "xdes" if cost == 0 => gen_salt(scheme, DEFAULT_XDES_ROUNDS),
-        // Even counts would show weak keys.
+        // The iteration count must be odd, because an even count would reveal weak DES keys.
         "xdes" if (1..1 << 24).contains(&cost) && cost % 2 == 1 => {
             let rounds: String =
                 (0..4).map(|at| char::from(DIGITS[(cost >> (6 * at)) as usize & 63])).collect();
@@ -84,7 +84,8 @@ fn invalid_salt() -> PgError {
     invalid_parameter("invalid salt")
 }
 
-/// The `bcrypt` crate runs the same rounds of `blowfish`, but cannot be cancelled, and a high cost takes days.
+/// Computes a bcrypt hash. The `bcrypt` crate runs the same `blowfish` rounds, but is not used because it cannot be
+/// cancelled, and a high cost takes days.
 fn bcrypt(password: &[u8], setting: &str) -> PgResult<String> {
     let (cost, salt) =
         setting.split_once('$').filter(|(cost, _)| cost.len() == 2).ok_or_else(invalid_salt)?;
@@ -122,7 +123,7 @@ fn md5_crypt(password: &[u8], setting: &str) -> PgResult<String> {
         let unless_every = |nth: i32, part| if round % nth == 0 { &[][..] } else { part };
         hash = digest(&[first, unless_every(3, salt), unless_every(7, password), last]);
     }
-    // The scheme prints the bytes in an order of its own, lowest digit first.
+    // The MD5 scheme outputs the bytes in its own fixed order, least significant digit first.
     let shuffled = [11, 4, 10, 5, 3, 9, 15, 2, 8, 14, 1, 7, 13, 0, 6, 12].map(|at: usize| hash[at]);
     let digits: String =
         CRYPT_BASE64.encode([&[0, 0][..], &shuffled].concat()).chars().rev().take(22).collect();

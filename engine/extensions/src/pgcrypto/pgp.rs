@@ -1,4 +1,5 @@
-//! OpenPGP messages (RFC 4880) under a password or a public key: a packet that tells the key, then one of data.
+//! OpenPGP messages (RFC 4880) encrypted with a password or a public key. A message is a session key packet followed by
+//! a data packet.
 
 mod options;
 mod public_key;
@@ -22,10 +23,10 @@ const COMPRESSED: u8 = 8;
 const UNPROTECTED: u8 = 9;
 const LITERAL: u8 = 11;
 const PROTECTED: u8 = 18;
-/// The header of the packet that ends protected data with their SHA-1.
+/// The header of the modification detection code packet, which ends integrity-protected data with its SHA-1.
 const CHECK_HEADER: [u8; 2] = [0xd3, 20];
 const MAX_INFLATED_BYTES: usize = 1 << 30;
-/// From 1970 to 2000.
+/// The number of seconds from 1970-01-01 to 2000-01-01.
 const EPOCH_S: i64 = 946_684_800;
 
 pub(super) fn define(x: &mut Definition) {
@@ -71,7 +72,7 @@ fn take_number(input: &mut &[u8], bytes: usize) -> PgResult<usize> {
     Ok(take(input, bytes)?.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))
 }
 
-/// The tag and the body of the next packet, in the old format or the new.
+/// Reads the next packet, in either the old or the new format, and returns its tag and body.
 fn take_packet(input: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
     let header = take(input, 1)?[0];
     if header < 0x80 {
@@ -96,7 +97,7 @@ fn take_packet(input: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
     }
 }
 
-/// Cipher feedback. An empty `iv` stands for zeros.
+/// Encrypts or decrypts `input` in cipher feedback (CFB) mode. An empty `iv` means all zeros.
 fn feedback(cipher: &dyn Cipher, iv: &[u8], input: &[u8], encrypts: bool) -> Vec<u8> {
     let size = cipher.block_bytes();
     let (mut out, mut register) = (input.to_vec(), vec![0; size]);
@@ -113,7 +114,7 @@ fn hashed_bytes(coded: u8) -> usize {
     (16 + usize::from(coded & 15)) << ((coded >> 4) + 6)
 }
 
-/// Reads a string-to-key specifier and makes the password's key by it.
+/// Reads a string-to-key (S2K) specifier and uses it to derive a key from `password`.
 fn take_key(input: &mut &[u8], password: &str, key_bytes: usize) -> PgResult<Vec<u8>> {
     let &[mode @ (0 | 1 | 3), digest] = take(input, 2)? else { return Err(corrupt()) };
     let digest = DIGESTS.iter().find(|known| known.0 == digest);
@@ -133,7 +134,7 @@ fn take_key(input: &mut &[u8], password: &str, key_bytes: usize) -> PgResult<Vec
     Ok(key)
 }
 
-/// The first packet of a new message, and the cipher for its data.
+/// Starts a password-encrypted message. Returns its session key packet and the cipher for its data.
 fn new_session(password: &str, options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
     let outer = options.s2k_cipher.filter(|_| options.session_key).unwrap_or(options.cipher);
     let mut body = vec![4, outer.number, options.s2k_mode, options.s2k_digest];
@@ -152,14 +153,14 @@ fn new_session(password: &str, options: &Options) -> PgResult<(Vec<u8>, Box<dyn 
     Ok((packet(SESSION_KEY, &[&body]), cipher))
 }
 
-/// The same for the owner of a public key.
+/// Starts a message encrypted to a public key. Returns its session key packet and the cipher for its data.
 fn new_public_session(key: &[u8], options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
     let session_key = &random_bytes::<32>()?[..options.cipher.key_bytes];
     let body = Key::of(key)?.seal(options.cipher, session_key)?;
     Ok((packet(PUBLIC_SESSION_KEY, &[&body]), (options.cipher.keyed)(session_key)))
 }
 
-/// The cipher for the data, from the body of a message's first packet.
+/// Returns the cipher for a message's data, given the body of its session key packet and the password.
 fn open_session(mut body: &[u8], password: &str, found: &mut Options) -> PgResult<Box<dyn Cipher>> {
     let &[4, number] = take(&mut body, 2)? else { return Err(corrupt()) };
     let (outer, specifier) = (Algorithm::numbered(number)?, body);
@@ -205,7 +206,7 @@ fn encrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     [session, data].concat().into_datum()
 }
 
-/// The next packet that is no marker.
+/// Reads the next packet, skipping marker packets.
 fn take_unmarked(message: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
     loop {
         let packet = take_packet(message)?;
@@ -215,7 +216,8 @@ fn take_unmarked(message: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
     }
 }
 
-/// The packets inside the encrypted one. Nothing of protected data is returned before their check has passed.
+/// Decrypts a data packet and returns the packets inside it. Integrity-protected data is only returned after its check
+/// has passed.
 fn content(cipher: &dyn Cipher, (tag, body): (u8, Vec<u8>)) -> PgResult<Vec<u8>> {
     let prefix_bytes = cipher.block_bytes() + 2;
     match (tag, &body[..]) {
@@ -242,7 +244,8 @@ fn content(cipher: &dyn Cipher, (tag, body): (u8, Vec<u8>)) -> PgResult<Vec<u8>>
     }
 }
 
-/// The options of the call, and the format and the bytes of its message's data.
+/// Decrypts the message in the arguments. Returns the call's options, and the format byte and contents of the message's
+/// data.
 fn decrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<(Options, u8, Vec<u8>)> {
     let (mut message, secret): (&[u8], &Datum) = (arg(args, 0)?, arg(args, 1)?);
     let options = options_of(args.get(if matches!(secret, Datum::Text(_)) { 2 } else { 3 }))?;

@@ -1,4 +1,4 @@
-//! The password schemes `$5$` and `$6$`, over SHA-256 and SHA-512.
+//! The password schemes `$5$` and `$6$`, based on SHA-256 and SHA-512.
 
 use super::des_crypt::DIGITS;
 use crate::calls::invalid_parameter;
@@ -10,7 +10,7 @@ pub(super) const DEFAULT_ROUNDS: i64 = 5000;
 pub(super) const ROUNDS: std::ops::RangeInclusive<i64> = 1000..=999_999_999;
 const MAX_SALT_CHARS: usize = 16;
 
-/// `setting` begins with the scheme.
+/// Hashes a password. `setting` is the salt string, starting with the scheme prefix.
 pub(super) fn crypt(password: &[u8], setting: &str, env: &dyn Env) -> PgResult<String> {
     let (scheme, mut rest) = setting.split_at(3);
     let (mut text, mut rounds) = (scheme.to_owned(), DEFAULT_ROUNDS);
@@ -64,7 +64,8 @@ fn digest<'a, D: Digest>(parts: impl IntoIterator<Item = &'a [u8]>) -> PgResult<
     Ok(state.finalize().to_vec())
 }
 
-/// A group has one byte of each third of the hash, rotated by `turn` more than the group before. Its lowest digit is first.
+/// Encodes a hash in base 64, in groups of three bytes. Each group takes one byte from each third of the hash, rotated
+/// by `turn` more than the previous group, and is written least significant digit first.
 fn printed(hash: &[u8], turn: usize) -> String {
     let third = hash.len() / 3;
     let groups =

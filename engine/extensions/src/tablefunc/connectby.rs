@@ -1,4 +1,4 @@
-//! `connectby`: the rows below one in a table that refers to itself, depth first.
+//! `connectby`: a depth-first traversal of the descendants of a row in a self-referencing table.
 
 use super::{result_columns, result_row, select, wrong_result};
 use crate::calls::rows;
@@ -6,8 +6,9 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::arg;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, quote_literal, types};
 
-/// Takes the table, its key, its parent key, perhaps an order, the first key, the greatest depth or 0, and perhaps a
-/// delimiter of paths. The names are pieces of SQL, as in PostgreSQL, and run with the caller's privileges.
+/// Implements `connectby`. The arguments are the table, its key column, its parent key column, an optional sort order,
+/// the starting key, the maximum depth (0 for no limit), and an optional path delimiter. As in PostgreSQL, the names
+/// are SQL fragments, and the query runs with the caller's privileges.
 pub(super) fn connectby(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let (table, key, parent): (&str, &str, &str) = (arg(args, 0)?, arg(args, 1)?, arg(args, 2)?);
     let is_ordered = matches!(args.get(4), Some(Datum::Text(_)));

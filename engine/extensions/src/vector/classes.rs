@@ -1,7 +1,7 @@
-//! The operator classes of HNSW and IVFFlat, and how those indexes hold values.
+//! The operator classes of HNSW and IVFFlat, and the format in which those indexes store values.
 //!
-//! A `vector` or `halfvec` is its little-endian numbers, a `sparsevec` its key, a bit string its length in four little-endian
-//! bytes and its bits.
+//! A `vector` or `halfvec` is stored as its components in little-endian order. A `sparsevec` is stored as its key. A
+//! bit string is stored as its length in four little-endian bytes, followed by its bits.
 
 use super::distance::{Bits, Components};
 use super::value::{HalfVector, Vector};
@@ -10,7 +10,7 @@ use crate::definition::Definition;
 use redoubt_catalog::{HNSW, IVFFLAT};
 use redoubt_functions::extension::{Code, Coordinates, FromDatum, VectorClass, VectorFormat};
 
-/// The middle of a class's name, its operator and its code.
+/// An operator class: the middle part of its name (such as `l2`), its operator, and its implementation.
 type Class = (&'static str, &'static str, VectorClass);
 
 static SINGLES: VectorFormat = VectorFormat {
@@ -42,7 +42,8 @@ static SPARSE: VectorFormat = VectorFormat {
     coordinates: None,
 };
 
-/// As coordinates bits are -1 and 1, so that the signs of a mean are those of the majority.
+/// The index format of bit strings. As coordinates, bits map to -1 and 1, so that the sign of a mean gives the majority
+/// bit.
 static BITS: VectorFormat = VectorFormat {
     encode: |value| Bits::from_datum(value).map(encode_bits),
     max_dimensions: 64000,
@@ -74,7 +75,7 @@ static BIT_CLASSES: [Class; 2] = [
 ];
 
 pub(super) fn define(x: &mut Definition) {
-    // Each type with its classes, and how many of the first IVFFlat has too.
+    // Each type, its HNSW operator classes, and how many of them (counting from the first) IVFFlat also supports.
     let types: [(&str, &'static [Class], usize); 4] = [
         ("vector", &VECTOR_CLASSES, 3),
         ("halfvec", &HALFVEC_CLASSES, 3),
@@ -98,7 +99,7 @@ pub(super) fn define(x: &mut Definition) {
     }
 }
 
-/// For a format with `N` bytes for each number.
+/// Builds the four distance operator classes for a format that stores `N` bytes per component.
 const fn classes<const N: usize>(format: &'static VectorFormat) -> [Class; 4]
 where
     [[u8; N]]: Components,

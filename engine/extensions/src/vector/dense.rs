@@ -106,13 +106,13 @@ pub(super) fn quantize(numbers: &[f32]) -> BitString {
     BitString { len_bits: numbers.len() as u32, bytes: numbers.chunks(8).map(byte).collect() }
 }
 
-/// The state of `avg` is the number of vectors, then their sum.
+/// Splits the transition state of `avg` into its parts: the number of vectors, and their component-wise sum.
 fn count_and_sums(state: &ArrayValue) -> PgResult<(f64, Vec<f64>)> {
     let (count, sums) = without_nulls(state)?.split_first().ok_or_else(|| invalid("expected state array"))?;
     Ok((count.as_float8()?, sums.iter().map(Datum::as_float8).collect::<PgResult<_>>()?))
 }
 
-/// Adds the sum of `more` vectors.
+/// Adds `numbers`, which is the sum of `more` vectors, to the transition state.
 fn accumulate<T: Copy + Into<f64>>(state: &ArrayValue, more: f64, numbers: &[T]) -> PgResult<ArrayValue> {
     let (count, mut sums) = count_and_sums(state)?;
     if sums.is_empty() {

@@ -1,4 +1,5 @@
-//! Distances between vectors. Operators and indexes run the same sums, so they agree to the last bit.
+//! Distances between vectors. Operators and indexes use the same summation code, so their results are bit-for-bit
+//! identical.
 
 use super::half;
 use super::value::invalid;
@@ -9,7 +10,7 @@ use redoubt_functions::extension::FromDatum;
 
 /// A vector in one of its representations.
 pub(super) trait Components {
-    /// The sum of a term over all dimensions, in single precision as pgvector does it. The term of two zeros is 0.
+    /// Sums `term` over all dimensions of two vectors, in single precision as pgvector does. `term(0, 0)` must be 0.
     fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64>;
 
     fn l2_squared(&self, other: &Self) -> PgResult<f64> {
@@ -49,7 +50,7 @@ pub(super) fn check_alike(name: &str, a: usize, b: usize) -> PgResult<()> {
     if a == b { Ok(()) } else { Err(invalid(format!("different {name} dimensions {a} and {b}"))) }
 }
 
-/// Adds up in lanes that the compiler can vectorise.
+/// Sums `term` over two dense vectors, using separate lanes so that the compiler can vectorise the loop.
 pub(super) fn dense_sum<T: Copy>(name: &str, a: &[T], b: &[T], term: impl Fn(T, T) -> f32) -> PgResult<f64> {
     const LANES: usize = 16;
     check_alike(name, a.len(), b.len())?;
@@ -61,14 +62,14 @@ pub(super) fn dense_sum<T: Copy>(name: &str, a: &[T], b: &[T], term: impl Fn(T, 
     Ok(lanes.into_iter().chain(a_rest.iter().zip(b_rest).map(|(a, b)| term(*a, *b))).sum::<f32>().into())
 }
 
-/// A `vector` in an index.
+/// A `vector` as it is stored in an index.
 impl Components for [[u8; 4]] {
     fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
         dense_sum("vector", self, other, |a, b| term(f32::from_le_bytes(a), f32::from_le_bytes(b)))
     }
 }
 
-/// A `halfvec` in an index.
+/// A `halfvec` as it is stored in an index.
 impl Components for [[u8; 2]] {
     fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
         let number = |bytes| half::to_f32(u16::from_le_bytes(bytes));
@@ -76,7 +77,7 @@ impl Components for [[u8; 2]] {
     }
 }
 
-/// A bit string: its length and its bytes.
+/// A bit string: its length in bits, and its bytes.
 #[derive(Clone, Copy)]
 pub(super) struct Bits<'a>(pub u32, pub &'a [u8]);
 

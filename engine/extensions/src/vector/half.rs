@@ -1,18 +1,18 @@
-//! Finite numbers in IEEE 754 half precision, by their bits.
+//! Conversions for finite IEEE 754 half-precision numbers, which are represented by their bits.
 
-/// The least size that rounds to infinity.
+/// The smallest magnitude that rounds to infinity.
 pub(super) const OVERFLOW: f32 = 65520.0;
 const MAX: f32 = 65504.0;
 const SIGN: u16 = 1 << 15;
-/// Subnormal numbers are the multiples of `STEP` below `SUBNORMALS` times it.
+/// The count of subnormal magnitudes. They are the multiples of `STEP` below `SUBNORMALS * STEP`.
 const SUBNORMALS: u16 = 1 << 10;
 const STEP: f32 = 1.0 / (1 << 24) as f32;
-/// How many more bits the fraction of an `f32` has,
+/// How many more fraction bits an `f32` has than a half-precision number.
 const SHIFT: u32 = 13;
-/// and how much more bias its exponent.
+/// The difference between the exponent biases of `f32` and half precision, shifted to the `f32` exponent field.
 const BIAS: u32 = (127 - 15) << 23;
 
-/// The nearest, with ties to even.
+/// Rounds to the nearest half-precision number, with ties to even.
 pub(super) fn from_f32(number: f32) -> u16 {
     let size = number.abs().min(MAX);
     let bits = if size < f32::from(SUBNORMALS) * STEP {
@@ -24,7 +24,7 @@ pub(super) fn from_f32(number: f32) -> u16 {
     if number.is_sign_negative() { bits | SIGN } else { bits }
 }
 
-/// Loops over it can be vectorised.
+/// Converts a finite half-precision number to `f32`. It is written so that loops that call it can be vectorised.
 #[inline]
 pub(super) fn to_f32(bits: u16) -> f32 {
     let size = bits & !SIGN;
@@ -36,7 +36,7 @@ pub(super) fn to_f32(bits: u16) -> f32 {
     f32::from_bits(wide | (u32::from(bits & SIGN) << 16))
 }
 
-/// Also for infinity and NaN, which clients may send.
+/// Like `to_f32`, but also handles infinity and NaN, which clients may send.
 pub(super) fn any_to_f32(bits: u16) -> f32 {
     const INFINITY: u16 = 0x7c00;
     match bits & !SIGN {

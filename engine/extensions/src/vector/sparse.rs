@@ -1,8 +1,9 @@
 //! `sparsevec` values and their formats.
 //!
-//! The key sorts as the vector written in full would. It has an item of eight bytes for each number that is not 0, and one for
-//! the end. An item is a big-endian place, then the number as in a `vector`'s key. The place of a positive number at index `i` is
-//! the complement of `i`, that of a negative one `2i + 1`, that of the end twice the dimensions.
+//! A value's key sorts in the same order as the equivalent dense vector. It has an eight-byte item for each nonzero
+//! component, and a terminator item. An item is a big-endian position code, followed by the component encoded as in a
+//! `vector`'s key. The position code is the complement of `i` for a positive component at index `i`, `2i + 1` for a
+//! negative one, and twice the number of dimensions for the terminator.
 
 use super::distance::{Components, check_alike};
 use super::value::{
@@ -22,11 +23,11 @@ const MAX_INDEXED_ELEMENTS: usize = 1000;
 
 type Item = [u8; 8];
 
-/// The items of its key.
+/// A sparse vector, represented by the items of its key.
 pub(super) struct Sparse(Vec<Item>);
 
 impl Sparse {
-    /// From elements by ascending index, counted from 0. Zeros are left out.
+    /// Builds a vector from elements in ascending order of their 0-based index. Zeros are omitted.
     fn new(dimensions: i64, elements: impl IntoIterator<Item = (i64, f32)>) -> PgResult<Sparse> {
         LIMIT.check(dimensions.max(0) as usize)?;
         let item = |place: u32, number| ((u64::from(place) << 32) | u64::from(ordered(number))).to_be_bytes();
@@ -85,7 +86,7 @@ impl Sparse {
     }
 }
 
-/// The end reads as a 0 behind the last dimension.
+/// Decodes an item into its index and value. The terminator decodes as a 0 just past the last dimension.
 fn element(item: &Item) -> (u32, f32) {
     let item = u64::from_be_bytes(*item);
     let place = (item >> 32) as u32;
@@ -99,7 +100,7 @@ fn dimensions(items: &[Item]) -> usize {
 impl Components for [Item] {
     fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
         check_alike(NAME, dimensions(self), dimensions(other))?;
-        // Both have the same end, so neither runs out before the other.
+        // Both vectors have the same terminator, so neither runs out of items before the other.
         let (mut left, mut right, mut sum) = (0, 0, 0.0_f32);
         while let (Some((i, a)), Some((j, b))) = (self.get(left).map(element), other.get(right).map(element))
         {
@@ -141,10 +142,10 @@ fn check_elements(count: usize, most: usize, purpose: &str) -> PgResult<()> {
     Ok(())
 }
 
-/// `{index:number,...}/dimensions`, with indices from 1 in any order.
+/// Parses `{index:number,...}/dimensions`, where the indices are 1-based and may be in any order.
 fn input(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Datum> {
     let malformed = || malformed(NAME, text);
-    // What overflows is refused later, as out of bounds.
+    // Clamp integers that overflow. They are rejected later as out of bounds.
     let integer = |word: &str| match word.trim_ascii().parse::<i32>() {
         Ok(number) => Ok(i64::from(number)),
         Err(error) if *error.kind() == IntErrorKind::PosOverflow => Ok(i32::MAX.into()),

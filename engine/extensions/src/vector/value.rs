@@ -1,7 +1,7 @@
 //! `vector` and `halfvec` values and their formats.
 //!
-//! The key has four or two bytes for each number, in the numbers' order. Zeros have no sign there; the positions of negative
-//! ones follow the key, in two bytes each.
+//! A value's key has four or two bytes per component, encoded so that the bytes sort in numeric order. The key does not
+//! distinguish -0 from 0; the positions of negative zeros are stored after it, in two bytes each.
 
 use super::distance::{Components, dense_sum};
 use super::half;
@@ -12,12 +12,12 @@ use redoubt_functions::{Datum, Env, PlainEnv, io, types};
 
 const SIGN: u32 = 1 << 31;
 
-/// With `HALF` the numbers are rounded to half precision when it becomes a datum.
+/// A dense vector. If `HALF` is true, its components are rounded to half precision when it is converted to a datum.
 pub(super) struct Dense<const HALF: bool>(pub Vec<f32>);
 pub(super) type Vector = Dense<false>;
 pub(super) type HalfVector = Dense<true>;
 
-/// A type's name, and the most dimensions that it has.
+/// A vector type's name and its maximum number of dimensions.
 #[derive(Clone, Copy)]
 pub(super) struct Limit {
     pub name: &'static str,
@@ -70,7 +70,7 @@ pub(super) fn out_of_range(name: &str, number: &str) -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("\"{number}\" is out of range for type {name}"))
 }
 
-/// None if the word is no number.
+/// Parses one component. Returns `None` if `word` is not a number.
 pub(super) fn parse_number(name: &str, word: &str, overflow: f32) -> PgResult<Option<f32>> {
     match word.parse::<f32>() {
         Ok(number) if number.abs() >= overflow && word.contains(|c: char| c.is_ascii_digit()) => {
@@ -80,7 +80,7 @@ pub(super) fn parse_number(name: &str, word: &str, overflow: f32) -> PgResult<Op
     }
 }
 
-/// From the bits of a number to an integer in the numbers' order.
+/// Maps the bits of a float to an integer that sorts in numeric order.
 pub(super) fn ordered(bits: u32) -> u32 {
     if bits > SIGN { !bits } else { bits | SIGN }
 }
@@ -92,13 +92,13 @@ pub(super) fn from_ordered(bits: u32) -> u32 {
 impl<const HALF: bool> Dense<HALF> {
     pub(super) const NAME: &'static str = if HALF { "halfvec" } else { "vector" };
     pub(super) const LIMIT: Limit = Limit { name: Self::NAME, dimensions: 16000 };
-    /// The least size that is too large for a number.
+    /// The smallest magnitude that is too large for a component.
     pub(super) const OVERFLOW: f32 = if HALF { half::OVERFLOW } else { f32::INFINITY };
     pub(super) const IO: TypeIo =
         TypeIo { input: input::<HALF>, output: output::<HALF>, recv: recv::<HALF>, send: send::<HALF> };
     const NUMBER_BYTES: usize = if HALF { 2 } else { 4 };
 
-    /// Those of half precision are the upper ones.
+    /// Returns the bits of a component. For half precision, they are in the upper 16 bits.
     pub(super) fn bits(number: f32) -> u32 {
         if HALF { u32::from(half::from_f32(number)) << 16 } else { number.to_bits() }
     }
@@ -172,7 +172,7 @@ fn input<const HALF: bool>(text: &str, typmod: i32, _: &dyn Env) -> PgResult<Dat
 }
 
 fn output<const HALF: bool>(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    // Numbers are exact whatever `extra_float_digits` says.
+    // Always print exact values, regardless of `extra_float_digits`.
     let defaults = PlainEnv::default();
     for (at, number) in Dense::<HALF>::from_datum(value)?.0.into_iter().enumerate() {
         out.push(if at == 0 { b'[' } else { b',' });

@@ -1,4 +1,4 @@
-//! `ST_LineToCurve`: arcs in place of segments that turn evenly.
+//! `ST_LineToCurve`: replaces runs of segments that turn by a constant angle with arcs.
 
 use crate::boxes::circle_through;
 use crate::calls::progress;
@@ -6,14 +6,16 @@ use crate::model::{Coord, Kind, Shape};
 use geo::Vector2DOps;
 use std::f64::consts::{FRAC_PI_4, TAU};
 
-/// Any two segments lie on a circle.
+/// The minimum number of segments that are replaced by an arc. Two are not enough, because any two segments lie on some
+/// circle.
 const MIN_ARC_SEGMENTS: usize = 3;
-/// An octagon is taken for a circle, and a hexagon is not.
+/// The largest turn between consecutive segments of an arc. With this value an octagon is recognized as a circle, but a
+/// hexagon is not.
 const MAX_TURN_RADIANS: f64 = FRAC_PI_4;
-/// Lengths and angles that differ by no more than this part are equal.
+/// The relative difference up to which lengths and angles are considered equal.
 const TOLERANCE: f64 = 1e-6;
 
-/// What gains no arc keeps its kind.
+/// Replaces segments by arcs where possible. A shape in which no arc is found keeps its geometry type.
 pub(super) fn with_arcs(shape: &Shape) -> Shape {
     let of_members = |kind| Shape::Collection(kind, shape.members().iter().map(with_arcs).collect());
     let curved = match shape {
@@ -44,7 +46,8 @@ fn curve(mut path: &[Coord]) -> Shape {
         .map_or_else(|all| Shape::Collection(Kind::CompoundCurve, all), |[only]| only)
 }
 
-/// With the number of segments that it replaces. Vertices lie on a circle if all turns are equal, and every other length.
+/// Returns the arc at the start of `path`, and the number of segments that it replaces. Vertices lie on a circle if all
+/// turns are equal and alternate segments have equal length.
 fn leading_arc(path: &[Coord]) -> Option<(Shape, usize)> {
     let (_, radius) = circle_through(*path.first_chunk()?).filter(|(_, radius)| *radius > 0.0)?;
     let step = |at: usize| geo::Coord::from(path[at + 1]) - path[at].into();
@@ -63,7 +66,7 @@ fn leading_arc(path: &[Coord]) -> Option<(Shape, usize)> {
         }
         (count, swept) = (count + 1, further);
     }
-    // Three vertices make a whole circle only if the second is opposite the two others.
+    // Three vertices describe a full circle only if the second is diametrically opposite the other two.
     let has_opposite =
         count % 4 == 0 || (count % 2 == 0 && is_equal(step(0).magnitude(), step(1).magnitude()));
     let parts = if is_equal(swept, TAU) && !(has_opposite && path[0].same_xy(path[count])) { 4 } else { 2 };

@@ -1,4 +1,4 @@
-//! Affine transformations in three dimensions; those of `geo` have two.
+//! Affine transformations in three dimensions. The `geo` crate only supports two.
 
 use super::moved;
 use crate::calls::{argument, error, guard};
@@ -10,7 +10,8 @@ use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{Datum, ScalarFn};
 
-/// For the new X, Y and Z: the factors of the old three, and an offset.
+/// An affine matrix with one row each for the new X, Y and Z. A row has the coefficients of the old X, Y and Z, and an
+/// offset.
 type Matrix = [[f64; 4]; 3];
 
 const SAME_X: [f64; 4] = [1.0, 0.0, 0.0, 0.0];
@@ -65,7 +66,7 @@ pub(super) fn define(x: &mut Definition) {
     }
 }
 
-/// Makes a matrix of the arguments after the first. Those that are missing are 0.
+/// Transforms the first argument by a matrix built from the remaining arguments. Missing arguments are 0.
 fn apply<const N: usize>(args: &[Datum], matrix: fn([f64; N]) -> Matrix) -> PgResult<Datum> {
     let mut numbers = [0.0; N];
     for (number, at) in numbers.iter_mut().zip(1..args.len()) {

@@ -1,4 +1,4 @@
-//! Making collections, and sorting their members out.
+//! Functions that build collections, and that extract or regroup their members.
 
 use crate::calls::{Geometries, aggregate, error, gather};
 use crate::model::{Geometry, Kind, Shape};
@@ -63,7 +63,8 @@ pub(crate) fn collect(Geometries(all): Geometries, function: &str) -> PgResult<O
     Ok(Some(Geometry { srid, dims, shape }))
 }
 
-/// Unlike an array of them, two compound curves or curve polygons make a plain collection.
+/// Implements the two-argument `ST_Collect`. Unlike with an array argument, two compound curves or curve polygons
+/// produce a plain geometry collection.
 fn collect_two(a: Geometry, b: Geometry) -> PgResult<Option<Geometry>> {
     let is_composite = matches!(a.shape, Shape::Collection(..));
     let mut both = collect(Geometries(vec![a, b]), "LWGEOM_collect")?;
@@ -73,7 +74,7 @@ fn collect_two(a: Geometry, b: Geometry) -> PgResult<Option<Geometry>> {
     Ok(both)
 }
 
-/// A collection of nothing but empty members loses them, at any depth.
+/// Removes the members of every collection, at any depth, that has only empty members.
 pub(super) fn clear_empty(shape: &mut Shape) {
     match shape {
         Shape::Collection(_, members) if members.iter().all(Shape::is_empty) => members.clear(),
@@ -82,7 +83,8 @@ pub(super) fn clear_empty(shape: &mut Shape) {
     }
 }
 
-/// The simplest form: at most one member for each kind, and no collection of one.
+/// Returns the simplest equivalent shape: it has at most one member per geometry type, and no single-member
+/// collections.
 pub(crate) fn homogenized(mut shape: Shape) -> Shape {
     clear_empty(&mut shape);
     let simplest =
@@ -102,7 +104,8 @@ pub(crate) fn homogenized(mut shape: Shape) -> Shape {
     }
 }
 
-/// The points (1), lines (2) or polygons (3); for 0, the highest of them that it has.
+/// Extracts the points (`number` 1), lines (2) or polygons (3) of a geometry. For 0, extracts those of the highest
+/// dimension present.
 fn extracted(g: Geometry, number: i32) -> PgResult<Geometry> {
     let kind = match number {
         0 => g.shape.leaves().map(Shape::kind).filter(|kind| *kind <= Kind::Polygon).max(),

@@ -1,4 +1,4 @@
-//! The direction of lines and rings, and the order of members.
+//! Functions on the direction of lines and rings, and on the order of members.
 
 use crate::calls::{error, progress};
 use crate::curves::{linearized, without_surfaces};
@@ -63,7 +63,7 @@ fn runs_against(ring: &[Coord], clockwise: bool) -> bool {
     if clockwise { area > 0.0 } else { area < 0.0 }
 }
 
-/// Holes run against their shell. The faces of solids keep their sides.
+/// Orients shells as requested, and holes in the opposite direction. The faces of solids are left unchanged.
 fn orient(shape: &mut Shape, clockwise: bool) {
     let rings = match shape {
         Shape::Polygon(rings) => &mut rings[..],
@@ -92,7 +92,8 @@ fn is_oriented(shape: &Shape, clockwise: bool) -> bool {
     }
 }
 
-/// Paths begin at their least position, shells run clockwise, and holes and members descend.
+/// Puts a shape in canonical form: paths start at their smallest position, shells run clockwise, and holes and members
+/// are sorted in descending order.
 fn normalize(shape: &mut Shape) {
     let normalize_ring = |ring: &mut Vec<Coord>, clockwise| {
         let least = (0..ring.len()).min_by(|a, b| compare_coords(&ring[*a], &ring[*b]));

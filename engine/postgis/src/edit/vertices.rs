@@ -122,7 +122,7 @@ fn thin(shape: &mut Shape, tolerance: f64) -> PgResult<()> {
     Ok(())
 }
 
-/// Both ends stay, and at least `least` positions.
+/// Removes repeated positions from a path. It keeps both end points, and at least `least` positions.
 fn thin_path(path: &mut Vec<Coord>, tolerance: f64, least: usize) {
     let Some(end) = path.pop() else { return };
     let mut spare = least..=path.len();
@@ -134,7 +134,8 @@ fn thin_path(path: &mut Vec<Coord>, tolerance: f64, least: usize) {
     path.push(end);
 }
 
-/// In the order of X and Y. A point's rivals lie in the nine cells around it.
+/// Removes points that are within `tolerance` of a point already kept, and returns the rest sorted by X and Y. Points
+/// are put in a grid, so only the nine cells around each one are searched.
 fn thinned_points(points: &[Shape], tolerance: f64) -> PgResult<Vec<Shape>> {
     let (mut sorted, mut kept) = (Vec::from_iter(points.iter().flat_map(Shape::coords)), Vec::new());
     let order = |a: f64, b: f64| {
@@ -192,7 +193,7 @@ fn filtered(mut g: Geometry, min: f64, max: f64, keeps_m: bool) -> PgResult<Geom
     Ok(g)
 }
 
-/// Takes positions out of each path, and drops what has too few left.
+/// Applies `edit` to remove positions from each path, and drops the parts that have too few positions left.
 fn shorten(shape: &mut Shape, edit: &dyn Fn(&mut Vec<Coord>)) {
     let shorten_path = |path: &mut Vec<Coord>, least| {
         edit(path);

@@ -1,4 +1,5 @@
-//! Geohashes: each bit halves the longitudes or the latitudes in turn, and five bits make a letter.
+//! Geohashes. Successive bits alternately halve the longitude and latitude ranges, and each character encodes five
+//! bits.
 
 use crate::boxes::{Bounds, BoxValue};
 use crate::calls::{error, paced};
@@ -49,7 +50,8 @@ fn center(Bounds { min, max }: Bounds) -> [f64; 2] {
     [min.x + (max.x - min.x) / 2.0, min.y + (max.y - min.y) / 2.0]
 }
 
-/// Without a number of letters, as many as name a cell around the whole box.
+/// Encodes the center of a box as a geohash of `letters` characters. If `letters` is not positive, uses the longest
+/// hash whose cell contains the whole box.
 fn encode(bounds: Bounds, letters: i32) -> PgResult<String> {
     let Bounds { min, max } = bounds;
     if min.x < -180.0 || min.y < -90.0 || max.x > 180.0 || max.y > 90.0 {

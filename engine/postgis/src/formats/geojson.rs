@@ -1,4 +1,4 @@
-//! GeoJSON (RFC 7946), with the `crs` member of its predecessor.
+//! GeoJSON (RFC 7946), plus the `crs` member from the earlier specification.
 
 use super::number::{DECIMALS, push_all, separated};
 use super::{check_kinds, operand, system_name};
@@ -184,10 +184,10 @@ fn list<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnM
     out.push(']');
 }
 
-/// Members stay text, because `serde_json` does not round every number correctly.
+/// A JSON object whose member values are left as raw text, because `serde_json` does not round every number correctly.
 struct Object<'a>(BTreeMap<String, &'a RawValue>);
 
-/// One pass that builds nothing. After it, [`items`] can take the text apart.
+/// Validates JSON text in one pass, without building a tree. Afterwards [`items`] can split the text.
 fn document(text: &str) -> PgResult<&RawValue> {
     serde_json::from_str(text).map_err(|fault| {
         if fault.is_eof() {
@@ -199,7 +199,8 @@ fn document(text: &str) -> PgResult<&RawValue> {
     })
 }
 
-/// The elements of an array, or the names and values of an object in turn. None unless it opens with this bracket.
+/// Iterates over the elements of an array, or over the alternating names and values of an object. Returns `None` if
+/// `json` does not start with `bracket`.
 fn items(json: &RawValue, bracket: char) -> Option<impl Iterator<Item = &RawValue>> {
     let mut rest = json.get().strip_prefix(bracket)?;
     Some(std::iter::from_fn(move || {

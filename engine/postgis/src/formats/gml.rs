@@ -1,4 +1,4 @@
-//! Writing the geometries of GML 2.1.2 and 3.1.1.
+//! Writes geometries as GML 2.1.2 and 3.1.1.
 
 mod read;
 
@@ -48,7 +48,8 @@ pub(super) fn define(x: &mut Definition) {
     }
 }
 
-/// `refused` are the options that `geography` lacks; its long CRS puts the latitude first by itself.
+/// Implements `ST_AsGML`. `refused` is the mask of options that are not supported for `geography`. For that type, the
+/// long CRS option implies latitude-first order.
 fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option<String>> {
     let (is_3, args) = match args {
         [Datum::Int4(version @ (2 | 3)), rest @ ..] => (*version == 3, rest),
@@ -101,12 +102,13 @@ struct Style {
     options: i32,
     dims: Dims,
     decimals: i32,
-    /// The attribute, or nothing.
+    /// The `id` attribute, or an empty string.
     id: String,
 }
 
 impl Style {
-    /// The elements around a shape, and the one around each member.
+    /// Returns the names of the elements that enclose a shape, and the name of the element that encloses each of its
+    /// members.
     fn names(&self, kind: Kind, parent: Option<Kind>) -> (&'static [&'static str], Option<&'static str>) {
         match kind {
             Kind::Point => (&["Point"], None),

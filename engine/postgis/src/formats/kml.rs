@@ -1,4 +1,4 @@
-//! The geometries of KML 2.2.
+//! Reads and writes geometries as KML 2.2.
 
 use super::number::DECIMALS;
 use super::xml::{Element, Writer, tuples};

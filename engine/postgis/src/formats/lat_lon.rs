@@ -1,4 +1,4 @@
-//! A point in degrees, minutes and seconds.
+//! Formats a point in degrees, minutes and seconds.
 
 use crate::calls::error;
 use crate::model::Kind;

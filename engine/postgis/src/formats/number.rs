@@ -1,9 +1,10 @@
-//! Numbers as PostGIS prints them: the shortest digits that read back, rounded half to even at a number of decimals.
+//! Formats numbers as PostGIS does: the shortest digits that round-trip, rounded half to even to a given number of
+//! decimal places.
 
 use crate::calls::progress;
 use std::fmt::Write;
 
-/// The decimals of most text forms.
+/// The default number of decimal places for most text formats.
 pub(crate) const DECIMALS: i32 = 15;
 
 pub(crate) fn push(out: &mut String, value: f64, decimals: i32) {
@@ -50,7 +51,7 @@ pub(crate) fn separated<T>(
     }
 }
 
-/// Rounds the number with which `out` ends.
+/// Rounds the number that occupies `out` from `start` to the end.
 fn round(out: &mut String, start: usize, decimals: usize) {
     let Some(point) = out[start..].find('.').map(|at| start + at) else { return };
     let Some((kept, dropped)) = out.split_at_checked(point + 1 + decimals) else { return };

@@ -1,4 +1,4 @@
-//! Google's encoded polylines: steps in latitude and longitude, five bits to a letter.
+//! Google's encoded polyline format: latitude and longitude deltas, with five bits per character.
 
 use super::twkb::{unzigzag, zigzag};
 use crate::calls::{error, paced};
@@ -8,7 +8,7 @@ use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::memory;
 
-/// The first letter, and the bit which says that another follows.
+/// The character that encodes 0. `CONTINUATION_BIT` is set in a character if the number continues in the next one.
 const FIRST: u8 = b'?';
 const MORE: u8 = 32;
 

@@ -1,4 +1,4 @@
-//! SVG's path data. Its Y axis points down.
+//! Writes geometries as SVG path data. In SVG, the Y axis points down.
 
 use super::number::{DECIMALS, push, push_all, separated};
 use super::{check_kinds, operand};
@@ -65,7 +65,7 @@ impl Writer {
                 _ => " ",
             });
             if self.is_relative {
-                // Steps lead between rounded positions, so that errors do not add up.
+                // Compute offsets between rounded positions, so that rounding errors do not accumulate.
                 at = at.zip(pen, |to, from| (to * scale).round() / scale - from);
                 pen = pen.zip(at, |from, step| from + step);
             }

@@ -1,4 +1,5 @@
-//! Tiny well-known binary (version 0.23): steps between rounded positions, as integers of variable length.
+//! Tiny well-known binary (TWKB, version 0.23), which stores the deltas between rounded positions as variable-length
+//! integers.
 
 use super::{check_kinds, is_closed};
 use crate::calls::{Geometries, argument, error, guard, progress};
@@ -167,7 +168,8 @@ impl Writer {
         }
     }
 
-    /// Positions that rounding has made equal are left out, down to the `least` that a path needs.
+    /// Writes a path. Positions that rounding has turned into duplicates are omitted, as long as at least `least`
+    /// positions remain.
     fn path(&mut self, out: &mut Vec<u8>, path: &[Coord], least: usize) {
         let (mut rounded, mut spare) =
             (Vec::from_iter(path.iter().map(|at| self.rounded(*at))), least..path.len());

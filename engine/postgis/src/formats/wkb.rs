@@ -1,4 +1,4 @@
-//! Well-known binary, as ISO 13249 has it and as PostGIS extends it.
+//! Well-known binary (WKB), as defined by ISO 13249 and as extended by PostGIS.
 
 use super::{Dialect, is_closed};
 use crate::calls::{error, paced, progress};
@@ -9,10 +9,10 @@ use redoubt_functions::memory;
 const HAS_Z: u32 = 1 << 31;
 const HAS_M: u32 = 1 << 30;
 const HAS_SRID: u32 = 1 << 29;
-/// Each ordinate of an empty point.
+/// The NaN that is written for each ordinate of an empty point.
 const NOWHERE: f64 = f64::from_bits(0x7FF8 << 48);
 
-/// Little-endian, unless `order` is `XDR`.
+/// Encodes a geometry as WKB. The byte order is little-endian unless `order` is `XDR`.
 pub(crate) fn write(g: &Geometry, dialect: Dialect, order: Option<&str>) -> Vec<u8> {
     let mut writer = Writer {
         out: Vec::with_capacity(48),
@@ -33,14 +33,15 @@ pub(crate) fn write_hex(g: &Geometry, order: Option<&str>) -> PgResult<String> {
         .collect())
 }
 
-/// Reads either dialect, and refuses open rings and too short lines. The SRID is as written.
+/// Reads either dialect, and rejects unclosed rings and lines with too few points. The SRID is returned as given,
+/// without validation.
 pub(crate) fn read(bytes: &[u8]) -> PgResult<Geometry> {
     let g = read_unchecked(bytes)?;
     let flawed = g.shape.leaves().find_map(|leaf| Some((leaf.kind(), flaw(leaf)?)));
     flawed.map_or(Ok(g), |(kind, lack)| Err(error(format!("a {} needs {lack}", kind.name()))))
 }
 
-/// Takes whatever can be stored, since dumps are in this form.
+/// Reads hexadecimal WKB. It accepts every geometry that can be stored, because dumps use this format.
 pub(crate) fn read_hex(text: &str) -> PgResult<Geometry> {
     let (pairs, []) = text.as_bytes().as_chunks() else {
         return Err(error(format!("hexadecimal WKB has an odd number of digits: {}", text.len())));
@@ -195,7 +196,8 @@ impl Reader<'_> {
         Ok(Geometry { srid, dims, shape })
     }
 
-    /// Nothing is reserved for the count, which may be false.
+    /// Reads a count and then that many items. No memory is preallocated from the count, because the input may be
+    /// malformed.
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
         paced(0..u32::from_le_bytes(self.take()?)).map(|_| item(self)).collect()
     }
@@ -208,7 +210,7 @@ impl Reader<'_> {
         Ok(Coord::from_ordinates(dims, bytes.as_chunks().0.iter().map(number)))
     }
 
-    /// In little-endian order.
+    /// Reads `N` bytes and returns them in little-endian order.
     fn take<const N: usize>(&mut self) -> PgResult<[u8; N]> {
         let (&(mut bytes), rest) = self.rest.split_first_chunk::<N>().ok_or_else(too_short)?;
         self.rest = rest;

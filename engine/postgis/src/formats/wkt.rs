@@ -1,4 +1,4 @@
-//! Well-known text, as ISO 13249 has it and as PostGIS extends it.
+//! Well-known text (WKT), as defined by ISO 13249 and as extended by PostGIS.
 
 use super::Dialect;
 use super::number::{push_all, separated};
@@ -19,7 +19,7 @@ pub(crate) fn write(g: &Geometry, dialect: Dialect, decimals: i32) -> String {
     out
 }
 
-/// Reads either dialect. The SRID is as written.
+/// Reads either dialect. The SRID is returned as given, without validation.
 pub(crate) fn read(text: &str) -> PgResult<Geometry> {
     if text.is_empty() {
         return Err(error(INVALID));
@@ -34,13 +34,13 @@ pub(crate) fn read(text: &str) -> PgResult<Geometry> {
     Ok(Geometry { srid, dims: parser.dims.unwrap_or_default(), shape })
 }
 
-/// The number in a leading `SRID=n;`, and what follows.
+/// Splits a leading `SRID=n;` off the text. Returns the SRID and the remaining text.
 pub(crate) fn split_srid(text: &str) -> Option<(i32, &str)> {
     let (number, rest) = after_word(text, "SRID=")?.split_once(';')?;
     Some((number.trim_ascii_end().parse().ok()?, rest))
 }
 
-/// What follows a word in any case.
+/// If `text` starts with `word` (ignoring case and leading whitespace), returns the text after it.
 pub(crate) fn after_word<'a>(text: &'a str, word: &str) -> Option<&'a str> {
     let (first, rest) = text.trim_ascii_start().split_at_checked(word.len())?;
     first.eq_ignore_ascii_case(word).then_some(rest)
@@ -95,7 +95,7 @@ fn list<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnM
 struct Parser<'a> {
     text: &'a str,
     rest: &'a str,
-    /// Known from the first tag or position.
+    /// The geometry's dimensions, once the first dimension tag or position has determined them.
     dims: Option<Dims>,
 }
 
@@ -195,7 +195,7 @@ impl Parser<'_> {
     }
 }
 
-/// What is wrong with a shape whose members are right.
+/// Returns the error message for a malformed shape, assuming that its members have already been checked.
 fn flaw(shape: &Shape) -> Option<&'static str> {
     match shape {
         Shape::LineString(path) if path.len() < 2 => Some(TOO_FEW),

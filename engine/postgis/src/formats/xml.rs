@@ -1,4 +1,4 @@
-//! What GML and KML need of XML. Nothing outside the text is read, and no declared entity is expanded.
+//! The subset of XML that GML and KML need. External resources are never read, and declared entities are not expanded.
 
 use crate::calls::{paced, progress};
 use crate::model::{Coord, Dims, MAX_DEPTH};
@@ -12,10 +12,10 @@ use std::collections::HashMap;
 
 const XLINK: &str = "http://www.w3.org/1999/xlink";
 
-/// An element. Names are without their prefixes.
+/// An XML element. Element and attribute names are stored without their namespace prefixes.
 #[derive(Default)]
 pub(super) struct Element {
-    /// Empty if it belongs to another vocabulary.
+    /// The element's local name. Empty if the element belongs to a different namespace.
     pub name: String,
     pub text: String,
     pub children: Vec<Element>,
@@ -23,7 +23,8 @@ pub(super) struct Element {
 }
 
 impl Element {
-    /// The root of a document that is well-formed and not too deep. Undeclared prefixes count as those of `namespace`.
+    /// Parses a document and returns its root, or `None` if it is malformed or nested too deeply. Undeclared prefixes
+    /// are treated as belonging to `namespace`.
     pub(super) fn read(text: &str, namespace: &str) -> Option<Element> {
         let (mut reader, mut open) = (Reader::from_str(text), vec![Element::default()]);
         let mut prefixes = Prefixes::default();
@@ -61,7 +62,7 @@ impl Element {
         }
     }
 
-    /// Attributes of other vocabularies are left out, except for links.
+    /// Builds an element from its start tag. Attributes from other namespaces are omitted, except for XLink attributes.
     fn of(start: &BytesStart<'_>, prefixes: &Prefixes) -> Option<Element> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let is_foreign =
@@ -94,10 +95,11 @@ enum Vocabulary {
     Foreign,
 }
 
-/// The namespaces in force. `quick_xml`'s resolver would search all declarations for each name.
+/// The namespace declarations that are in scope. `quick_xml`'s resolver is not used because it searches all
+/// declarations for each name.
 #[derive(Default)]
 struct Prefixes {
-    /// By prefix, the innermost declaration last. The default namespace has the empty prefix.
+    /// The declarations of each prefix, with the innermost one last. The default namespace has the empty prefix.
     meanings: HashMap<Vec<u8>, Vec<Vocabulary>>,
     /// For each open element, the prefixes that it has declared.
     declared: Vec<Vec<Vec<u8>>>,
@@ -140,7 +142,7 @@ impl Prefixes {
     }
 }
 
-/// Two or three numbers.
+/// Parses a position from two or three numbers.
 pub(super) fn position<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<(Coord, Dims)> {
     let number = |word: &str| word.trim().parse().ok().filter(|value: &f64| value.is_finite());
     match words
@@ -156,13 +158,13 @@ pub(super) fn position<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<(
     }
 }
 
-/// Positions as in `1,2 3,4`.
+/// Parses a list of positions of the form `1,2 3,4`.
 pub(super) fn tuples(text: &str) -> Option<Vec<(Coord, Dims)>> {
     let tight = String::from_iter(paced(text.split(',')).flat_map(|part| [",", part.trim()]).skip(1));
     tight.split_whitespace().map(|tuple| position(tuple.split(','))).collect()
 }
 
-/// Writes elements under one prefix.
+/// An XML writer that puts the same namespace prefix on all elements.
 pub(super) struct Writer {
     pub out: String,
     prefix: String,
@@ -176,7 +178,7 @@ impl Writer {
         }
     }
 
-    /// Elements within each other, with attributes on the first.
+    /// Writes nested elements with the given names around `content`. The attributes go on the outermost element.
     pub(super) fn nest(
         &mut self,
         names: &[&str],
@@ -200,7 +202,7 @@ impl Writer {
         self.out.extend(["<", &self.prefix, name, attributes, "/>"]);
     }
 
-    /// Positions without M, with `separator` between ordinates.
+    /// Writes positions without their M values, with `separator` between the ordinates.
     pub(super) fn positions(
         &mut self,
         path: impl IntoIterator<Item = Coord>,

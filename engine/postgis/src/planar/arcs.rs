@@ -1,4 +1,4 @@
-//! The nearest points of outlines with circular arcs, by trying all pairs of pieces.
+//! Finds the closest points of two outlines that contain circular arcs, by comparing all pairs of segments and arcs.
 
 use super::distance::{Pair, between, shortest};
 use super::segments::{distance, nearest_on, turn};
@@ -18,7 +18,7 @@ pub fn nearest_pair(a: &Shape, b: &Shape) -> PgResult<Option<Pair>> {
     Ok(best)
 }
 
-/// A segment, or the arc over it.
+/// A straight segment, or a circular arc with that segment as its chord.
 struct Piece {
     chord: Line,
     arc: Option<Arc>,
@@ -52,7 +52,7 @@ fn pieces(shape: &Shape) -> Vec<Piece> {
 }
 
 impl Piece {
-    /// Whether a point of its circle or straight line belongs to it.
+    /// Given a point on this piece's full circle or infinite line, returns whether it lies on the piece itself.
     fn spans(&self, at: Coord) -> bool {
         let Line { start, end } = self.chord;
         match self.arc {
@@ -72,7 +72,8 @@ impl Piece {
         })
     }
 
-    /// They are nearest at an end, at a crossing, or on the axis that is normal to both.
+    /// Returns the closest points of two pieces. They are at an end point, at an intersection, or on the axis that is
+    /// normal to both pieces.
     fn nearest_pair(&self, other: &Piece) -> Option<Pair> {
         let Arc { center, radius, .. } = match (self.arc, other.arc) {
             (None, None) => return between(self.chord, other.chord),

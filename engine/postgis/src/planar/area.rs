@@ -1,4 +1,5 @@
-//! Locating many points in the same polygons. `geo`'s index of this kind cannot be cancelled while it is built.
+//! An index for locating many points in the same polygons. `geo` has such an index, but building it cannot be
+//! cancelled.
 
 use super::parts::rings;
 use super::segments::{segments, turn};
@@ -7,17 +8,17 @@ use geo::coordinate_position::CoordPos;
 use geo::orient::Direction;
 use geo::{Coord, Line, Orient, Orientation, Polygon};
 
-/// How many sides, or spans of the level below, a span covers.
+/// The number of children of a tree node. They are polygon sides or nodes of the level below.
 const FAN_OUT: usize = 4;
 
-/// The least and the greatest Y.
+/// A Y range, as minimum and maximum.
 type Span = [f64; 2];
 
-/// The sides of polygons by height, under a tree of their spans.
+/// The sides of polygons sorted by Y, with a tree of their Y ranges.
 pub struct AreaIndex {
-    /// Each has the interior on its left.
+    /// The polygon sides, each directed so that the interior is on its left.
     sides: Vec<Line>,
-    /// The first level has a span for each side, and the last has a single one.
+    /// The levels of the tree. The first has one range per side, and the last has a single range.
     levels: Vec<Vec<Span>>,
 }
 
@@ -47,7 +48,8 @@ impl AreaIndex {
         }
     }
 
-    /// What the sides under one group of spans add to the turns around a point. None if it is on one of them.
+    /// Returns the contribution to the winding number around `at` from the sides under one group of tree nodes. Returns
+    /// `None` if the point lies on one of those sides.
     fn winding(&self, at: Coord, level: usize, first: usize) -> Option<isize> {
         progress(1);
         let mut sum = 0;
@@ -63,7 +65,8 @@ impl AreaIndex {
     }
 }
 
-/// 1 if a side that spans the point's height rises east of it, and -1 if it falls there. Its upper end does not count.
+/// For a side whose Y range includes the point, returns 1 if it passes east of the point going up, -1 if it does so
+/// going down, and otherwise 0. The side's upper end point is excluded. Returns `None` if the point is on the side.
 fn crossing(Line { start, end }: Line, at: Coord) -> Option<isize> {
     if start.x.max(end.x) < at.x {
         return Some(0);

@@ -1,7 +1,8 @@
 //! Buffers and offset curves.
 //!
-//! A raw outline runs clockwise around each part, crossing itself where it must, and `fill` keeps what it encloses.
-//! `geo`'s buffer lacks single sides and mitre limits, and rounds its vertices to 32 bits.
+//! A raw outline, which may intersect itself, is traced clockwise around each part, and `fill` computes the area that
+//! it encloses. `geo`'s buffer is not used because it lacks single-sided buffers and mitre limits, and rounds its
+//! vertices to 32 bits.
 
 use super::fill::{CLOCKWISE, Start, enclosed};
 use super::graph::merge_lines;
@@ -16,12 +17,15 @@ use redoubt_functions::{interrupts, memory};
 use rustc_hash::FxHashMap;
 use std::f64::consts::{FRAC_PI_2, PI, TAU};
 
-/// Up to so many detours of an outline may all cross each other.
+/// An outline with at most this many detours (see `Outline::detours`) is processed whole, even if they all intersect
+/// each other.
 const FEW_DETOURS: usize = 32;
-/// Of more, so many may share a square of the buffer's width on average. Beyond that the path is buffered in pieces.
+/// With more detours, this is the maximum average number of them per grid square, where a square's side is the buffer
+/// width. Above it, the path is buffered in pieces.
 const MAX_DETOUR_DENSITY: usize = 12;
 const PIECE_SEGMENTS: usize = 12;
-/// Offsets of two segments that end closer than this part of the width share one vertex.
+/// If the offset lines of two consecutive segments end closer together than this fraction of the width, they share one
+/// vertex.
 const NEGLIGIBLE_GAP: f64 = 1e-3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,11 +51,11 @@ pub enum Side {
 
 #[derive(Clone, Copy)]
 pub struct Style {
-    /// Segments of a quarter circle.
+    /// The number of segments per quarter circle.
     pub quadrant_segments: usize,
     pub cap: Cap,
     pub join: Join,
-    /// How many widths a mitre may reach from its vertex.
+    /// The maximum distance of a mitre from its vertex, in multiples of the buffer width.
     pub mitre_limit: f64,
     pub side: Side,
 }
@@ -87,7 +91,8 @@ pub fn buffer(parts: &Parts, width: f64, style: Style) -> PgResult<Vec<Polygon>>
     union_polygons(areas)
 }
 
-/// The part of the buffer's boundary on the line's left, or for a negative width its right, in the line's direction.
+/// Returns the part of the buffer's boundary that is to the left of the line, or to the right for a negative width. The
+/// result has the same direction as the line.
 pub fn offset_curve(line: &LineString, width: f64, style: Style) -> PgResult<Vec<LineString>> {
     let pen = Pen { width: width.abs(), style, bridges_dents: false };
     let mut path = without_repeats(line).0;
@@ -122,15 +127,15 @@ impl Pen {
         Outline { width: self.width, style: self.style, vertices: Vec::new(), detours: Vec::new() }
     }
 
-    /// Skips narrow dents in the left side of a long path. However deep they are, a bridge that is no longer than the
-    /// segment of an arc moves the outline by no more than that segment strays from its arc.
+    /// Removes narrow concavities from the left side of a long path. However deep a concavity is, a shortcut that is no
+    /// longer than one arc segment moves the outline by no more than that segment's own deviation from its arc.
     fn bridged(&self, path: &[Coord]) -> Vec<Coord> {
         if !self.bridges_dents || path.len() <= FEW_DETOURS {
             return path.to_vec();
         }
         let longest = self.width * FRAC_PI_2
             / self.style.quadrant_segments.max(Style::default().quadrant_segments) as f64;
-        // The first corner and the last segment stay, for caps and for closing a ring.
+        // Keep the first corner and the last segment, which are needed for end caps and for closing a ring.
         let (mut kept, last) = (Vec::new(), path.len() - 1);
         for &next in &path[..last] {
             while let [_, _, .., before, at] = kept[..]
@@ -167,7 +172,7 @@ impl Pen {
             }
         }
         check_range(&outline.vertices)?;
-        // Rounding can only tangle a circle that is tiny beside its coordinates.
+        // Rounding can only make a circle intersect itself if the circle is tiny relative to its coordinates.
         if width < center.magnitude() * 1e-9 {
             return self.fill(vec![outline]);
         }
@@ -192,7 +197,8 @@ impl Pen {
         Ok(outline)
     }
 
-    /// Neighbouring pieces share a segment, so that each join lies within a piece.
+    /// Buffers a path in pieces and returns their union. Adjacent pieces share a segment, so that every join lies
+    /// inside one piece.
     fn in_pieces(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
         let inner = if (self.style.cap, self.style.join) == (Cap::Round, Join::Round) {
             Cap::Round
@@ -246,7 +252,7 @@ impl Pen {
         let mut outlines = Vec::new();
         for (ring, is_turned) in rings.iter().zip(turned) {
             let mut outline = self.left_of_ring(&if inward { reversed(&ring.0) } else { ring.0.clone() })?;
-            // The result starts at the first corner, on the side of the original's last segment.
+            // The result starts at the first corner, on the side of the original ring's last segment.
             if is_turned != inward {
                 let mut corner = self.outline();
                 let ends = [ring[ring.0.len() - 2], ring[0], ring[1]];
@@ -275,7 +281,8 @@ fn is_ring(path: &[Coord]) -> bool {
 fn is_tangled(outlines: &[Outline]) -> bool {
     let mut squares = FxHashMap::<_, usize>::default();
     for outline in outlines {
-        // The outlines of many small holes cross each other as detours do.
+        // Count each outline as a detour too, because the outlines of many small holes intersect each other in the same
+        // way.
         for at in outline.detours.iter().chain(outline.vertices.first()).map(|at| *at / outline.width) {
             *squares.entry((at.x.floor() as i64, at.y.floor() as i64)).or_default() += 1;
         }
@@ -284,7 +291,7 @@ fn is_tangled(outlines: &[Outline]) -> bool {
     count > FEW_DETOURS && squares.values().map(|own| own * own).sum::<usize>() > count * MAX_DETOUR_DENSITY
 }
 
-/// Whether a closed path turns right at each vertex, and goes around once.
+/// Whether a closed path turns right at every vertex and winds around exactly once.
 fn is_convex(ring: &[Coord]) -> bool {
     let corners =
         || (1..ring.len()).map(|at| [ring[at - 1], ring[at], *ring.get(at + 1).unwrap_or(&ring[1])]);
@@ -296,17 +303,18 @@ fn reversed(path: &[Coord]) -> Vec<Coord> {
     path.iter().rev().copied().collect()
 }
 
-/// A curve on the left of a path.
+/// A raw offset curve on the left side of a path.
 struct Outline {
     width: f64,
     style: Style,
     vertices: Vec<Coord>,
-    /// Where it goes back to the path, at inner corners between short segments.
+    /// The detours: the vertices at which the outline goes back to the path itself. They occur at inner corners between
+    /// short segments.
     detours: Vec<Coord>,
 }
 
 impl Outline {
-    /// From a segment to its offset.
+    /// Returns the vector from a segment to its offset line.
     fn normal(&self, from: Coord, to: Coord) -> Coord {
         ((to - from) * self.width / (to - from).magnitude()).left()
     }
@@ -327,7 +335,7 @@ impl Outline {
         let (from, to) = (self.normal(before, at), self.normal(at, after));
         let (sine, cosine) = (from.wedge_product(to).abs(), from.dot_product(to));
         let angle = sine.atan2(cosine);
-        // The two offsets meet so many widths from their ends.
+        // The distance from the ends of the two offset lines to their intersection, in multiples of the width.
         let reach = sine / (self.width.powi(2) + cosine).max(0.0);
         match (turn(before, at, after), self.style.join) {
             (Orientation::Collinear, _) if cosine > 0.0 => {}
@@ -373,7 +381,7 @@ impl Outline {
         Ok(())
     }
 
-    /// A clockwise arc without its last vertex. `start` is the direction of `from`.
+    /// Appends a clockwise arc, omitting its last vertex. `start` is the direction angle of the vector `from`.
     fn arc(&mut self, center: Coord, from: Coord, start: f64, angle: f64) -> PgResult<()> {
         let steps = (angle / (FRAC_PI_2 / self.style.quadrant_segments as f64)).round() as usize;
         check_vertices(self.vertices.len() + steps)?;

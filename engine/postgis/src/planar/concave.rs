@@ -1,4 +1,5 @@
-//! Concave hulls by eroding a triangulation, as PostGIS's manual defines them. `geo`'s are another shape, without holes.
+//! Concave hulls, computed by eroding a triangulation as PostGIS's manual defines them. `geo`'s concave hull is a
+//! different shape and has no holes.
 
 use super::graph::merge_lines;
 use crate::calls::progress;
@@ -9,10 +10,11 @@ use spade::handles::{DirectedEdgeHandle, FixedDirectedEdgeHandle};
 use spade::{DelaunayTriangulation, Triangulation};
 use std::collections::BinaryHeap;
 
-/// Its face is on its left.
+/// A directed edge of the triangulation. Its face is on its left.
 type Edge<'a> = DirectedEdgeHandle<'a, Coord, (), (), ()>;
 
-/// `ratio` places the longest edge that may stay between the shortest and the longest of all. At 0, any edge may go.
+/// Computes a concave hull. `ratio` sets the maximum allowed edge length, as a fraction of the range from the shortest
+/// to the longest edge. At 0, any edge may be removed.
 pub fn eroded(
     mesh: &DelaunayTriangulation<Coord>,
     ratio: f64,
@@ -47,16 +49,16 @@ pub fn eroded(
 
 struct Hull {
     longest: f64,
-    /// By face.
+    /// Whether each face has been removed.
     is_removed: Vec<bool>,
-    /// By vertex.
+    /// Whether each vertex is on the hull's border.
     is_on_border: Vec<bool>,
-    /// The edges of the border that are too long, by the bits of their lengths.
+    /// The border edges that are too long, ordered by the bits of their lengths.
     exposed: BinaryHeap<(u64, FixedDirectedEdgeHandle)>,
 }
 
 impl Hull {
-    /// Removes an edge's face, which exposes the face across it.
+    /// Removes the face of `edge`, which exposes the face on its other side.
     fn remove(&mut self, edge: Edge<'_>) {
         self.is_removed[edge.face().index()] = true;
         self.is_on_border[edge.from().index()] = true;
@@ -64,7 +66,8 @@ impl Hull {
             .extend((length(edge) > self.longest).then(|| (length(edge).to_bits(), edge.rev().fix())));
     }
 
-    /// The border passes each vertex at most once, so the hull stays in one piece and keeps all points.
+    /// Removes faces along overlong border edges. The border passes through each vertex at most once, so the hull stays
+    /// connected and contains all points.
     fn erode(&mut self, mesh: &DelaunayTriangulation<Coord>) -> PgResult<()> {
         while let Some(edge) = self.exposed.pop().map(|(_, edge)| mesh.directed_edge(edge)) {
             interrupts::check()?;

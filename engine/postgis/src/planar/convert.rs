@@ -1,4 +1,4 @@
-//! Between geometries and their parts in the plane.
+//! Conversions between geometries and their planar `Parts`.
 
 use super::parts::{Parts, rings};
 use super::segments::{Segment, distance, fraction_on, key, magnitude, segment_tree};
@@ -12,11 +12,11 @@ use rustc_hash::FxHashMap;
 use std::borrow::Cow;
 use std::cell::LazyCell;
 
-/// The plain kind of each dimension.
+/// The basic geometry type for each topological dimension.
 pub const KINDS: [Kind; 3] = [Kind::Point, Kind::LineString, Kind::Polygon];
 
 impl Parts {
-    /// Refuses coordinates that cannot be computed with.
+    /// Splits a shape into its planar parts. Rejects coordinates that are outside the supported range.
     pub fn of(shape: &Shape) -> PgResult<Parts> {
         let parts = Parts::unchecked(shape)?;
         check_range(parts.coords())?;
@@ -24,7 +24,8 @@ impl Parts {
         Ok(parts)
     }
 
-    /// For sums over the coordinates, which may as well be NaN. Open rings are closed.
+    /// Like `from_shape`, but without the range check, for sums over coordinates that are allowed to be NaN. Open rings
+    /// are closed.
     pub fn unchecked(shape: &Shape) -> PgResult<Parts> {
         let mut parts = Parts::default();
         for leaf in straightened(shape)?.leaves().filter(|leaf| !leaf.is_empty()) {
@@ -38,14 +39,14 @@ impl Parts {
         Ok(parts)
     }
 
-    /// Polygons, lines, then points.
+    /// Converts the parts to shapes: first the polygons, then the lines, then the points.
     pub fn members(&self) -> Vec<Shape> {
         let polygons = self.polygons.iter().map(|polygon| Shape::Polygon(rings(polygon).map(path).collect()));
         let lines = self.lines.iter().map(|line| Shape::LineString(path(line)));
         polygons.chain(lines).chain(self.points.iter().map(|at| point(*at))).collect()
     }
 
-    /// The narrowest shape that holds them.
+    /// Returns the parts as a shape of the most specific type, or an empty shape of the type `empty` if there are none.
     pub fn shape_or_empty(&self, empty: Kind) -> Shape {
         narrowest(self.members(), empty)
     }
@@ -59,7 +60,7 @@ pub fn narrowest(mut members: Vec<Shape>, empty: Kind) -> Shape {
     if members.len() > 1 { Shape::collect(members) } else { members.pop().unwrap_or(Shape::empty(empty)) }
 }
 
-/// With segments in place of arcs.
+/// Returns the shape with its arcs replaced by straight segments.
 pub fn straightened(shape: &Shape) -> PgResult<Cow<'_, Shape>> {
     Ok(if is_curved(shape) {
         Cow::Owned(crate::curves::linearized(shape.clone())?)
@@ -75,7 +76,8 @@ fn is_curved(shape: &Shape) -> bool {
     }
 }
 
-/// The dimension of its kind, even if it is empty. None for a collection without members.
+/// Returns the topological dimension of the shape's type, even if the shape is empty. Returns `None` for a collection
+/// without members.
 pub fn dimension(shape: &Shape) -> Option<usize> {
     progress(1);
     match (shape, shape.kind()) {
@@ -89,7 +91,7 @@ pub fn dimension(shape: &Shape) -> Option<usize> {
     }
 }
 
-/// A lone vertex is doubled, so that every path has a segment.
+/// Converts a path to a 2D line string. A single vertex is duplicated, so that every path has at least one segment.
 pub fn flat(path: &[Coord]) -> LineString {
     progress(path.len());
     path.iter().cycle().take(path.len().max(2)).copied().collect()
@@ -118,12 +120,12 @@ pub fn length_2d(path: &[Coord]) -> f64 {
     total(path.windows(2).map(|ends| distance_2d(ends[0], ends[1])))
 }
 
-/// `Iterator::sum` of nothing is -0.
+/// Sums `terms`. Unlike `Iterator::sum`, it returns 0 rather than -0 if there are none.
 pub fn total(terms: impl Iterator<Item = f64>) -> f64 {
     terms.fold(0.0, |sum, term| sum + term)
 }
 
-/// The vertices of a line string, or this error.
+/// Returns the vertices of a line string, or an error with the given message for any other geometry type.
 pub fn line_of<'a>(geometry: &'a Geometry, complaint: &str) -> PgResult<&'a [Coord]> {
     match &geometry.shape {
         Shape::LineString(path) => Ok(path),
@@ -131,7 +133,7 @@ pub fn line_of<'a>(geometry: &'a Geometry, complaint: &str) -> PgResult<&'a [Coo
     }
 }
 
-/// The position of a point, or this error.
+/// Returns the position of a point, or an error with the given message for any other geometry type.
 pub fn point_of(geometry: &Geometry, complaint: &str) -> PgResult<Option<Coord>> {
     match geometry.shape {
         Shape::Point(at) => Ok(at),
@@ -139,12 +141,13 @@ pub fn point_of(geometry: &Geometry, complaint: &str) -> PgResult<Option<Coord>>
     }
 }
 
-/// A result without Z and M.
+/// Builds a result geometry without Z and M.
 pub fn flat_result(srid: i32, shape: Shape) -> Geometry {
     Geometry { srid, dims: Dims::XY, shape }
 }
 
-/// A result that has Z if an input has: that of the same vertex, or else the mean along the nearest segments.
+/// Builds a result geometry, which has Z if any input does. A vertex gets the Z of the identical input vertex if there
+/// is one, and otherwise the mean of the Z values interpolated along the nearest input segments.
 pub fn result_from(inputs: &[&Geometry], mut shape: Shape) -> PgResult<Geometry> {
     let srid = inputs.first().map_or(0, |input| input.srid);
     let elevated = inputs.iter().filter(|input| input.dims.z).map(|input| straightened(&input.shape));

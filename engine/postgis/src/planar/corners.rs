@@ -1,5 +1,5 @@
-//! Simplification by cutting off the smallest corner again and again (Visvalingam and Whyatt, 1993). `geo`'s version
-//! ignores Z, does not tell the areas, and cannot keep to one side of a ring.
+//! Simplification by repeatedly removing the vertex whose corner has the smallest area (Visvalingam and Whyatt, 1993).
+//! `geo`'s version ignores Z, does not report the areas, and cannot restrict removals to one side of a ring.
 
 use super::convert::path;
 use super::distance_3d::triangle_area;
@@ -14,7 +14,8 @@ use redoubt_functions::interrupts;
 use rstar::RTree;
 use std::collections::BTreeSet;
 
-/// For each vertex, the greatest threshold that it survives. That is infinite for the ends, and for the last to remain.
+/// Returns each vertex's effective area, which is the largest threshold at which the vertex is kept. It is infinite for
+/// the end points and for the last remaining vertices.
 pub fn effective_areas(path: &[Coord], least_vertices: usize) -> PgResult<Vec<f64>> {
     let (mut corners, mut areas) = (Corners::new(path), vec![f64::INFINITY; path.len()]);
     (0..path.len()).for_each(|at| corners.offer(at));
@@ -30,10 +31,11 @@ pub fn effective_areas(path: &[Coord], least_vertices: usize) -> PgResult<Vec<f6
     Ok(areas)
 }
 
-/// Polygons of about a fraction of the vertices, which cover the given ones or are covered by them.
+/// Simplifies polygons to about `fraction` of their vertices, such that the results cover the input if `is_outer` is
+/// true, and are covered by it otherwise.
 pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgResult<Vec<Polygon>> {
     let sided = polygons.iter().flat_map(|polygon| rings(polygon).zip(interior_on_left(polygon)));
-    // Once they are noded, only a vertex can be in the way of a cut.
+    // After the rings are noded, only a vertex can obstruct the removal of a corner.
     let mut all = node(&Vec::from_iter(sided.map(|(ring, is_left)| reversed_if(is_left == is_outer, ring))))?;
     all.iter_mut().for_each(|ring| ring.0.truncate(ring.0.len().max(2) - 1));
     let mut vertices = site_tree(all.iter().flatten().copied());
@@ -41,7 +43,7 @@ pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgR
         let wanted = (((given.0.len() - 1) as f64 * fraction).ceil() as usize).max(4) - 1;
         *ring = without_left_turns(ring, wanted, &mut vertices)?;
         ring.close();
-        // A ring without an area may collapse, and its WKT could not be read back.
+        // A ring with zero area may collapse, and then its WKT could not be parsed again.
         if ring.0.len() < 4 {
             ring.clone_from(given);
         }
@@ -52,11 +54,11 @@ pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgR
     Ok(polygons.iter().filter_map(hull).collect())
 }
 
-/// Cuts corners off an open ring, except those that hold another of the vertices.
+/// Removes left-turning corners from an open ring, except for corners whose triangle contains another of `vertices`.
 fn without_left_turns(ring: &LineString, wanted: usize, vertices: &mut RTree<Site>) -> PgResult<LineString> {
     let path = path(ring);
     let (mut corners, mut kept, mut before) = (Corners::new(&path), BTreeSet::from_iter(0..path.len()), 0);
-    // A cut may free a corner that was blocked.
+    // Repeat, because removing a corner may unblock another one.
     while std::mem::replace(&mut before, corners.count) != corners.count {
         kept.iter().for_each(|at| corners.offer(*at));
         while corners.count > wanted
@@ -82,14 +84,14 @@ fn without_left_turns(ring: &LineString, wanted: usize, vertices: &mut RTree<Sit
     Ok(kept.into_iter().map(|at| ring[at]).collect())
 }
 
-/// A cycle of vertices, and a queue of them by the area of their corners.
+/// A circular list of vertices, with a priority queue ordered by the area of each vertex's corner.
 struct Corners<'a> {
     path: &'a [Coord],
     count: usize,
     neighbours: Vec<[usize; 2]>,
     areas: Vec<f64>,
     least_area: f64,
-    /// Positive numbers are ordered as their bits are.
+    /// Entries of (area bits, vertex index). The bits of positive floats sort in numeric order.
     queue: BTreeSet<(u64, usize)>,
 }
 
@@ -105,7 +107,7 @@ impl Corners<'_> {
         let [before, after] = self.neighbours[at];
         self.queue.remove(&(self.areas[at].to_bits(), at));
         let area = triangle_area([at, before, after].map(|at| self.path[at]));
-        // A corner of unknown height stays.
+        // A corner whose area is NaN, because its Z is unknown, is never removed.
         self.areas[at] = if area.is_nan() { f64::INFINITY } else { area.max(self.least_area) };
         self.queue.insert((self.areas[at].to_bits(), at));
     }

@@ -1,5 +1,5 @@
-//! The nearest and the farthest points of two geometries. `geo` has the distance, but neither the points nor a way to
-//! keep an index between calls.
+//! The closest and the farthest points of two geometries. `geo` computes the distance, but does not return the points
+//! and cannot reuse an index between calls.
 
 use super::parts::{Indexed, Parts};
 use super::segments::{Segment, distance, gap, nearest_on, widened};
@@ -10,17 +10,18 @@ use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use rstar::RTreeObject;
 
-/// Up to so many pairs of vertices are tried in order, so that the first of equally near pairs wins.
+/// Up to this many vertex pairs, all pairs are compared in order, so that the first of several equally close pairs is
+/// chosen.
 const FEW_PAIRS: usize = 400;
 
-/// A point of each geometry.
+/// A pair of points, one on each geometry.
 pub type Pair = [Coord; 2];
 
 pub fn span([a, b]: Pair) -> f64 {
     distance(a, b)
 }
 
-/// The point of a geometry that is nearest to `at`.
+/// Returns the point of a geometry that is closest to `at`.
 pub fn nearest_to(of: &Indexed, at: Coord) -> Option<Coord> {
     if of.area_covers(at) { Some(at) } else { nearest_on_outline(of, at) }
 }
@@ -32,7 +33,7 @@ pub fn nearest_on_outline(of: &Indexed, at: Coord) -> Option<Coord> {
     of.tree().nearest_neighbor(at.into()).map(|segment| foot(segment.line, at))
 }
 
-/// None if either is empty.
+/// Returns the closest points of two geometries, or `None` if either is empty.
 pub fn nearest_pair(a: &Indexed, b: &Indexed) -> PgResult<Option<Pair>> {
     if let Some(shared) = a.enclosed_vertex(b)? {
         return Ok(Some([shared; 2]));
@@ -44,7 +45,7 @@ pub fn nearest_pair(a: &Indexed, b: &Indexed) -> PgResult<Option<Pair>> {
     if a.vertices > b.vertices {
         return Ok(nearest_pair(b, a)?.map(|[first, second]| [second, first]));
     }
-    // The vertices give a bound, within which few segments remain.
+    // The distances from the vertices give an upper bound, which leaves only a few segments to check.
     let mut best = None;
     for &at in a.parts.coords() {
         interrupts::check()?;
@@ -64,7 +65,7 @@ pub fn nearest_pair(a: &Indexed, b: &Indexed) -> PgResult<Option<Pair>> {
     Ok(best)
 }
 
-/// The farthest points are corners of the convex hulls.
+/// Returns the farthest points of two geometries. They are vertices of the convex hulls.
 pub fn farthest_pair(a: &Parts, b: &Parts) -> PgResult<Option<Pair>> {
     let [a, b] = [a, b].map(|parts| match Vec::from_iter(parts.coords().copied()) {
         few if few.len().pow(2) <= FEW_PAIRS => few,
@@ -79,7 +80,7 @@ pub fn farthest_pair(a: &Parts, b: &Parts) -> PgResult<Option<Pair>> {
     Ok(best)
 }
 
-/// The vertices, with each segment divided into so many steps.
+/// Returns the vertices, plus the points that divide each segment into `steps` equal parts.
 pub fn samples(parts: &Parts, steps: usize) -> impl Iterator<Item = Coord> {
     let divided =
         move |line: Line| (0..steps).map(move |step| line.start + line.delta() / steps as f64 * step as f64);
@@ -88,7 +89,8 @@ pub fn samples(parts: &Parts, steps: usize) -> impl Iterator<Item = Coord> {
     parts.points.iter().copied().chain(of_paths)
 }
 
-/// From the samples of each to the segments of the other; `geo`'s measures from vertex to vertex.
+/// Returns the Hausdorff distance, measured from the sample points of each geometry to the segments of the other.
+/// `geo`'s version only measures from vertex to vertex.
 pub fn hausdorff(a: &Indexed, b: &Indexed, steps: usize) -> PgResult<f64> {
     let mut most: f64 = 0.0;
     for (from, to) in [(a, b), (b, a)] {
@@ -100,9 +102,9 @@ pub fn hausdorff(a: &Indexed, b: &Indexed, steps: usize) -> PgResult<f64> {
     Ok(most)
 }
 
-/// The discrete Fréchet distance (Eiter and Mannila, 1994). `geo`'s cannot be cancelled.
+/// Returns the discrete Fréchet distance (Eiter and Mannila, 1994). `geo`'s version cannot be cancelled.
 pub fn frechet(a: &[Coord], b: &[Coord]) -> f64 {
-    // The shortest leash to each of `b`, for as much of `a` as has been walked.
+    // The Fréchet distance between the prefix of `a` processed so far and each prefix of `b`.
     let mut leashes = vec![f64::INFINITY; b.len()];
     for (row, from) in a.iter().enumerate() {
         let (mut diagonal, mut before) = (if row == 0 { 0.0 } else { f64::INFINITY }, f64::INFINITY);
@@ -114,7 +116,8 @@ pub fn frechet(a: &[Coord], b: &[Coord]) -> f64 {
     leashes.last().copied().unwrap_or(0.0)
 }
 
-/// The shortest step from a vertex to another vertex, or to a segment that does not end there.
+/// Returns the minimum clearance line: the shortest line from a vertex to another vertex, or to a segment that does not
+/// end at that vertex.
 pub fn clearance(parts: Parts) -> PgResult<Option<Pair>> {
     let of = Indexed::new(parts);
     let mut best: Option<Pair> = None;
@@ -142,7 +145,8 @@ pub fn shortest(pairs: impl Iterator<Item = Pair>) -> Option<Pair> {
     pairs.map(|pair| (span(pair), pair)).min_by(|a, b| a.0.total_cmp(&b.0)).map(|best| best.1)
 }
 
-/// A point on the segment is its own foot, whatever rounding says.
+/// Returns the point on a segment that is closest to `at`. A point that lies on the segment is returned unchanged, to
+/// avoid rounding errors.
 fn foot(line: Line, at: Coord) -> Coord {
     if line.intersects(&at) { at } else { nearest_on(line, at) }
 }

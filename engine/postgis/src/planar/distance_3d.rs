@@ -1,4 +1,5 @@
-//! Nearest and farthest points in space, by trying all pairs. A polygon is taken to lie in one plane.
+//! The closest and the farthest points of two geometries in 3D, found by comparing all pairs. Each polygon is assumed
+//! to be planar.
 
 use super::convert::interpolate;
 use crate::calls::{paced, progress};
@@ -42,7 +43,7 @@ pub fn farthest_pair(a: &Shape, b: &Shape) -> PgResult<Option<Pair>> {
     Ok(best)
 }
 
-/// How far along the segment its point nearest to `at` lies.
+/// Returns the position of the segment's point closest to `at`, as a fraction of the segment's length.
 pub fn fraction_on([start, end]: Pair, at: Coord) -> f64 {
     let along = minus(end, start);
     if dot(along, along) == 0.0 {
@@ -52,7 +53,7 @@ pub fn fraction_on([start, end]: Pair, at: Coord) -> f64 {
     }
 }
 
-/// With the sum of the weights.
+/// Returns the weighted mean of the points, and the sum of the weights.
 pub fn weighted_mean(points: impl Iterator<Item = (Coord, f64)>) -> (Coord, f64) {
     let (sum, weights) = points.fold((Coord::default(), 0.0), |(sum, weights), (at, weight)| {
         (sum.zip(at, |sum, own| sum + own * weight), weights + weight)
@@ -65,7 +66,7 @@ pub fn triangle_area([a, b, c]: [Coord; 3]) -> f64 {
     normal.x.hypot(normal.y).hypot(normal.z) / 2.0
 }
 
-/// M at the nearest place on a shape's points, lines and rings.
+/// Returns the M value at the location closest to `at` on a shape's points, lines and rings.
 pub fn measure_near(shape: &Shape, at: Coord) -> f64 {
     let feet = segments(shape).into_iter().map(|on| interpolate(on[0], on[1], fraction_on(on, at)));
     feet.min_by(|a, b| span([*a, at]).total_cmp(&span([*b, at]))).map_or(0.0, |foot| foot.m)
@@ -88,7 +89,7 @@ fn segments(shape: &Shape) -> Vec<Pair> {
     paced(ends).map(|ends| [ends[0], ends[ends.len() - 1]]).collect()
 }
 
-/// The candidates for the nearest points of two segments.
+/// Returns the candidates for the closest points of two segments.
 fn between(a: Pair, b: Pair) -> impl Iterator<Item = Pair> {
     let foot = |on: Pair, at: Coord| interpolate(on[0], on[1], fraction_on(on, at));
     let (u, v, w) = (minus(a[1], a[0]), minus(b[1], b[0]), minus(b[0], a[0]));
@@ -121,7 +122,8 @@ impl Face {
         Some(Face { origin, normal, shadow: Polygon::new(rings.next()?, rings.collect()) })
     }
 
-    /// From the segment's ends straight to the face, and where it pierces the face.
+    /// Returns the candidates for the closest points of a segment and this face: the perpendiculars from the segment's
+    /// ends to the face, and the point where the segment passes through it.
     fn approaches(&self, segment: Pair) -> impl Iterator<Item = Pair> {
         let height = |at: Coord| dot(minus(at, self.origin), self.normal) / dot(self.normal, self.normal);
         let [first, last] = segment.map(height);
@@ -135,7 +137,7 @@ impl Face {
     }
 }
 
-/// Drops the ordinate along which the normal is longest.
+/// Projects a point to 2D by dropping the ordinate in which the normal is largest.
 fn shadow(normal: Coord, at: Coord) -> geo::Coord {
     match normal.zip(normal, |own, _| own.abs()) {
         Coord { x, y, z, .. } if z >= x.max(y) => (at.x, at.y).into(),

@@ -1,7 +1,8 @@
-//! Polygons from noded rings. A sweep finds how often the rings wind around each side of each segment; the segments with
-//! a filled and an empty side are then joined.
+//! Builds polygons from noded rings. A plane sweep computes the winding numbers on both sides of each segment. The
+//! segments that have one filled and one empty side are then joined into rings.
 //!
-//! `geo`'s overlay moves every vertex, cannot be cancelled, and may take far more memory than its input.
+//! `geo`'s overlay is not used because it moves every vertex, cannot be cancelled, and may need far more memory than
+//! its input.
 
 use super::claim_vertices;
 use super::noding::{Nodes, node};
@@ -13,16 +14,17 @@ use rustc_hash::FxHashMap;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-/// How often two sets of rings wind around a place, counterclockwise.
+/// The counterclockwise winding numbers of two sets of rings around a point.
 type Windings = [i32; 2];
-/// Whether a place around which rings wind so often is filled.
+/// A rule that decides from a point's winding number whether the point is filled.
 pub type FillRule = fn(i32) -> bool;
 
-/// Where clockwise rings outnumber the others.
+/// The rule that fills points around which clockwise rings outnumber counterclockwise ones.
 pub const CLOCKWISE: FillRule = |winding| winding < 0;
 pub const NON_ZERO: FillRule = |winding| winding != 0;
 
-/// The area that is filled, by the windings of the first `subjects` rings and of the rest. Shells come out clockwise.
+/// Returns the area selected by `is_filled`, which receives the winding numbers of the first `subjects` rings and of
+/// the remaining rings. Shells in the result are clockwise.
 pub fn combine(
     rings: &[LineString],
     subjects: usize,
@@ -35,7 +37,7 @@ pub fn combine(
     rings.sort_unstable_by_key(|ring| ring.0);
     let (mut polygons, mut owners) = (Vec::<Polygon>::new(), vec![None; borders.len()]);
     for (first, ring) in rings {
-        // The inside of a ring lies above its first border.
+        // The interior of a ring lies above its first border edge.
         let first = &borders[first.ok_or_else(not_noded)?];
         let mut outline = LineString::from_iter(paced(&ring).map(|border| borders[*border].line.start));
         outline.close();
@@ -52,26 +54,29 @@ pub fn combine(
     Ok(polygons)
 }
 
-/// The area that rings enclose, however they cross.
+/// Returns the area enclosed by `rings`, which may intersect in any way.
 pub fn enclosed(rings: &[LineString], fill: FillRule, start: Start) -> PgResult<Vec<Polygon>> {
     let rings = node(rings)?;
     let polygons = combine(&rings, rings.len(), |[winding, _]| fill(winding))?;
     Ok(in_input_order(polygons, &rings, &Nodes::of(&rings), start))
 }
 
-/// Orientations are not exact where products of coordinates underflow.
+/// Returns the error for rings that are not fully noded. This can happen because orientation tests are inexact when
+/// products of coordinates underflow.
 pub fn not_noded() -> PgError {
     error("could not find all crossings of this geometry")
 }
 
-/// Equal segments, from their lesser end to the greater. The left of a vertical one counts as above it.
+/// One or more identical segments, directed from the smaller end point to the greater. The left side of a vertical edge
+/// counts as above it.
 struct Edge {
     line: Line,
-    /// The windings above it less those below.
+    /// The winding numbers above the edge minus those below it.
     step: Windings,
 }
 
-/// In the order of the sweep: by their lesser ends, and upwards where those are equal.
+/// Returns the edges of `rings` in sweep order: by their smaller end points, and from bottom to top where those are
+/// equal.
 fn edges(rings: &[LineString], subjects: usize) -> Vec<Edge> {
     let mut edges = Vec::from_iter(segments(rings).filter_map(|segment| {
         let Line { start, end } = segment.line;
@@ -98,7 +103,7 @@ fn sum(a: Windings, b: Windings) -> Windings {
     [a[0] + b[0], a[1] + b[1]]
 }
 
-/// Less if the line passes below the point.
+/// Compares a line with a point. The result is `Less` if the line passes below the point.
 fn height(line: Line, at: Coord) -> Ordering {
     match turn(line.start, line.end, at) {
         Orientation::CounterClockwise => Ordering::Less,
@@ -107,7 +112,8 @@ fn height(line: Line, at: Coord) -> Ordering {
     }
 }
 
-/// An edge that the sweep has reached and not yet passed, with its number. Such edges do not cross, so they have an order.
+/// An edge that currently intersects the sweep line, with its index. Such edges do not cross each other, so they are
+/// totally ordered.
 struct Swept<'a>(usize, &'a Line);
 
 impl Ord for Swept<'_> {
@@ -134,12 +140,12 @@ impl PartialEq for Swept<'_> {
 
 impl Eq for Swept<'_> {}
 
-/// An edge with one filled side.
+/// An edge with exactly one filled side.
 struct Border {
-    /// That side is on its right.
+    /// The edge, directed so that the filled side is on its right.
     line: Line,
     is_filled_above: bool,
-    /// An earlier border that can be reached from just below this one without crossing another.
+    /// An earlier border that can be reached from just below this one without crossing any other border.
     floor: Option<usize>,
 }
 
@@ -147,7 +153,7 @@ fn borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<Border> 
     let mut by_end = Vec::from_iter(0..edges.len());
     by_end.sort_by(|a, b| by_position(&edges[*a].line.end, &edges[*b].line.end));
     let (mut by_end, mut swept, mut borders) = (by_end.into_iter().peekable(), BTreeSet::new(), Vec::new());
-    // For each edge, the windings and the floor of what lies just above it.
+    // For each edge, the winding numbers and the `border_below` of the region just above it.
     let mut above: Vec<(Windings, Option<usize>)> = Vec::with_capacity(edges.len());
     for (number, Edge { line, step }) in edges.iter().enumerate() {
         while let Some(passed) =
@@ -169,10 +175,10 @@ fn borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<Border> 
     borders
 }
 
-/// Walks around each filled face, and cuts off a ring whenever the walk is back at a vertex. So no ring touches itself,
-/// and no interior is disconnected.
+/// Traces the boundary of each filled face, and splits off a ring whenever the walk returns to a vertex. As a result,
+/// no ring touches itself and no interior is disconnected.
 fn trace(borders: &[Border]) -> PgResult<Vec<Vec<usize>>> {
-    // End `2b` is the start of border `b`, and `2b + 1` its other end.
+    // End point `2b` is the start of border `b`, and `2b + 1` is its end.
     let position =
         |end: usize| if end & 1 == 0 { borders[end / 2].line.start } else { borders[end / 2].line.end };
     let mut ends = Vec::from_iter((0..2 * borders.len()).map(|end| (position(end), end)));
@@ -206,14 +212,14 @@ fn trace(borders: &[Border]) -> PgResult<Vec<Vec<usize>>> {
     Ok(rings)
 }
 
-/// The vertex of its first edge at which a ring starts.
+/// Which vertex of its first edge a result ring starts at.
 #[derive(Clone, Copy)]
 pub enum Start {
     FirstVertex = 0,
     SecondVertex = 1,
 }
 
-/// Orders polygons, holes and vertices as PostGIS's answers have them: by the first edge of the input that a ring uses.
+/// Orders polygons, holes and vertices as in PostGIS's results: by the first input edge that each ring uses.
 pub fn in_input_order(
     polygons: Vec<Polygon>,
     input: &[LineString],

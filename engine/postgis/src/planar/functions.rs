@@ -1,4 +1,5 @@
-//! The SQL functions, by family: their signatures, their rules for empty values and kinds, and their messages.
+//! The planar SQL functions, grouped by family. These modules contain the signatures, the rules for empty values and
+//! geometry types, and the error messages.
 
 mod buffers;
 mod clusters;
@@ -19,7 +20,7 @@ use crate::model::Geometry;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 
-/// The arguments of most functions of two geometries.
+/// The argument list of most functions that take two geometries.
 const PAIR: &str = "geom1 geometry, geom2 geometry";
 
 pub(crate) fn define(x: &mut Definition) {

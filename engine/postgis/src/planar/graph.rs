@@ -1,4 +1,5 @@
-//! Lines as a graph that meets at their ends: merging them, and the faces between them.
+//! Treats lines as the edges of a graph whose nodes are their end points, in order to merge lines and to find the faces
+//! between them.
 
 use super::parts::Indexed;
 use super::segments::{Key, Paced, Window, by_angle, by_position, key, tree_of, window_of, without_repeats};
@@ -10,7 +11,7 @@ use rstar::primitives::{GeomWithData, Rectangle};
 use rstar::{Envelope, RTree};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-/// An R-tree of boxes, each with the number of what it stands for.
+/// An R-tree of bounding boxes, each with the index of the item that it bounds.
 pub type BoxTree = RTree<Paced<GeomWithData<Rectangle<[f64; 2]>, usize>>>;
 
 pub fn box_tree<'a>(shapes: impl IntoIterator<Item = &'a Indexed>) -> BoxTree {
@@ -18,7 +19,8 @@ pub fn box_tree<'a>(shapes: impl IntoIterator<Item = &'a Indexed>) -> BoxTree {
     tree_of(filled.map(|(index, parts)| GeomWithData::new(parts.window.into(), index)))
 }
 
-/// Joins lines where exactly two of them end, except at stops. If `directed`, none is turned around.
+/// Merges lines at points where exactly two of them end, unless `is_stop` is true for the point. If `directed`, no line
+/// is reversed.
 pub fn merge_lines(lines: &[LineString], directed: bool, is_stop: impl Fn(Coord) -> bool) -> Vec<LineString> {
     let graph = Graph::new(lines.iter().map(without_repeats));
     let onward = |half: usize| match graph.leaving[&key(graph.origin(half ^ 1))][..] {
@@ -28,7 +30,7 @@ pub fn merge_lines(lines: &[LineString], directed: bool, is_stop: impl Fn(Coord)
     };
     let mut starts: Vec<usize> =
         graph.leaving.values().flatten().copied().filter(|half| !directed || half % 2 == 0).collect();
-    // Loops, in which every line goes on, come last.
+    // Process closed loops, in which every line has a successor, last.
     let goes_on = |half: &usize| onward(half ^ 1).is_some();
     starts
         .sort_by(|a, b| goes_on(a).cmp(&goes_on(b)).then(by_position(&graph.origin(*a), &graph.origin(*b))));
@@ -46,7 +48,7 @@ pub fn merge_lines(lines: &[LineString], directed: bool, is_stop: impl Fn(Coord)
     merged
 }
 
-/// The polygons between noded lines. Lines with the same face on both sides are left out.
+/// Returns the polygons enclosed by noded lines. Lines that have the same face on both sides are omitted.
 pub fn faces(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
     let mut seen = FxHashSet::default();
     let graph = Graph::new(lines.iter().map(without_repeats).filter(|line| {
@@ -62,7 +64,7 @@ pub fn faces(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
         interrupts::check()?;
         let window = window_of(&hole).unwrap_or_else(Window::new_empty);
         let around = tree.locate_all_at_point(hole[0].into()).map(|found| found.data).filter(|shell| {
-            // A hole touches its shell at one point at most.
+            // A hole touches its shell in at most one point, so testing two vertices is enough.
             let is_inside =
                 |at: &Coord| areas[*shell].locate(*at) == geo::coordinate_position::CoordPos::Inside;
             areas[*shell].window.contains_envelope(&window) && hole.coords().take(2).any(is_inside)
@@ -74,10 +76,10 @@ pub fn faces(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
     Ok(faces)
 }
 
-/// Edge `e` has the half-edges `2e`, forward, and `2e + 1`, backward.
+/// A planar graph of lines. Edge `e` has the forward half-edge `2e` and the backward half-edge `2e + 1`.
 struct Graph {
     edges: Vec<LineString>,
-    /// The half-edges that leave each node, counterclockwise.
+    /// The outgoing half-edges of each node, in counterclockwise order.
     leaving: FxHashMap<Key, Vec<usize>>,
 }
 
@@ -116,7 +118,8 @@ impl Graph {
             .collect()
     }
 
-    /// Walks around each face, keeping it on the right, and cuts off a ring whenever the walk is back at a node.
+    /// Traces the boundary of each face, with the face on the right, and splits off a ring whenever the walk returns to
+    /// a node.
     fn rings(&self) -> Vec<LineString> {
         let mut next = vec![None; self.edges.len() * 2];
         for halves in self.leaving.values() {
@@ -146,7 +149,7 @@ impl Graph {
     }
 }
 
-/// Disjoint sets of the numbers below some count.
+/// A union-find structure over the integers from 0 up to a given count.
 pub struct UnionFind(Vec<usize>);
 
 impl UnionFind {
@@ -154,7 +157,7 @@ impl UnionFind {
         UnionFind((0..count).collect())
     }
 
-    /// The least member of the set.
+    /// Returns the representative of `member`'s set, which is its smallest member.
     pub fn find(&mut self, mut member: usize) -> usize {
         while self.0[member] != member {
             self.0[member] = self.0[self.0[member]];
@@ -163,7 +166,7 @@ impl UnionFind {
         member
     }
 
-    /// False if they were in one set already.
+    /// Merges the sets of `a` and `b`. Returns false if they were already in the same set.
     pub fn join(&mut self, a: usize, b: usize) -> bool {
         let (a, b) = (self.find(a), self.find(b));
         self.0[a.max(b)] = a.min(b);

@@ -1,4 +1,4 @@
-//! Shapes around a geometry, and points inside it.
+//! Algorithms for convex hulls, bounding circles and interior points.
 
 use super::distance::nearest_on_outline;
 use super::parts::{Indexed, Parts, rings};
@@ -10,13 +10,13 @@ use redoubt_functions::interrupts;
 use rstar::Envelope;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-/// A center and a radius.
+/// A circle, as its center and radius.
 pub type Circle = (Coord, f64);
 
-/// The inscribed circle is sought to within this part of the geometry's size.
+/// The precision of the search for the inscribed circle, as a fraction of the geometry's size.
 const INSCRIBED_TOLERANCE: f64 = 1e-3;
 
-/// The distinct vertices, by position.
+/// Returns the distinct vertices, sorted by position.
 pub fn sites(parts: &Parts) -> Vec<Coord> {
     let mut sites: Vec<Coord> = parts.coords().copied().collect();
     sites.sort_by(by_position);
@@ -24,7 +24,7 @@ pub fn sites(parts: &Parts) -> Vec<Coord> {
     sites
 }
 
-/// The corners of the convex hull, clockwise from the lowest.
+/// Returns the vertices of the convex hull, in clockwise order from the lowest one.
 pub fn hull_corners(parts: &Parts) -> Vec<Coord> {
     let mut corners = match sites(parts)[..] {
         [] => Vec::new(),
@@ -42,7 +42,8 @@ pub fn hull_corners(parts: &Parts) -> Vec<Coord> {
     corners
 }
 
-/// The corners on the left of the way from the first site to the last, without the last (Andrew, 1979).
+/// Returns the hull vertices to the left of the line from the first site to the last, excluding the last site (Andrew,
+/// 1979).
 fn half_hull<'a>(sites: impl Iterator<Item = &'a Coord>) -> Vec<Coord> {
     let mut corners = Vec::new();
     for &next in sites {
@@ -71,7 +72,8 @@ pub fn convex_hull(parts: &Parts) -> Parts {
     }
 }
 
-/// Welzl's algorithm without recursion. It takes linear time if the points come in no particular order.
+/// Computes the minimum bounding circle with an iterative version of Welzl's algorithm. It takes linear time if the
+/// points are in random order.
 pub fn bounding_circle(parts: &Parts) -> PgResult<Option<Circle>> {
     let mut points = hull_corners(parts);
     points.sort_by_cached_key(|at| {
@@ -104,7 +106,8 @@ pub fn bounding_circle(parts: &Parts) -> PgResult<Option<Circle>> {
     Ok(Some(around(circle.0, &points)))
 }
 
-/// The point of `area` that is farthest from the outline of `obstacles`. Squares are quartered while they may hold it.
+/// Returns the point in `area` that is farthest from the outline of `obstacles`. It recursively subdivides the squares
+/// that could contain that point.
 pub fn farthest_inside(area: &Indexed, obstacles: &Indexed) -> PgResult<Option<Coord>> {
     let Some(first) = interior_point(&area.parts) else { return Ok(None) };
     let gap =
@@ -133,7 +136,7 @@ pub fn farthest_inside(area: &Indexed, obstacles: &Indexed) -> PgResult<Option<C
     Ok(Some(best.0))
 }
 
-/// The point that PostGIS gives, so that labels stay in place; `geo` chooses another.
+/// Returns the same interior point as PostGIS does, so that map labels do not move. `geo` would choose a different one.
 pub fn interior_point(parts: &Parts) -> Option<Coord> {
     if !parts.polygons.is_empty() {
         let widest = parts.polygons.iter().flat_map(middle_sections).min_by(|a, b| b.dx().total_cmp(&a.dx()));
@@ -148,7 +151,7 @@ pub fn interior_point(parts: &Parts) -> Option<Coord> {
         .or_else(|| central(&mut parts.points.iter()))
 }
 
-/// The polygon's pieces of a horizontal line near its middle that avoids all vertices.
+/// Returns the polygon's intersections with a horizontal line near its middle that avoids all vertices.
 fn middle_sections(polygon: &Polygon) -> Vec<Line> {
     let heights = || rings(polygon).flatten().map(|at| at.y);
     let (bottom, top) = (heights().fold(f64::MAX, f64::min), heights().fold(f64::MIN, f64::max));

@@ -1,4 +1,5 @@
-//! Lloyd's k-means of points in space, whose M is their weight. `geo`'s has neither Z nor weights, and cannot be cancelled.
+//! Lloyd's k-means algorithm for 3D points, with M as the weight. `geo`'s version supports neither Z nor weights, and
+//! cannot be cancelled.
 
 use super::distance_3d::{span, weighted_mean};
 use super::segments::tree_of;
@@ -10,7 +11,7 @@ use rstar::primitives::GeomWithData;
 
 const MAX_ROUNDS: usize = 300;
 
-/// A label for each point. Clusters that are wider than the radius are halved until none is.
+/// Returns a cluster label for each point. Clusters that exceed `radius` are split in two until none does.
 pub fn kmeans(points: &[Coord], count: usize, radius: f64) -> PgResult<Vec<usize>> {
     let mut labels = Vec::from_iter(0..points.len());
     let mut pending = clusters(points, &labels, count)?;
@@ -28,7 +29,7 @@ pub fn kmeans(points: &[Coord], count: usize, radius: f64) -> PgResult<Vec<usize
     Ok(labels)
 }
 
-/// At most `count` groups of the members, none of them empty.
+/// Partitions `members` into at most `count` non-empty clusters.
 fn clusters(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<Vec<usize>>> {
     let position = |at: Coord| [at.x, at.y, at.z];
     let (mut centers, mut groups) = (seeds(points, members, count)?, Vec::new());
@@ -50,7 +51,8 @@ fn clusters(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<V
     Ok(groups)
 }
 
-/// Each is the member farthest from those before it (Gonzalez, 1985).
+/// Chooses the initial centers. Each one is the member that is farthest from the centers chosen before it (Gonzalez,
+/// 1985).
 fn seeds(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<Coord>> {
     let (mut seeds, mut gaps) =
         (Vec::new(), Vec::from_iter(members.iter().map(|at| (points[*at], f64::MAX))));

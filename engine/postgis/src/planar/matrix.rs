@@ -1,8 +1,10 @@
-//! The intersection matrix of two shapes that each have one dimension. `geo`'s takes quadratic time for many parts, cannot
-//! be cancelled, and takes the end of a line for an inner point where the line also passes through it.
+//! Computes the DE-9IM intersection matrix of two shapes, each of which has parts of only one dimension. `geo`'s
+//! version takes quadratic time for many parts, cannot be cancelled, and treats the end of a line as an interior point
+//! if the line also passes through it.
 //!
-//! No point is computed, so the matrix is exact. A *node* is a vertex of either shape that lies on both outlines. Along a
-//! path, its place in the other shape changes only at nodes and at crossings.
+//! No new points are computed, so the matrix is exact. A *node* is a vertex of either shape that lies on both outlines.
+//! Along a path, the location (interior, boundary or exterior) relative to the other shape changes only at nodes and at
+//! crossings.
 
 use super::parts::Indexed;
 use super::segments::{Segment, Site, by_angle, by_position, key, site_tree, window};
@@ -13,14 +15,17 @@ use geo::{Coord, Intersects, Line, LineString, Winding};
 use rstar::{Envelope, RTreeObject};
 use rustc_hash::FxHashSet;
 
-/// By the place in the first shape, then by that in the second.
+/// The cells of an intersection matrix, indexed by the location in the first shape and then by the location in the
+/// second.
 pub type Cells = [[Dimensions; 3]; 3];
-/// Whether a point at which so many lines end is on their boundary.
+/// A boundary node rule: given the number of lines that end at a point, it decides whether the point is on their
+/// boundary.
 pub type BoundaryRule = fn(usize) -> bool;
-/// OGC's rule.
+/// The OGC (mod-2) boundary node rule.
 pub const ODD_ENDS: BoundaryRule = |ends| ends % 2 == 1;
 
-/// The places in one shape of a short stretch, of what is on its left, and of what is on its right.
+/// The locations, relative to one shape, of a short piece of an edge, of the area to its left, and of the area to its
+/// right.
 type Label = [CoordPos; 3];
 
 pub fn cells(shapes: [&Indexed; 2], rule: BoundaryRule) -> Cells {
@@ -31,7 +36,8 @@ pub fn cells(shapes: [&Indexed; 2], rule: BoundaryRule) -> Cells {
     let mut rays = [Vec::new(), Vec::new()];
     for &node in &nodes {
         sides.iter().zip(&mut rays).for_each(|(side, rays)| side.rays_from(node, rays));
-        // An edge that is drawn twice is interior only to paths, and not at the tip of a spike.
+        // An edge that occurs twice counts as interior only if the other shape has a line or ring at this node, and not
+        // at the tip of a spike.
         let place = |own: usize| match (&rays[own][..], &rays[1 - own][..]) {
             (around @ [_, _, ..], [_, ..]) if around.iter().all(|ray| ray.label == [Inside; 3]) => Inside,
             _ => sides[own].place_on_outline(node),
@@ -60,7 +66,7 @@ pub fn cells(shapes: [&Indexed; 2], rule: BoundaryRule) -> Cells {
     found.0
 }
 
-/// Ordered by position.
+/// Returns the boundary points of `lines` under `rule`, sorted by position.
 pub fn line_boundary(lines: &[LineString], rule: BoundaryRule) -> Vec<Coord> {
     let mut ends =
         Vec::from_iter(lines.iter().flat_map(|line| [line.0.first(), line.0.last()]).flatten().copied());
@@ -72,7 +78,7 @@ fn in_order<T>(position: usize, own: T, other: T) -> [T; 2] {
     if position == 0 { [own, other] } else { [other, own] }
 }
 
-/// The nodes, and whether the outlines cross anywhere else.
+/// Returns the nodes, and whether the outlines also cross at any other point.
 fn meetings(shapes: [&Indexed; 2]) -> (Vec<Coord>, bool) {
     let (mut nodes, mut seen, mut may_cross) = (Vec::new(), FxHashSet::default(), false);
     any_pair(shapes, |a, b| {
@@ -81,7 +87,7 @@ fn meetings(shapes: [&Indexed; 2]) -> (Vec<Coord>, bool) {
         nodes.extend(shared.filter(|at| seen.insert(key(*at))));
         false
     });
-    // Two segments may cross just where a third ends.
+    // A crossing does not count if it is exactly at a node, where a third segment ends.
     let do_cross = may_cross && {
         let tree = site_tree(nodes.iter().copied());
         any_pair(shapes, |a, b| {
@@ -93,7 +99,8 @@ fn meetings(shapes: [&Indexed; 2]) -> (Vec<Coord>, bool) {
     (nodes, do_cross)
 }
 
-/// Whether a segment of each meet and pass a test, which gets them in either order.
+/// Whether any segment of one shape intersects a segment of the other such that `test` holds. `test` may receive the
+/// two segments in either order.
 fn any_pair([a, b]: [&Indexed; 2], mut test: impl FnMut(Line, Line) -> bool) -> bool {
     let (small, large) = if a.vertices < b.vertices { (a, b) } else { (b, a) };
     small.window.intersects(&large.window)
@@ -125,16 +132,16 @@ impl Found {
     }
 }
 
-/// One of the two shapes.
+/// One of the two shapes that are being related.
 struct Side<'a> {
     shape: &'a Indexed,
-    /// The boundary of its lines.
+    /// The boundary points of the shape's lines.
     ends: Vec<Coord>,
-    /// By ring. Empty unless it is an area.
+    /// For each ring, whether the interior is on its left. Empty if the shape is not an area.
     is_interior_left: Vec<bool>,
 }
 
-/// A piece of an outline that leaves a node.
+/// A piece of an outline that starts at a node.
 struct Ray {
     toward: Coord,
     label: Label,
@@ -156,7 +163,7 @@ impl Side<'_> {
         if self.is_area() || is_end { OnBoundary } else { Inside }
     }
 
-    /// Of a stretch of its own outline.
+    /// Returns the label for a piece of this shape's own outline.
     fn label(&self, is_interior_left: bool) -> Label {
         match (self.is_area(), is_interior_left) {
             (false, _) => [Inside, Outside, Outside],
@@ -165,7 +172,7 @@ impl Side<'_> {
         }
     }
 
-    /// Replaces the rays by those of a node, counterclockwise.
+    /// Fills `rays` with the rays that start at `node`, in counterclockwise order.
     fn rays_from(&self, node: Coord, rays: &mut Vec<Ray>) {
         rays.clear();
         self.shape.any_segment(window(node, node), |&Segment { line, path, .. }| {
@@ -178,7 +185,7 @@ impl Side<'_> {
             false
         });
         rays.sort_by(|a, b| by_angle(node, a.toward, b.toward));
-        // An edge that two polygons share is not valid, but PostGIS takes it for interior.
+        // An edge shared by two polygons is invalid, but PostGIS treats it as interior.
         rays.dedup_by(|next, kept| {
             let is_same = by_angle(node, next.toward, kept.toward).is_eq();
             if is_same && next.label != kept.label {
@@ -189,7 +196,8 @@ impl Side<'_> {
     }
 }
 
-/// Of the stretch that leaves a node in some direction, in the shape that has these rays there.
+/// Returns the label of an edge that leaves `node` in the direction of `toward`, relative to the shape that has `rays`
+/// at that node.
 fn label_toward(node: Coord, toward: Coord, rays: &[Ray]) -> Label {
     let up_to = rays.partition_point(|ray| by_angle(node, ray.toward, toward).is_le());
     match rays[..up_to].last().or(rays.last()) {

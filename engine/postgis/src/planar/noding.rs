@@ -1,7 +1,7 @@
-//! Noding: adding vertices to paths until they meet at vertices only.
+//! Noding: adding vertices to paths until they intersect only at vertices.
 //!
-//! A crossing has to be rounded, which bends both segments and may make new crossings. So the changed segments are
-//! noded again. If that does not settle, snap rounding on a fine grid does.
+//! An intersection point has to be rounded, which bends both segments and may create new intersections. The changed
+//! segments are therefore noded again. If that does not converge, snap rounding on a fine grid is used instead.
 
 use super::fill::not_noded;
 use super::runs::close_pairs;
@@ -18,14 +18,14 @@ use rstar::RTreeObject;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 const MAX_ROUNDS: usize = 6;
-/// Crossings that agree in so many leading bits are one.
+/// Intersection points whose coordinates agree in this many leading bits are merged.
 const CROSSING_BITS: i32 = 49;
 const FALLBACK_GRID_BITS: [i32; 3] = [44, 40, 32];
 
-/// A new vertex for a segment.
+/// A vertex to insert into a segment.
 type Cut = (Segment, Coord);
 
-/// The same paths, noded.
+/// Returns noded copies of `paths`.
 pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     if let Some(noded) = settled(paths)? {
         return Ok(noded);
@@ -39,12 +39,14 @@ pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     Err(not_noded())
 }
 
-/// Noded on the grid of integers, except where a crossing was too imprecise to find its cell.
+/// Nodes `paths` on the integer grid. A vertex may be off the grid where an intersection was too imprecise to find its
+/// cell.
 pub fn node_on_grid(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     node(&snap_round(paths)?)
 }
 
-/// None if the last round still finds crossings.
+/// Nodes `paths` repeatedly until no new intersections appear. Returns `None` if the last allowed round still finds
+/// some.
 fn settled(paths: &[LineString]) -> PgResult<Option<Vec<LineString>>> {
     let mut noded: Vec<LineString> = paths.iter().map(without_repeats).collect();
     let mut crossings = Crossings::new(paths);
@@ -62,8 +64,8 @@ fn settled(paths: &[LineString]) -> PgResult<Option<Vec<LineString>>> {
     Ok(None)
 }
 
-/// Nodes on the grid of integers (Hobby, 1999). A cell with a vertex or a crossing is hot, and a segment that passes
-/// through a hot cell is led through its center.
+/// Nodes paths by snap rounding to the integer grid (Hobby, 1999). A cell that contains a vertex or an intersection is
+/// hot, and a segment that passes through a hot cell is routed through its center.
 fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     let crossings = find_cuts(paths, |_| true, &mut Crossings::new(paths))?;
     let mut cuts: Vec<Cut> = crossings.into_iter().map(|(segment, at)| (segment, rounded(at))).collect();
@@ -87,7 +89,7 @@ fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     Ok(result.iter().map(without_repeats).collect())
 }
 
-/// The nearest point of the grid of integers; halves go up.
+/// Rounds to the nearest point of the integer grid. Halves are rounded up.
 pub fn rounded(at: Coord) -> Coord {
     Coord { x: (at.x + 0.5).floor(), y: (at.y + 0.5).floor() }
 }
@@ -108,7 +110,7 @@ fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<Cut>) {
     }
 }
 
-/// Where the new segments meet any of the paths.
+/// Finds the points at which the segments selected by `is_new` intersect any of the paths.
 fn find_cuts(
     paths: &[LineString],
     is_new: impl Fn(Line) -> bool,
@@ -138,7 +140,8 @@ fn find_cuts(
     Ok(cuts)
 }
 
-/// The crossings so far, by grid cell, so that three lines through one point get one node despite rounding.
+/// The intersection points found so far, indexed by grid cell, so that three lines through one point share one node
+/// despite rounding.
 struct Crossings {
     scale: f64,
     cells: FxHashMap<(i64, i64), Coord>,
@@ -162,7 +165,7 @@ impl Crossings {
     }
 }
 
-/// The vertices at which noded paths end, meet or turn back.
+/// The vertices at which noded paths end, intersect or reverse direction.
 pub struct Nodes(FxHashMap<Key, bool>);
 
 impl Nodes {
@@ -178,7 +181,7 @@ impl Nodes {
         Nodes(nodes)
     }
 
-    /// The pieces of a path from node to node.
+    /// Splits a path into the edges between consecutive nodes.
     pub fn edges<'a>(&self, path: &'a LineString) -> impl Iterator<Item = &'a [Coord]> {
         let mut start = 0;
         let ends = (1..path.0.len()).filter(|end| self.0.get(&key(path[*end])) == Some(&true));

@@ -1,7 +1,7 @@
-//! Intersection, union and differences of shapes of any dimensions.
+//! Intersection, union, difference and symmetric difference of shapes of any dimension.
 //!
-//! Both shapes are noded together. `fill` makes the polygons of the result; each edge and each point is then kept or
-//! not by the inputs that it lies in, unless a part of a higher dimension covers it.
+//! Both shapes are noded together, and `fill` builds the polygons of the result. Each edge and point is then kept or
+//! dropped depending on which inputs contain it. It is also dropped if a result part of higher dimension covers it.
 
 use super::fill::{Start, combine, in_input_order};
 use super::noding::{Nodes, node, node_on_grid, rounded};
@@ -40,7 +40,7 @@ pub fn overlay(a: &Parts, b: &Parts, operation: Operation) -> PgResult<Parts> {
     overlay_with([a, b], operation, node)
 }
 
-/// An overlay whose coordinates are multiples of `size`.
+/// Computes an overlay whose result coordinates are multiples of `size`.
 pub fn overlay_on_grid(a: &Parts, b: &Parts, operation: Operation, size: f64) -> PgResult<Parts> {
     let (times, by) = grid_scale(size);
     let [a, b] = [a, b].map(|parts| {
@@ -51,7 +51,7 @@ pub fn overlay_on_grid(a: &Parts, b: &Parts, operation: Operation, size: f64) ->
     Ok(overlay_with([&a, &b], operation, node_on_grid)?.map(|at| at * by / times))
 }
 
-/// Points and lines with their vertices on a grid. Lines that collapse are dropped.
+/// Rounds the vertices of points and lines to a grid. Lines that collapse to a point are dropped.
 pub fn rounded_to_grid(parts: &Parts, size: f64) -> Parts {
     let (times, by) = grid_scale(size);
     let mut parts = parts.map(|at| rounded(at * times / by) * by / times);
@@ -60,18 +60,20 @@ pub fn rounded_to_grid(parts: &Parts, size: f64) -> Parts {
     parts
 }
 
-/// A factor and a divisor. Of a size and its inverse, the one above 1 is more often exact.
+/// Returns the multiplier and divisor that convert coordinates to grid units. It uses whichever of `size` and its
+/// inverse is above 1, because that one is more often exactly representable.
 fn grid_scale(size: f64) -> (f64, f64) {
     if size < 1.0 { (size.recip(), 1.0) } else { (1.0, size) }
 }
 
-/// The union of a shape's own parts.
+/// Returns the union of all parts of a shape.
 pub fn dissolve(mut parts: Parts) -> PgResult<Parts> {
     let area = Parts::of_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
     if parts.is_empty() { Ok(area) } else { overlay(&parts, &area, Operation::Union) }
 }
 
-/// Unites neighbours first, so that inner edges vanish before they can cross many others.
+/// Returns the union of `polygons`. Neighbours are merged first, so that interior edges disappear before they can
+/// intersect many others.
 pub fn union_polygons(polygons: Vec<Polygon>) -> PgResult<Vec<Polygon>> {
     union_halves(with_windows(polygons)).map(|all| all.into_iter().map(|one| one.1).collect())
 }
@@ -107,7 +109,7 @@ fn union_halves(mut all: Vec<Boxed>) -> PgResult<Vec<Boxed>> {
     Ok(united)
 }
 
-/// A shape that is the same within the window, and simpler outside.
+/// Returns a shape that is identical to `parts` inside `window`, and simplified outside it.
 fn near(parts: &Parts, window: Window) -> Parts {
     let is_near = |path: &&LineString| window_of(*path).is_some_and(|own| own.intersects(&window));
     let polygons = parts.polygons.iter().filter(|polygon| is_near(&polygon.exterior())).map(|polygon| {
@@ -120,7 +122,8 @@ fn near(parts: &Parts, window: Window) -> Parts {
     let near = Parts { points: parts.points.clone(), lines, polygons: polygons.collect() };
     let mut shortcuts: usize = 0;
     let short = with_paths(&near, &mut near.paths().map(|path| shortened(path, window, &mut shortcuts)));
-    // Shortcuts may all cross each other, and may turn a ring around.
+    // Use the shortened paths only if there are few shortcuts, because they may all cross each other, and only if no
+    // ring's orientation has changed.
     let directions = |of: &Parts| {
         Vec::from_iter(
             of.polygons.iter().flat_map(interior_on_left).zip(of.rings().map(Winding::winding_order)),
@@ -133,8 +136,8 @@ fn near(parts: &Parts, window: Window) -> Parts {
     }
 }
 
-/// Takes shortcuts between vertices that lie beyond the same side of the window, and counts them. The corner at the
-/// least vertex stays, since it tells a ring's direction.
+/// Replaces runs of vertices that lie beyond the same side of `window` by direct segments, and counts these in
+/// `shortcuts`. The corner at the smallest vertex is kept, because it determines a ring's orientation.
 fn shortened(LineString(path): &LineString, window: Window, shortcuts: &mut usize) -> LineString {
     let ([left, bottom], [right, top]) = (window.lower(), window.upper());
     let beyond = |at: Coord| {
@@ -173,7 +176,7 @@ fn overlay_with(inputs: [&Parts; 2], operation: Operation, noder: Noder) -> PgRe
     let (sides, mut area) = (noded.map(Noded::new), Noded::new(area));
     let mut lines = Vec::new();
     for side in &sides {
-        // Where polygons only touch, their rings are the intersection.
+        // Where polygons only touch, the intersection consists of parts of their rings.
         let parts = &side.indexed.parts;
         let paths = parts.lines.iter().chain(parts.rings().filter(|_| is_intersection));
         for edge in paths.flat_map(|path| nodes.edges(path)) {
@@ -209,7 +212,7 @@ fn kept_points(inputs: [&Parts; 2], operation: Operation) -> PgResult<Vec<Coord>
     Ok(kept)
 }
 
-/// The shape's lines and polygons, made of the next of these paths.
+/// Rebuilds the lines and polygons of `parts` with the same structure, taking their paths from the iterator.
 fn with_paths(parts: &Parts, paths: &mut impl Iterator<Item = LineString>) -> Parts {
     let lines = paths.take(parts.lines.len()).collect();
     let polygon =
@@ -217,7 +220,8 @@ fn with_paths(parts: &Parts, paths: &mut impl Iterator<Item = LineString>) -> Pa
     Parts { points: Vec::new(), lines, polygons: parts.polygons.iter().filter_map(polygon).collect() }
 }
 
-/// The noded rings with their interior on the right. The original tells which side that is: noding may leave spikes.
+/// Returns the noded rings, oriented with the interior on the right. The interior side is determined from the original
+/// rings, because noding may leave spikes.
 fn oriented_rings(original: &Parts, noded: &Parts) -> impl Iterator<Item = LineString> {
     original
         .polygons
@@ -227,7 +231,7 @@ fn oriented_rings(original: &Parts, noded: &Parts) -> impl Iterator<Item = LineS
         .map(|(is_left, ring)| reversed_if(is_left, ring))
 }
 
-/// A shape that no segment of the overlay crosses.
+/// A noded shape: no segment of the overlay crosses its edges.
 struct Noded {
     indexed: Indexed,
     edges: FxHashSet<(Key, Key)>,
@@ -240,7 +244,7 @@ impl Noded {
     }
 
     fn covers(&self, line: Line) -> bool {
-        // The ends are exact and the midpoint is not, so they are asked first.
+        // Test the end points first, because they are exact and the midpoint is not.
         let mut positions =
             [line.start, line.end, midpoint(line)].into_iter().map(|at| self.indexed.locate(at));
         self.edges.contains(&edge_key(line))

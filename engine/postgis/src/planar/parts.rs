@@ -1,4 +1,4 @@
-//! A geometry as a set of points in the plane, with indexes that are built when they pay.
+//! A geometry as a set of points in the plane, with indexes that are only built once they are worth their cost.
 
 use super::area::AreaIndex;
 use super::segments::{Segment, Window, segments, window, window_of};
@@ -11,12 +11,12 @@ use redoubt_functions::interrupts;
 use rstar::{Envelope, RTree, RTreeObject};
 use std::cell::{Cell, OnceCell};
 
-/// So many scans cost about as much as building an index.
+/// The number of linear scans that cost about as much as building an index.
 const SCANS_BEFORE_INDEX: usize = 8;
-/// Up to so many vertices, a scan is as quick as a search.
+/// Up to this many vertices, a linear scan is as fast as an index search.
 const FEW_VERTICES: usize = 16;
 
-/// The parts of a geometry by dimension. None is empty, and all coordinates are finite.
+/// The parts of a geometry, grouped by dimension. No part is empty, and all coordinates are finite.
 #[derive(Clone, Debug, Default)]
 pub struct Parts {
     pub points: Vec<Coord>,
@@ -37,7 +37,7 @@ impl Parts {
         Parts { polygons, ..Parts::default() }
     }
 
-    /// Clockwise from the lower left corner.
+    /// Builds the polygon of a bounding box, running clockwise from the lower left corner.
     pub fn of_window(window: Window) -> Parts {
         let ([left, bottom], [right, top]) = (window.lower(), window.upper());
         let corners = vec![(left, bottom), (left, top), (right, top), (right, bottom)];
@@ -50,12 +50,12 @@ impl Parts {
         self.polygons.extend(other.polygons);
     }
 
-    /// The number of parts of each dimension.
+    /// Returns the number of parts of each dimension.
     pub fn counts(&self) -> [usize; 3] {
         [self.points.len(), self.lines.len(), self.polygons.len()]
     }
 
-    /// None if it is empty.
+    /// Returns the highest dimension of any part, or `None` if there are no parts.
     pub fn dimension(&self) -> Option<usize> {
         self.counts().iter().rposition(|count| *count > 0)
     }
@@ -68,7 +68,7 @@ impl Parts {
         self.counts().iter().filter(|count| **count > 0).count() > 1
     }
 
-    /// Its parts of one dimension.
+    /// Keeps only the parts of the given dimension.
     pub fn only(self, dimension: usize) -> Parts {
         match dimension {
             0 => Parts::of_points(self.points),
@@ -81,7 +81,7 @@ impl Parts {
         self.polygons.iter().flat_map(rings)
     }
 
-    /// Lines, then rings.
+    /// Iterates over the lines, and then over the polygon rings.
     pub fn paths(&self) -> impl Iterator<Item = &LineString> {
         self.lines.iter().inspect(|line| progress(line.0.len())).chain(self.rings())
     }
@@ -91,12 +91,12 @@ impl Parts {
         self.points.iter().chain(self.paths().flatten())
     }
 
-    /// A vertex of each point, line and ring.
+    /// Returns the first vertex of each point, line and ring.
     pub fn first_vertices(&self) -> impl Iterator<Item = Coord> {
         self.points.iter().chain(self.paths().filter_map(|path| path.0.first())).copied()
     }
 
-    /// With a segment of no length for each point.
+    /// Iterates over all segments, including a zero-length segment for each point.
     pub fn segments(&self) -> impl Iterator<Item = Segment> {
         let points = paced(&self.points).enumerate();
         segments(self.paths()).chain(points.map(|(index, at)| Segment {
@@ -132,12 +132,13 @@ impl Parts {
     }
 }
 
-/// The shell, then the holes.
+/// Iterates over a polygon's shell and then its holes.
 pub fn rings(polygon: &Polygon) -> impl Iterator<Item = &LineString> {
     std::iter::once(polygon.exterior()).chain(polygon.interiors()).inspect(|ring| progress(ring.0.len()))
 }
 
-/// For each ring, whether the interior is on its left. Of one that crosses itself, the larger side counts.
+/// Returns for each ring whether the polygon's interior is on its left. For a self-intersecting ring, the side with the
+/// larger area counts.
 pub fn interior_on_left(polygon: &Polygon) -> impl Iterator<Item = bool> {
     let is_counterclockwise = |ring: &LineString| Polygon::new(ring.clone(), Vec::new()).signed_area() > 0.0;
     rings(polygon).enumerate().map(move |(index, ring)| is_counterclockwise(ring) == (index == 0))
@@ -147,7 +148,7 @@ pub fn reversed_if(reverse: bool, ring: &LineString) -> LineString {
     if reverse { ring.coords().rev().copied().collect() } else { ring.clone() }
 }
 
-/// A shape that is searched.
+/// A shape that supports repeated spatial searches. Its indexes are built on demand.
 pub struct Indexed {
     pub parts: Parts,
     pub window: Window,
@@ -163,12 +164,12 @@ impl Indexed {
         Indexed { parts, window, vertices, scans: Cell::new(0), area: OnceCell::new(), tree: OnceCell::new() }
     }
 
-    /// The area inside a ring.
+    /// Builds the shape for the area inside a ring.
     pub fn of_ring(ring: &LineString) -> Indexed {
         Indexed::new(Parts::of_polygons(vec![Polygon::new(ring.clone(), Vec::new())]))
     }
 
-    /// Where a point lies with respect to the polygons.
+    /// Returns whether a point is inside, outside or on the boundary of the shape's polygons.
     pub fn locate(&self, at: Coord) -> CoordPos {
         let polygons = &self.parts.polygons;
         if polygons.is_empty() || !self.window.contains_point(&at.into()) {
@@ -194,7 +195,7 @@ impl Indexed {
         self.area_covers(at) || (!is_area && self.any_segment(window(at, at), |own| own.line.intersects(&at)))
     }
 
-    /// Whether a segment whose box meets the window passes the test.
+    /// Whether `test` holds for any segment whose bounding box intersects `window`.
     pub fn any_segment(&self, window: Window, mut test: impl FnMut(&Segment) -> bool) -> bool {
         if !self.window.intersects(&window) {
             return false;
@@ -205,7 +206,7 @@ impl Indexed {
         }
     }
 
-    /// Whether any of their points, lines and rings meet.
+    /// Whether any point, line or ring of this shape intersects one of `other`.
     pub fn outlines_meet(&self, other: &Indexed) -> PgResult<bool> {
         let (small, large) = if self.vertices < other.vertices { (self, other) } else { (other, self) };
         for segment in small.parts.segments() {
@@ -217,7 +218,7 @@ impl Indexed {
         Ok(false)
     }
 
-    /// A first vertex of either that lies in the other's polygons.
+    /// Returns the first vertex of some point, line or ring of either shape, if it lies in the other shape's polygons.
     pub fn enclosed_vertex(&self, other: &Indexed) -> PgResult<Option<Coord>> {
         match self.first_covered(other.parts.first_vertices(), true)? {
             None => other.first_covered(self.parts.first_vertices(), true),
@@ -225,7 +226,7 @@ impl Indexed {
         }
     }
 
-    /// The first of the points for which `area_covers` is as `wanted`.
+    /// Returns the first of `points` for which `area_covers` returns `is_covered`.
     pub fn first_covered(
         &self,
         points: impl Iterator<Item = Coord>,
@@ -249,7 +250,7 @@ impl Indexed {
         self.tree.get_or_init(|| RTree::bulk_load(self.parts.segments().collect()))
     }
 
-    /// Counts a search, and says whether to do it without an index.
+    /// Counts one search, and returns whether it should be done by a linear scan instead of with an index.
     pub fn should_scan(&self) -> bool {
         self.vertices <= FEW_VERTICES || self.scans.replace(self.scans.get() + 1) < SCANS_BEFORE_INDEX
     }

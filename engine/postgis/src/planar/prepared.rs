@@ -1,5 +1,5 @@
-//! A statement's last few arguments of predicates and distances, with their indexes. A join or a scan passes one
-//! geometry again and again.
+//! A per-statement cache of the most recent arguments of predicates and distance functions, together with their
+//! indexes. A join or a scan passes the same geometry many times.
 
 use super::parts::{Indexed, Parts};
 use super::relate::layers;
@@ -13,17 +13,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 const MAX_ENTRIES: usize = 16;
-/// Stored bytes that are kept though no row holds them any more. Indexes take about ten times as much.
+/// The maximum total size of cached stored values that no row refers to any more. Their indexes take about ten times as
+/// much memory.
 const MAX_IDLE_BYTES: usize = 4 << 20;
 
-/// A stored value and what was made of it.
+/// A stored value and its prepared form.
 type Entry = (Arc<[u8]>, Rc<Prepared>);
 
-/// The most recently used is first.
+/// The cached geometries, with the most recently used first.
 #[derive(Default)]
 struct Recent(RefCell<Vec<Entry>>);
 
-/// As `scalar!`, for a closure whose first two arguments are [`Operand`]s.
+/// Like `scalar!`, but for a closure whose first two arguments are [`Operand`]s.
 macro_rules! of_operands {
     (|$a:ident, $b:ident $(, $name:ident: $type:ty)?| $body:expr) => {
         crate::scalar!(ctx, |$a: &redoubt_functions::Datum, $b: &redoubt_functions::Datum $(, $name: $type)?| {
@@ -34,7 +35,7 @@ macro_rules! of_operands {
 }
 pub(super) use of_operands;
 
-/// An argument that may have been seen before.
+/// A geometry argument whose prepared form may already be in the cache.
 #[derive(Clone, Copy)]
 pub struct Operand<'a> {
     pub stored: Stored<'a>,
@@ -88,14 +89,15 @@ impl<'a> Operand<'a> {
 
 pub struct Prepared {
     pub indexed: Indexed,
-    /// Whether it is a collection whose members may hide each other's boundaries.
+    /// Whether the geometry is a collection whose members may cover each other's boundaries.
     pub may_overlap: bool,
     has_arc: bool,
     layers: OnceCell<Vec<Indexed>>,
 }
 
 impl Prepared {
-    /// At least one, by rising dimension: its parts of that dimension, without what those of a higher one cover.
+    /// Returns one layer per dimension, in ascending order, and at least one. A layer contains the parts of that
+    /// dimension, minus what is covered by parts of a higher dimension.
     pub fn layers(&self) -> PgResult<&[Indexed]> {
         if !self.may_overlap {
             return Ok(std::slice::from_ref(&self.indexed));

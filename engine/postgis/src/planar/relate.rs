@@ -1,5 +1,5 @@
-//! The intersection matrix of any two shapes. The points, the lines and the area of a collection are related one by one,
-//! and the matrices are put together here.
+//! Computes the intersection matrix of any two shapes. The points, lines and area of a collection are related
+//! separately, and this module combines the resulting matrices.
 
 use super::matrix::{BoundaryRule, Cells, ODD_ENDS, cells, line_boundary};
 use super::overlay::{Operation, overlay, union_polygons};
@@ -11,7 +11,7 @@ use redoubt_error::{PgError, PgResult};
 
 const PLACES: [CoordPos; 3] = [Inside, OnBoundary, Outside];
 
-/// A collection stands for the union of its members.
+/// Splits a collection into one layer per dimension, treating it as the union of its members.
 pub fn layers(mut parts: Parts) -> PgResult<Vec<Indexed>> {
     let area = Parts::of_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
     let Parts { points, lines, .. } = overlay(&parts, &area, Operation::Union)?;
@@ -21,7 +21,7 @@ pub fn layers(mut parts: Parts) -> PgResult<Vec<Indexed>> {
     Ok(layers.into_iter().map(Indexed::new).collect())
 }
 
-/// Its nine letters, with a boundary node rule.
+/// Returns the intersection matrix as a nine-character string, using the given boundary node rule.
 pub fn matrix_by_rule(a: &Prepared, b: &Prepared, rule: BoundaryRule) -> PgResult<String> {
     if a.may_overlap || b.may_overlap {
         return Err(PgError::unsupported("ST_Relate of a collection with a boundary node rule"));
@@ -30,7 +30,7 @@ pub fn matrix_by_rule(a: &Prepared, b: &Prepared, rule: BoundaryRule) -> PgResul
     Ok(text(|in_a, in_b| cells[in_a as usize][in_b as usize]))
 }
 
-/// Its nine letters.
+/// Returns the intersection matrix as a nine-character string.
 pub fn matrix(a: &Prepared, b: &Prepared) -> PgResult<String> {
     let (of_a, of_b) = (a.layers()?, b.layers()?);
     let pairs =
@@ -62,8 +62,9 @@ fn text(cell: impl Fn(CoordPos, CoordPos) -> Dimensions) -> String {
     PLACES.into_iter().flat_map(|in_a| PLACES.map(|in_b| letter(in_a, in_b))).collect()
 }
 
-/// What lies outside `other` of a shape's interior and of its boundary. `leaves_each` says whether a layer
-/// is covered by no single layer of `other`. They may still cover it together.
+/// Returns the dimensions of the parts of a shape's interior and boundary that lie outside `other`. `leaves_each`
+/// returns true for a layer that no single layer of `other` covers. Several layers of `other` may still cover it
+/// together.
 fn outside(
     shape: &Prepared,
     other: &Indexed,
@@ -78,7 +79,7 @@ fn outside(
         if points.iter().any(|at| !other.covers(*at)) {
             interior = ZeroDimensional;
         }
-        // The layer's own lines were cut at rounded places.
+        // Use the shape's original lines, because the layer's lines were cut at rounded positions.
         if !lines.is_empty() && leave_all(shape.indexed.parts.lines.clone())? {
             interior = OneDimensional;
             if line_boundary(lines, ODD_ENDS).into_iter().any(|at| !other.covers(at)) {

@@ -1,4 +1,5 @@
-//! Areas from lines, and valid polygons from invalid ones. `geo`'s repair moves vertices and loses collapsed parts.
+//! Builds areas from lines, and valid polygons from invalid ones. `geo`'s repair is not used because it moves vertices
+//! and loses collapsed parts.
 
 use super::fill::{NON_ZERO, Start, enclosed};
 use super::graph::{UnionFind, faces};
@@ -10,7 +11,8 @@ use redoubt_error::PgResult;
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::VecDeque;
 
-/// Keeps all lines and vertices. A face is filled if the shortest way to it crosses an odd number of lines.
+/// Repairs polygons with the `linework` method, which keeps all lines and vertices. A face is filled if the shortest
+/// path to it from outside crosses an odd number of lines.
 pub fn by_linework(parts: &Parts) -> PgResult<Parts> {
     let mut lines = dissolve(Parts::of_lines(parts.rings().cloned().collect()))?.lines;
     let faces = faces(&lines)?;
@@ -35,7 +37,8 @@ pub fn by_linework(parts: &Parts) -> PgResult<Parts> {
     Ok(repaired)
 }
 
-/// Fills each ring, takes holes from their shells, and unites the polygons. A hole outside its shell becomes a shell.
+/// Repairs polygons with the `structure` method: fills each ring, subtracts the holes from their shells, and unions the
+/// polygons. A hole outside its shell becomes a shell.
 pub fn by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResult<Parts> {
     let inside = |ring: &LineString| {
         enclosed(std::slice::from_ref(ring), NON_ZERO, Start::FirstVertex).map(Parts::of_polygons)
@@ -65,11 +68,11 @@ pub fn by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResult<Part
     if polygons.len() == 1 && all.polygons.is_empty() { Ok(all) } else { dissolve(all) }
 }
 
-/// The faces between noded lines, without those that fill the hole of a kept face.
+/// Returns the union of the faces enclosed by noded lines, excluding faces that fill a hole of an included face.
 pub fn build_area(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
     let faces = faces(lines)?;
     let owners = Owners::new(&faces);
-    // Member `2f` stands for "face f is kept", and `2f + 1` for the opposite.
+    // In the union-find structure, member `2f` means "face f is kept", and `2f + 1` means "face f is dropped".
     let (mut same, mut is_inner) = (UnionFind::new(2 * faces.len()), vec![false; faces.len()]);
     for (outer, face) in faces.iter().enumerate() {
         for hole in face.interiors() {
@@ -86,7 +89,7 @@ pub fn build_area(lines: &[LineString]) -> PgResult<Vec<Polygon>> {
     unite(faces, |face| kept.contains(&same.find(2 * face)))
 }
 
-/// The one position of a path that has no other.
+/// If all vertices of a path are the same, returns that position.
 pub fn collapsed(path: &LineString) -> Option<Coord> {
     path.0.first().copied().filter(|first| path.coords().all(|at| at == first))
 }
@@ -95,7 +98,7 @@ fn unite(faces: Vec<Polygon>, mut keeps: impl FnMut(usize) -> bool) -> PgResult<
     union_polygons(faces.into_iter().enumerate().filter(|face| keeps(face.0)).map(|face| face.1).collect())
 }
 
-/// The face on the right of each segment.
+/// A map from each directed segment to the face on its right.
 struct Owners(FxHashMap<(Key, Key), usize>);
 
 impl Owners {
@@ -106,7 +109,7 @@ impl Owners {
         Owners(owned.collect())
     }
 
-    /// The face across each segment of a ring.
+    /// Returns the face on the other side of each segment of a ring.
     fn beyond(&self, ring: &LineString) -> impl Iterator<Item = Option<usize>> {
         ring.lines().map(|line| self.0.get(&(key(line.end), key(line.start))).copied())
     }

@@ -1,5 +1,5 @@
-//! Finding the pairs of segments that may meet. A search of an R-tree costs as much as a hundred comparisons of boxes,
-//! so the tree holds runs of consecutive segments.
+//! Finds the pairs of segments that may intersect. One R-tree search costs as much as a hundred bounding box
+//! comparisons, so the tree indexes runs of consecutive segments rather than single segments.
 
 use super::segments::{Segment, Window, tree_of, window_of};
 use crate::calls::progress;
@@ -11,8 +11,8 @@ use rstar::primitives::{GeomWithData, Rectangle};
 
 const RUN_SEGMENTS: usize = 16;
 
-/// Visits each pair of segments whose boxes meet and of which one is wanted, the earlier first. It may skip a pair
-/// that shares only a vertex.
+/// Calls `visit`, with the earlier segment first, for each pair of segments whose bounding boxes intersect and of which
+/// at least one satisfies `is_selected`. Pairs that share only a vertex may be skipped.
 pub fn close_pairs(
     paths: &[LineString],
     is_wanted: impl Fn(Line) -> bool,
@@ -45,7 +45,7 @@ struct Run<'a> {
     first: usize,
     vertices: &'a [Coord],
     window: Window,
-    /// A bit for each segment.
+    /// A bit mask of the segments that satisfy `is_selected`.
     wanted: u32,
 }
 
@@ -55,7 +55,7 @@ impl Run<'_> {
         Segment { line, path: self.path, index: self.first + at }
     }
 
-    /// Whether it keeps its direction along an axis, and so cannot meet itself.
+    /// Whether the run is strictly monotone along one axis, in which case it cannot intersect itself.
     fn is_monotone(&self) -> bool {
         let all = self.vertices;
         all.is_sorted_by(|a, b| a.x < b.x)

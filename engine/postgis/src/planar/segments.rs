@@ -1,4 +1,4 @@
-//! Segments, and R-trees of them.
+//! Line segments, R-trees of them, and basic operations on 2D coordinates.
 
 use crate::calls::{paced, progress};
 use geo::kernels::RobustKernel;
@@ -9,13 +9,13 @@ use rstar::{AABB, Envelope, Point, PointDistance, RTree, RTreeObject};
 use std::cmp::Ordering;
 use std::ops::Deref;
 
-/// A bounding box as R-trees have it.
+/// A bounding box, in the representation that R-trees use.
 pub type Window = AABB<[f64; 2]>;
 
-/// A position that can be hashed.
+/// A hashable representation of a position.
 pub type Key = (u64, u64);
 
-/// A segment with its place among some paths.
+/// A segment, with the index of its path and its index within that path.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Segment {
     pub line: Line,
@@ -46,7 +46,8 @@ impl PointDistance for Segment {
     }
 }
 
-/// An item of an R-tree that reports progress when the tree looks at it, so that loading and searching can be cancelled.
+/// An R-tree item that calls `count_steps` whenever the tree accesses it, so that loading and searching can be
+/// cancelled.
 #[derive(PartialEq)]
 pub struct Paced<T>(pub T);
 
@@ -102,7 +103,8 @@ pub fn segment_tree<'a>(paths: impl IntoIterator<Item = &'a LineString>) -> RTre
     RTree::bulk_load(segments(paths).collect())
 }
 
-/// Visits the pairs of segments whose boxes meet, in the paths' order, until `visit` finds something.
+/// Calls `visit` for each pair of segments whose bounding boxes intersect, in path order, and returns its first result
+/// that is not `None`.
 pub fn find_pair<T>(
     paths: &[LineString],
     mut visit: impl FnMut(&Segment, &Segment) -> Option<T>,
@@ -136,7 +138,7 @@ pub fn widened(window: Window, margin: f64) -> Window {
     AABB::from_corners(window.lower().map(|low| low - margin), window.upper().map(|high| high + margin))
 }
 
-/// The least distance between two boxes.
+/// Returns the minimum distance between two bounding boxes.
 pub fn gap(a: &Window, b: &Window) -> f64 {
     let along =
         |axis: usize| (a.lower()[axis] - b.upper()[axis]).max(b.lower()[axis] - a.upper()[axis]).max(0.0);
@@ -149,19 +151,19 @@ pub fn key(at: Coord) -> Key {
     ((at.x + 0.0).to_bits(), (at.y + 0.0).to_bits())
 }
 
-/// The same for both directions of a segment.
+/// Returns a key for a segment that is the same for both of its directions.
 pub fn edge_key(line: Line) -> (Key, Key) {
     let (start, end) = (key(line.start), key(line.end));
     (start.min(end), start.max(end))
 }
 
-/// By X, then by Y.
+/// Compares positions by X, and then by Y.
 pub fn by_position(a: &Coord, b: &Coord) -> Ordering {
     progress(1);
     (a.x + 0.0).total_cmp(&(b.x + 0.0)).then((a.y + 0.0).total_cmp(&(b.y + 0.0)))
 }
 
-/// The exact counterclockwise order of the directions from `center`, beginning due east.
+/// Compares the directions from `center` to `a` and to `b` exactly, in counterclockwise order starting from due east.
 pub fn by_angle(center: Coord, a: Coord, b: Coord) -> Ordering {
     let is_below = |at: Coord| at.y < center.y || (at.y == center.y && at.x < center.x);
     is_below(a).cmp(&is_below(b)).then_with(|| match turn(center, a, b) {
@@ -176,7 +178,8 @@ pub fn turn(a: Coord, b: Coord, c: Coord) -> Orientation {
     RobustKernel::orient2d(a, b, c)
 }
 
-/// Not `hypot`, which is slower and differs from PostGIS in the last digit.
+/// Returns the Euclidean distance. It avoids `hypot`, which is slower and differs from PostGIS's result in the last
+/// digit.
 pub fn distance(a: Coord, b: Coord) -> f64 {
     progress(1);
     (a - b).magnitude_squared().sqrt()
@@ -186,7 +189,7 @@ pub fn midpoint(line: Line) -> Coord {
     (line.start + line.end) / 2.0
 }
 
-/// How far along the segment its point nearest to `at` lies, from 0 to 1.
+/// Returns the position of the segment's point closest to `at`, as a fraction from 0 to 1.
 pub fn fraction_on(line: Line, at: Coord) -> f64 {
     progress(1);
     geo::LineLocatePoint::line_locate_point(&line, &at.into()).unwrap_or(0.0)
@@ -204,12 +207,12 @@ pub fn without_repeats(path: &LineString) -> LineString {
     geo::RemoveRepeatedPoints::remove_repeated_points(path)
 }
 
-/// The largest absolute coordinate, which decides how coarse rounding is.
+/// Returns the largest absolute coordinate value, which determines the size of rounding errors.
 pub fn magnitude(paths: &[LineString]) -> f64 {
     paths.iter().flatten().fold(0.0, |most, at| at.x.abs().max(at.y.abs()).max(most))
 }
 
-/// The power of two that scales the coordinates to integers of so many bits.
+/// Returns the power of two that scales the coordinates to integers of `bits` bits.
 pub fn scale_to_bits(paths: &[LineString], bits: i32) -> f64 {
     2f64.powi(bits - magnitude(paths).max(1e-280).log2().ceil() as i32)
 }

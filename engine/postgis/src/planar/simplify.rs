@@ -1,4 +1,4 @@
-//! Douglas and Peucker's simplification. `geo`'s cannot preserve topology, and may recurse once for every vertex.
+//! Douglas-Peucker simplification. `geo`'s version cannot preserve topology, and may recurse once per vertex.
 
 use super::convert::flat;
 use super::segments::{Segment, segment_tree, window_of};
@@ -12,7 +12,7 @@ use redoubt_functions::interrupts;
 use rstar::{PointDistance, RTree, RTreeObject};
 use std::ops::Range;
 
-/// What a path is to its shape.
+/// The role of a path within its shape.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     Line,
@@ -26,10 +26,11 @@ impl Role {
     }
 }
 
-/// From a line or ring to what replaces it.
+/// A function that returns the replacement for a line or ring.
 pub type PathEdit<'a> = dyn FnMut(&[Coord], Role) -> PgResult<Vec<Coord>> + 'a;
 
-/// Replaces each straight line and ring that is not empty. One that becomes empty is dropped, with what depends on it.
+/// Applies `edit` to each non-empty straight line and ring. A path that becomes empty is dropped, along with anything
+/// that depends on it, such as a shell's holes.
 pub fn map_paths(shape: &Shape, edit: &mut PathEdit<'_>) -> PgResult<Shape> {
     Ok(match shape {
         _ if shape.is_empty() => shape.clone(),
@@ -44,7 +45,7 @@ pub fn map_paths(shape: &Shape, edit: &mut PathEdit<'_>) -> PgResult<Shape> {
             edited.retain(|ring| !ring.is_empty());
             Shape::Polygon(edited)
         }
-        // A triangle can vanish, but cannot change.
+        // A triangle can be removed, but not modified.
         Shape::Triangle(ring) if edit(ring, Role::Shell)?.is_empty() => Shape::empty(Kind::Triangle),
         Shape::Collection(kind, members) if *kind <= Kind::GeometryCollection || *kind == Kind::Tin => {
             let mut edited = Vec::new();
@@ -67,7 +68,7 @@ pub fn simplify(shape: &Shape, tolerance: f64, keep_collapsed: bool) -> PgResult
     })
 }
 
-/// Takes no shortcut that meets another segment or passes over another path.
+/// Simplifies a shape without taking any shortcut that would intersect another segment or jump over another path.
 pub fn simplify_preserving_topology(shape: &Shape, tolerance: f64) -> PgResult<Shape> {
     let mut paths = Vec::new();
     map_paths(shape, &mut |path, _| {
@@ -83,7 +84,7 @@ pub fn simplify_preserving_topology(shape: &Shape, tolerance: f64) -> PgResult<S
     let mut numbers = 0..;
     map_paths(shape, &mut |path, _| {
         let number = numbers.next().unwrap_or(0);
-        // A ring is halved twice, so that a small rectangle stays one.
+        // Split a ring at least twice, so that a small rectangle remains a rectangle.
         let least_depth = if current.paths[number].is_closed() { 2 } else { 0 };
         douglas_peucker(path, tolerance, 2, |section, depth| {
             depth >= least_depth && current.try_shortcut(number, section)
@@ -91,7 +92,8 @@ pub fn simplify_preserving_topology(shape: &Shape, tolerance: f64) -> PgResult<S
     })
 }
 
-/// `shortcut` is asked before a range of segments becomes one, and told how many halvings have led to it.
+/// Simplifies a path with the Douglas-Peucker algorithm. Before a range of segments is replaced by one, `shortcut` is
+/// called with the range and the number of splits that led to it, and can return false to prevent the replacement.
 fn douglas_peucker(
     path: &[Coord],
     tolerance: f64,
@@ -122,7 +124,7 @@ fn douglas_peucker(
     Ok(kept)
 }
 
-/// The segments of a geometry while it is simplified.
+/// The current segments of a geometry during topology-preserving simplification.
 struct Current {
     paths: Vec<LineString>,
     originals: RTree<Segment>,

@@ -1,4 +1,5 @@
-//! OGC's rules for valid and simple geometries. Unlike `geo`'s validation, this says where a rule is broken.
+//! The OGC rules for valid and simple geometries. Unlike `geo`'s validation, this also reports the location of a
+//! violation.
 
 use super::graph::{UnionFind, box_tree};
 use super::parts::{Indexed, Parts, rings};
@@ -12,13 +13,14 @@ use redoubt_functions::interrupts;
 use rstar::Envelope;
 use rustc_hash::{FxHashMap, FxHashSet};
 
-/// A broken rule in PostGIS's words, and its place.
+/// A validity violation: PostGIS's message for it, and its location.
 pub type Flaw = (&'static str, Coord);
 
 const SELF_INTERSECTION: &str = "Self-intersection";
 const DISCONNECTED: &str = "Interior is disconnected";
 
-/// The first flaw of a multigeometry. With `allow_inverted`, a ring may touch itself to form a hole.
+/// Returns the first validity violation in a multi-geometry. If `allow_inverted` is true, a ring may touch itself to
+/// form a hole.
 pub fn find_flaw(parts: &Parts, allow_inverted: bool) -> PgResult<Option<Flaw>> {
     let all_rings: Vec<LineString> = parts.rings().map(without_repeats).collect();
     let short_line = parts.lines.iter().find(|line| collapsed(line).is_some());
@@ -55,7 +57,7 @@ pub fn find_flaw(parts: &Parts, allow_inverted: bool) -> PgResult<Option<Flaw>> 
         if a.path == b.path {
             disconnected = disconnected.or((enters == interior_left[a.path]).then_some(at));
         } else if owners[a.path] == owners[b.path] {
-            // Rings that touch in a cycle cut off a part of the interior.
+            // Rings that touch each other in a cycle disconnect part of the interior.
             let first = *first_at.entry((owners[a.path], key(at))).or_insert(a.path);
             for ring in [a.path, b.path] {
                 if ring != first && counted.insert((ring, key(at))) && !touching.join(first, ring) {
@@ -71,7 +73,7 @@ pub fn find_flaw(parts: &Parts, allow_inverted: bool) -> PgResult<Option<Flaw>> 
     }
 }
 
-/// Whether lines meet themselves and each other only at the ends of open lines.
+/// Whether the lines are simple: they may intersect themselves and each other only at the end points of open lines.
 pub fn are_simple(lines: &[LineString]) -> PgResult<bool> {
     let lines: Vec<LineString> = lines.iter().map(without_repeats).collect();
     let ends_at = |segment: &Segment, at: Coord| {
@@ -96,14 +98,15 @@ fn are_adjacent(paths: &[LineString], a: &Segment, later: &Segment) -> bool {
     a.path == later.path && (a.index + 1 == later.index || wraps)
 }
 
-/// The ring's vertices before and after a point of a segment. None at its end, which the next segment deals with.
+/// Returns the ring's vertices before and after a point on a segment. Returns `None` for the segment's end point, which
+/// is handled with the next segment.
 fn neighbours(rings: &[LineString], segment: &Segment, at: Coord) -> Option<[Coord; 2]> {
     let (ring, line) = (&rings[segment.path].0, segment.line);
     let previous = ring[segment.index.checked_sub(1).unwrap_or(ring.len() - 2)];
     (at != line.end).then_some([if at == line.start { previous } else { line.start }, line.end])
 }
 
-/// Whether the three directions follow each other counterclockwise.
+/// Whether the directions from `center` to `from`, `middle` and `to` are in counterclockwise order.
 fn is_between(center: Coord, from: Coord, middle: Coord, to: Coord) -> bool {
     [(from, middle), (middle, to), (to, from)]
         .iter()
@@ -112,7 +115,8 @@ fn is_between(center: Coord, from: Coord, middle: Coord, to: Coord) -> bool {
         == 2
 }
 
-/// Of rings that do not cross, one on the wrong side of another.
+/// Among rings that do not cross, finds one that lies on the wrong side of another: a hole outside its shell, a nested
+/// hole or a nested shell.
 fn misplaced_ring(polygons: &[Polygon]) -> PgResult<Option<Flaw>> {
     for polygon in polygons.iter().filter(|polygon| !polygon.interiors().is_empty()) {
         let shell = Indexed::of_ring(polygon.exterior());

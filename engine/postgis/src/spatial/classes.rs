@@ -1,6 +1,6 @@
-//! The operator classes: R-trees over [`Extent`]s, which SP-GiST and BRIN use too.
+//! The operator classes: GiST R-trees over [`Extent`]s, which also back the SP-GiST and BRIN classes.
 //!
-//! A key is the least and the greatest value on each axis, as little-endian `real`s.
+//! A key is the minimum and maximum on each axis, as little-endian `real`s.
 
 use super::extent::{Extent, greatest_axis, halve};
 use super::operators::{BOX_OPERATORS, OVERLAPS, holds, may_hold_inside};
@@ -15,14 +15,14 @@ use redoubt_functions::{Curve, Datum, Env, GistClass, Oid, Penalty};
 const DISTANCE: i16 = 13;
 const BOX_DISTANCE: i16 = 14;
 const TRAJECTORY_DISTANCE: i16 = 20;
-/// Keeps a lower bound below an exact distance that was rounded another way.
+/// A factor that keeps a lower bound below the exact distance, even if that was rounded differently.
 const SLACK: f64 = 1.0 - 1e-9;
 
 #[derive(Debug)]
 struct Boxes<const N: usize> {
     extent: fn(&Datum) -> PgResult<Extent<N>>,
     is_geography: bool,
-    /// Strategy, operator, function.
+    /// The distance operators, as (strategy number, operator, function).
     distances: &'static [(i16, &'static str, &'static str)],
 }
 
@@ -89,7 +89,8 @@ impl<const N: usize> GistClass for Boxes<N> {
         (self.extent)(value).map(|extent| extent.write(out))
     }
 
-    /// For a distance, the key is followed by the sphere's radius or by the number of axes that count.
+    /// Encodes a query. For a distance strategy, the key is followed by the sphere's radius or by the number of axes to
+    /// measure.
     fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         self.compress(value, out)?;
         match strategy {
@@ -114,7 +115,8 @@ impl<const N: usize> GistClass for Boxes<N> {
         both.write(key);
     }
 
-    /// By the lengths of the sides, since a volume is 0 if one of them is. Empty values are kept among themselves.
+    /// Computes the penalty from side lengths, because a volume is 0 if any side is. Empty values are kept in separate
+    /// subtrees from the others.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
         let (key, added) = (Extent::<N>::read(key), Extent::read(added));
         let [before, after] =
@@ -150,8 +152,9 @@ impl<const N: usize> GistClass for Boxes<N> {
     }
 }
 
-/// The extent of the data is not known yet. So the plane is cut into nested squares, each 16 times as wide as the last,
-/// with a curve in each. A curve through the numbers' own bits would make long, thin nodes near the axes.
+/// Returns a key's position on a space-filling curve. The extent of the data is not known in advance, so the plane is
+/// divided into nested squares, each 16 times as wide as the previous one and each with its own curve. A curve over the
+/// raw floating-point bits would produce long, thin nodes near the axes.
 fn position_in_plane(key: &[u8]) -> u64 {
     let extent = Extent::<2>::read(key);
     let [x, y] = extent.center();
@@ -160,7 +163,8 @@ fn position_in_plane(key: &[u8]) -> u64 {
     if extent.is_empty() { u64::MAX } else { position(square, [x / half_width, y / half_width]) }
 }
 
-/// A curve on each face of the cube around the sphere.
+/// Returns a geography key's position on a space-filling curve. There is one curve for each face of the cube around the
+/// sphere.
 fn position_on_globe(key: &[u8]) -> u64 {
     let center = Extent::<3>::read(key).center();
     let axis = greatest_axis(center);
@@ -170,7 +174,7 @@ fn position_on_globe(key: &[u8]) -> u64 {
     )
 }
 
-/// Of ordinates between -1 and 1 in one of 64 squares.
+/// Returns the Hilbert curve position of a point with ordinates between -1 and 1, within one of 64 squares.
 fn position(square: u32, at: [f64; 2]) -> u64 {
     let [x, y] = at.map(|ordinate| ((ordinate + 1.0) * f64::from(1_u32 << 31)) as u32);
     u64::from(square) << 58 | hilbert(x, y) >> 6

@@ -1,30 +1,31 @@
-//! The reference systems and datum shifts of EPSG and Esri. `tools/make-reference-systems` writes and describes the files.
+//! The EPSG and Esri spatial reference systems and datum shifts. The data files are generated and documented by
+//! `tools/make-reference-systems`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// The name that heights above the ellipsoid have in the files.
+/// The name that the data files use for heights above the ellipsoid.
 pub const ELLIPSOIDAL: &str = "Ellipsoid (metre)";
 
-/// A reference system. Its WKT is too large to be kept in memory.
+/// A spatial reference system. Its WKT is not included, because that is too large to keep in memory.
 pub struct Entry {
     pub authority: String,
     pub datum: u32,
     pub proj: String,
     pub is_in_grads: bool,
-    /// What its heights are measured from, if it has any.
+    /// The name of the vertical reference, if the system has heights.
     pub vertical: Option<String>,
 }
 
-/// One way from a datum to WGS 84.
+/// A transformation from a datum to WGS 84.
 #[derive(Clone, PartialEq)]
 pub struct Shift {
-    /// West, south, east and north, in degrees.
+    /// The area of use, as west, south, east and north bounds in degrees.
     pub area: [f64; 4],
     pub accuracy_meters: f64,
-    /// What is first added to longitude and latitude, in radians.
+    /// The offsets that are first added to longitude and latitude, in radians.
     pub offset: [f64; 2],
-    /// A PROJ parameter; empty if coordinates stay as they are.
+    /// The PROJ parameter for the transformation. Empty if the coordinates do not change.
     pub parameter: String,
 }
 
@@ -69,11 +70,11 @@ pub fn find(authority: &str, code: i32) -> Option<&'static Entry> {
     SYSTEMS.get(&code).filter(|entry| entry.authority.eq_ignore_ascii_case(authority))
 }
 
-/// The rows of `spatial_ref_sys`: SRID, authority, its code, WKT, PROJ string.
+/// Returns the rows of `spatial_ref_sys`, as (SRID, authority, authority's code, WKT, PROJ string).
 pub fn rows() -> Vec<(i32, &'static str, i32, String, String)> {
     let mut rows = Vec::new();
     for ([.., wkt], (&code, entry)) in systems_file().lines().map(fields::<5>).zip(&*SYSTEMS) {
-        // Clients that project by themselves know the datum only from this string.
+        // Include the datum shift, because clients that reproject data themselves get the datum only from this string.
         let usual = entry.shifts().iter().find(|shift| shift.grid().is_none());
         let proj = match usual.filter(|shift| !shift.parameter.is_empty() && !entry.proj.contains("+datum="))
         {
@@ -86,14 +87,14 @@ pub fn rows() -> Vec<(i32, &'static str, i32, String, String)> {
 }
 
 impl Entry {
-    /// Of its datum, the preferred ones first.
+    /// Returns the shifts for this system's datum, with the preferred ones first.
     pub fn shifts(&self) -> &'static [Shift] {
         SHIFTS.get(&self.datum).map_or(&[], Vec::as_slice)
     }
 }
 
 impl Shift {
-    /// The file that it needs.
+    /// Returns the name of the grid file that the shift needs, if any.
     pub fn grid(&self) -> Option<&str> {
         self.parameter.strip_prefix("+nadgrids=")
     }

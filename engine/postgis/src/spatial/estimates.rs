@@ -1,7 +1,7 @@
-//! What ANALYZE keeps of a spatial column, and the estimates that follow from it.
+//! The statistics that ANALYZE stores for a spatial column, and the selectivity estimates based on them.
 //!
-//! The sample is halved again and again, so cells are small where values are dense. A summary is the box around the
-//! sample, six numbers, and then each [`Cell`], ten numbers. Z and M of geometries are left out.
+//! The sample is recursively split in half, so cells are small where values are dense. A summary consists of the
+//! sample's bounding box (six numbers), followed by each [`Cell`] (ten numbers). Z and M of geometries are ignored.
 
 use super::extent::{Extent, greatest_axis, halve, spans};
 use super::spheroid::Spheroid;
@@ -15,14 +15,14 @@ use redoubt_functions::extension::{Code, Operand, SelectivityFn};
 use redoubt_functions::{Datum, Env, RegKind, ScalarFn, interrupts};
 use std::array::from_fn;
 
-/// Low enough for an index to be chosen.
+/// The selectivity used without statistics. It is low enough for the planner to choose an index.
 const DEFAULT_SHARE: f64 = 1e-4;
-/// A sample cannot show that there is nothing.
+/// The minimum selectivity. A sample cannot prove that no rows match.
 const LEAST_SHARE: f64 = 1e-7;
-/// A join's estimate looks at each pair of cells.
+/// The maximum number of cells. It is limited because a join estimate compares all pairs of cells.
 const MAX_CELLS: usize = 512;
 const HEADER_NUMBERS: usize = 6;
-/// The GiST classes whose keys begin with X and Y.
+/// The GiST operator classes whose keys start with X and Y.
 const PLANE_CLASSES: [&str; 2] = [
     "postgis:gist_geometry_ops_2d_consistent(internal)",
     "postgis:gist_geometry_ops_nd_consistent(internal)",
@@ -34,10 +34,10 @@ enum Space {
     Globe,
 }
 
-/// Values whose centers are taken to be spread evenly over a box.
+/// A histogram cell: a group of values whose centers are assumed to be uniformly distributed over a box.
 struct Cell {
     share: f64,
-    /// On each axis: the least center, the greatest center, and half of the values' mean length.
+    /// For each axis: the minimum center, the maximum center, and half of the values' mean length.
     axes: [[f64; 3]; 3],
 }
 
@@ -120,14 +120,14 @@ impl Space {
         })
     }
 
-    /// Of the pairs whose boxes come within a distance.
+    /// Estimates the fraction of operand pairs whose bounding boxes are within `distance` of each other.
     fn share(self, [a, b]: [Operand<'_>; 2], distance: f64) -> PgResult<f64> {
         let Some((left, right)) = self.cells(a)?.zip(self.cells(b)?) else { return Ok(DEFAULT_SHARE) };
         let mut sum = 0.0;
         for (a, b) in left.iter().flat_map(|a| right.iter().map(move |b| (a, b))) {
             let on_axis = |axis: usize| chance(a.axes[axis], b.axes[axis], distance);
             if (0..3).all(|axis| on_axis(axis) > 0.0) {
-                // On a surface, two ordinates settle the third.
+                // On the surface of the sphere, two ordinates determine the third.
                 let upward = if self == Space::Globe {
                     greatest_axis(a.axes.map(|[low, high, _]| low + high))
                 } else {
@@ -156,7 +156,7 @@ impl Cell {
     }
 }
 
-/// That values of two cells come within a distance on one axis.
+/// Returns the probability that values from two cells are within `distance` of each other on one axis.
 fn chance(a: [f64; 3], b: [f64; 3], distance: f64) -> f64 {
     let reach = a[2] + b[2] + distance;
     if a[0] - b[1] > reach || b[0] - a[1] > reach {
@@ -174,7 +174,8 @@ fn chance(a: [f64; 3], b: [f64; 3], distance: f64) -> f64 {
         .sum()
 }
 
-/// The box of a spatial index. Without one, the sample's box, with half a percent on each side for the rows that it has missed.
+/// Implements `ST_EstimatedExtent`. Returns the bounding box of a spatial index on the column if there is one.
+/// Otherwise returns the sample's bounding box, expanded by 0.5% on each side to allow for rows that were not sampled.
 fn estimated_extent(
     env: &dyn Env,
     names: &[&str],

@@ -1,4 +1,4 @@
-//! Boxes in single precision, rounded outwards. Operators compare them, and indexes have them for keys.
+//! Single-precision bounding boxes, rounded outwards. Operators compare them, and indexes use them as keys.
 
 use super::sphere::{TOLERANCE, Vector};
 use super::surface::Surface;
@@ -10,18 +10,18 @@ use redoubt_functions::Datum;
 use redoubt_functions::extension::FromDatum;
 use std::array::from_fn;
 
-/// The least and the greatest value on each axis.
+/// A bounding box with `N` axes: the minimum and maximum on each axis.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Extent<const N: usize>(pub [[f32; 2]; N]);
 
-/// The side for an ordinate that a geometry lacks. Other sides are finite.
+/// The range used for an ordinate that a geometry does not have. All other ranges are finite.
 const ANY: [f32; 2] = [f32::NEG_INFINITY, f32::INFINITY];
 
 impl<const N: usize> Extent<N> {
-    /// Of an empty value, or one without numbers for X or Y. It adds nothing to a union.
+    /// The extent of an empty value, or of one whose X or Y is NaN. It does not affect a union.
     pub const EMPTY: Self = Extent([[f32::INFINITY, f32::NEG_INFINITY]; N]);
 
-    /// Of a geometry's first `N` ordinates.
+    /// Returns the extent of a geometry in its first `N` ordinates.
     pub fn of_geometry(value: &Datum) -> PgResult<Self> {
         let stored = Stored::from_datum(value)?;
         let bounds = if N == 2 || stored.dims == Dims::XY {
@@ -36,7 +36,8 @@ impl<const N: usize> Extent<N> {
         Ok(if has(0) && has(1) { Extent(from_fn(side)) } else { Self::EMPTY })
     }
 
-    /// The beginning of a key. A damaged one fits everything.
+    /// Decodes the extent at the start of an index key. A corrupt key decodes as an unbounded extent, which matches
+    /// everything.
     pub fn read(key: &[u8]) -> Self {
         let Some(sides) = key.as_chunks::<4>().0.as_chunks::<2>().0.first_chunk::<N>() else {
             return Extent([ANY; N]);
@@ -60,7 +61,7 @@ impl<const N: usize> Extent<N> {
         self.0.iter().zip(other.0).all(|(a, b)| a[0] <= b[1] && b[0] <= a[1])
     }
 
-    /// On the axes that both have.
+    /// Whether this extent contains `other`, on the axes that both have.
     pub fn contains(self, other: Self) -> bool {
         !other.is_empty() && self.0.iter().zip(other.0).all(|(a, b)| b == ANY || a[0] <= b[0] && b[1] <= a[1])
     }
@@ -69,26 +70,27 @@ impl<const N: usize> Extent<N> {
         self == other || self.contains(other) && other.contains(self)
     }
 
-    /// The distance over the first axes; the greatest `real` if either is empty.
+    /// Returns the distance over the first `axes` axes, or the largest `real` if either extent is empty.
     pub fn distance(self, other: Self, axes: usize) -> f64 {
         let gaps =
             self.0.iter().zip(other.0).take(axes).map(|(a, b)| gap(a.map(f64::from), b.map(f64::from)));
         gaps.map(|gap| gap * gap).sum::<f64>().sqrt().min(f32::MAX.into())
     }
 
-    /// 0 on an axis that it lacks.
+    /// Returns the center. It is 0 on any axis that the value does not have.
     pub fn center(self) -> [f64; N] {
         self.0.map(|[low, high]| if low.is_finite() { f64::from(low).midpoint(high.into()) } else { 0.0 })
     }
 
-    /// 0 on an axis that it lacks.
+    /// Returns the side lengths. The length is 0 on any axis that the value does not have.
     pub fn lengths(self) -> [f64; N] {
         self.0.map(|[low, high]| if low.is_finite() { f64::from(high) - f64::from(low) } else { 0.0 })
     }
 }
 
 impl Extent<3> {
-    /// Of a geography on the unit sphere. In space, the poles and the date line are places like any other.
+    /// Returns the 3D extent of a geography on the unit sphere. In 3D, the poles and the date line need no special
+    /// handling.
     pub fn of_geography(value: &Datum) -> PgResult<Self> {
         let stored = Stored::from_datum(value)?;
         let sides = guard(|| {
@@ -107,7 +109,7 @@ impl Extent<3> {
     }
 }
 
-/// The same geography with a box that is wider by an angle. The angle follows the value's key.
+/// Returns the same geography with its bounding box expanded by an angle. The angle is stored after the value's key.
 pub fn with_margin(value: &Datum, radians: f64) -> PgResult<Datum> {
     Datum::extension(value.as_extension()?.0, &(margin_of(value)? + radians.max(0.0)).to_le_bytes())
 }
@@ -116,12 +118,13 @@ fn margin_of(value: &Datum) -> PgResult<f64> {
     Ok(value.as_extension()?.1.first_chunk().copied().map_or(0.0, f64::from_le_bytes))
 }
 
-/// The distance between two intervals.
+/// Returns the distance between two intervals.
 pub fn gap(a: [f64; 2], b: [f64; 2]) -> f64 {
     (a[0] - b[1]).max(b[0] - a[1]).max(0.0)
 }
 
-/// Moves the lower half of the items to the front, along the axis on which they lie widest apart, and counts it.
+/// Partitions `items` at the median of the axis on which their centers are most widely spread, with the lower half
+/// first. Returns the size of the lower half.
 pub fn halve<T, const N: usize>(items: &mut [T], center: impl Fn(&T) -> [f64; N]) -> usize {
     let spreads = spans(items.iter().map(&center)).map(|[low, high]| high - low);
     let (axis, half) = (greatest_axis(spreads), items.len() / 2);
@@ -129,14 +132,14 @@ pub fn halve<T, const N: usize>(items: &mut [T], center: impl Fn(&T) -> [f64; N]
     half
 }
 
-/// The least and the greatest ordinate on each axis.
+/// Returns the minimum and maximum ordinate on each axis.
 pub fn spans<const N: usize>(points: impl Iterator<Item = [f64; N]>) -> [[f64; 2]; N] {
     points.fold([[f64::INFINITY, f64::NEG_INFINITY]; N], |all, at| {
         from_fn(|axis| [all[axis][0].min(at[axis]), all[axis][1].max(at[axis])])
     })
 }
 
-/// By absolute value.
+/// Returns the index of the value with the largest absolute value.
 pub fn greatest_axis<const N: usize>(values: [f64; N]) -> usize {
     (0..N).max_by(|a, b| values[*a].abs().total_cmp(&values[*b].abs())).unwrap_or(0)
 }

@@ -1,6 +1,7 @@
-//! The functions of `geography`, and those that measure a `geometry` on a spheroid.
+//! The `geography` functions, and the functions that measure a `geometry` on a spheroid.
 //!
-//! Edges are arcs of great circles. The nearest points of two shapes are found on the sphere, and then measured on the spheroid.
+//! Edges are great-circle arcs. The closest points of two shapes are found on the sphere, and their distance is then
+//! measured on the spheroid.
 
 use super::extent::{Extent, spans};
 use super::sphere::{Edge, TOLERANCE, Vector};
@@ -21,7 +22,8 @@ use std::cell::RefCell;
 const PAIR: &str = "geog1 geography, geog2 geography";
 const USE_SPHEROID: &str = "use_spheroid bool = true";
 
-/// A literal would fit both types. These overloads make it a geometry.
+/// Overloads for `text` arguments. An untyped literal would match both `geometry` and `geography`; these resolve it to
+/// `geometry`.
 const OF_TEXT: [(&str, &str); 12] = [
     ("st_area(text) float8", "@postgis.st_area($1::@postgis.geometry)"),
     ("st_length(text) float8", "@postgis.st_length($1::@postgis.geometry)"),
@@ -105,7 +107,7 @@ fn define_predicates(x: &mut Definition) {
         &format!("st_intersects({PAIR}) bool"),
         scalar!(ctx, |a: Stored, b: Stored| is_within(ctx.env, a, b, 0.0, Spheroid::WGS84)),
     );
-    // With an underscore they use no index.
+    // The variants with a leading underscore do not use an index.
     for prefix in ["st", "_st"] {
         x.function(
             &format!("{prefix}_dwithin({PAIR}, tolerance float8, {USE_SPHEROID}) bool"),
@@ -147,7 +149,7 @@ fn define_measures(x: &mut Definition) {
             _ => measures::length(&g.shape, earth(ctx, g.srid, exact)?)?,
         }),
     );
-    // PostGIS counts Z in both.
+    // PostGIS includes Z in both of these functions.
     for name in ["st_lengthspheroid", "st_length2dspheroid"] {
         x.function(
             &format!("{name}(geometry, spheroid) float8"),
@@ -221,12 +223,12 @@ fn or_wgs84(mut value: Stored<'_>) -> Stored<'_> {
     value
 }
 
-/// To 10 nm, below which there is only noise.
+/// Rounds a distance to 10 nm. Smaller differences are only numerical noise.
 fn rounded(meters: f64) -> f64 {
     (meters * 1e8).round() / 1e8
 }
 
-/// The last box of each operand of `&&`.
+/// A cache of the most recent extent of each operand of `&&`.
 #[derive(Default)]
 struct RecentExtents([RefCell<Option<(Datum, Extent<3>)>>; 2]);
 
@@ -255,7 +257,8 @@ fn distance(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, earth: Spheroid) -> PgR
     Ok(ends.map(|(from, to)| earth.meters_between(from, to)))
 }
 
-/// The sphere settles all but the cases near the limit.
+/// Whether two geographies are within `meters` of each other. The distance on the sphere decides all cases except those
+/// close to the limit.
 fn is_within(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, meters: f64, earth: Spheroid) -> PgResult<bool> {
     a.check_same_srid(&b, "ST_DWithin")?;
     let (surely, at_most) = (meters / earth.greatest_radius(), meters / earth.least_radius());
@@ -276,7 +279,7 @@ fn covers(env: &dyn Env, a: Stored<'_>, b: Stored<'_>) -> PgResult<bool> {
     Surface::of_argument(env, 0, a)?.covers(&*Surface::of_argument(env, 1, b)?)
 }
 
-/// Calls a planar function in a projection that suits the shapes.
+/// Projects `shapes` with a suitable map projection, calls a planar function on them, and projects the result back.
 fn in_plane(
     ctx: &CallContext<'_>,
     symbol: &str,
@@ -293,7 +296,8 @@ fn in_plane(
     plane.transform(ctx.env, Geometry::from_datum(&call(ctx, symbol, &args)?)?, &globe)
 }
 
-/// A zone of UTM if they are as narrow as one; else Lambert's azimuthal projection around a pole or around their middle.
+/// Chooses a projection for `shapes`: a UTM zone if they are no wider than one, and otherwise a Lambert azimuthal
+/// projection centered on a pole or on the middle of the shapes.
 fn projection_for(shapes: &[Geometry]) -> String {
     let coords = || shapes.iter().flat_map(|geography| geography.shape.coords());
     let sides = spans(coords().map(|at| Vector::of(at).0));

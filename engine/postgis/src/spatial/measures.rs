@@ -1,4 +1,4 @@
-//! Lengths, areas, centroids and courses on a spheroid.
+//! Lengths, areas, centroids and azimuths on a spheroid.
 
 use super::sphere::{Edge, Vector};
 use super::spheroid::Spheroid;
@@ -10,10 +10,10 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{interrupts, memory};
 use std::f64::consts::{PI, TAU};
 
-/// The most positions that ST_Segmentize makes.
+/// The maximum number of positions that ST_Segmentize may produce.
 const MAX_POSITIONS: f64 = 16e6;
 
-/// Of all lines and rings, with their climbs.
+/// Returns the total length of all lines and rings, including changes in height.
 pub fn length(shape: &Shape, earth: Spheroid) -> PgResult<f64> {
     if shape.has_arc() {
         return Err(PgError::unsupported("the length of a curve on a spheroid"));
@@ -28,7 +28,8 @@ pub fn area(shape: &Shape, earth: Spheroid) -> PgResult<f64> {
     rings(shape).try_fold(0.0, |sum, (sign, ring)| Ok(sum + sign * signed_area(ring, earth)?.abs()))
 }
 
-/// The mean direction of the points, of the ends of the edges by length, or of a fan of triangles by area.
+/// Returns the centroid, as a mean direction: of the points for point sets, of the edges' end points weighted by length
+/// for lines, and of a fan of triangles weighted by area for polygons.
 pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
     let total = |path: &[Coord]| path.iter().fold(Vector::default(), |sum, at| sum + Vector::of(*at));
     let mut sum = Vector::default();
@@ -55,7 +56,7 @@ pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
     Ok(Geometry::point(of.srid, at.x, at.y))
 }
 
-/// Clockwise from north, in radians.
+/// Returns the azimuth from one point to another, in radians clockwise from north.
 pub fn azimuth(from: &Shape, to: &Shape, earth: Spheroid) -> PgResult<Option<f64>> {
     match (from, to) {
         (Shape::Point(Some(from)), Shape::Point(Some(to))) => {
@@ -82,7 +83,7 @@ pub fn project(earth: Spheroid, start: Geometry, meters: f64, azimuth: f64) -> P
     }
 }
 
-/// Halves each edge until its parts span no more than an angle.
+/// Repeatedly halves each edge until no part spans more than `most_radians`.
 pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geometry> {
     if most_radians <= 0.0 || most_radians.is_nan() {
         return Err(error("the greatest length of a segment must be above 0"));
@@ -120,7 +121,7 @@ pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geomet
     Ok(geography)
 }
 
-/// Shells with 1, and holes with -1.
+/// Returns the rings of all polygons, each with a sign: 1 for a shell and -1 for a hole.
 fn rings(shape: &Shape) -> impl Iterator<Item = (f64, &[Coord])> {
     let polygons = shape.leaves().filter(|leaf| leaf.kind() == Kind::Polygon);
     polygons

@@ -1,4 +1,4 @@
-//! The operators on boxes, and those of distances.
+//! The bounding box operators and the distance operators.
 
 use super::COST;
 use super::extent::Extent;
@@ -25,7 +25,7 @@ pub const BELOW: i16 = 10;
 pub const ABOVE: i16 = 11;
 pub const OVER_ABOVE: i16 = 12;
 
-/// An operator that compares the boxes of two geometries.
+/// An operator that compares the bounding boxes of two geometries.
 pub struct BoxOperator {
     pub axes: usize,
     pub strategy: i16,
@@ -81,7 +81,7 @@ pub fn define(x: &mut Definition) {
     distance("cpa", "|=|", COST, |ctx, args| call(ctx, "postgis:st_distancecpa(geometry,geometry)", args));
 }
 
-/// Whether `a operator b`.
+/// Evaluates the bounding box operator with the given strategy number on `a` and `b`.
 pub fn holds<const N: usize>(a: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
     let axis = usize::from(strategy >= OVER_BELOW);
     let ([low, high], [other_low, other_high]) = (a.0[axis], b.0[axis]);
@@ -98,7 +98,7 @@ pub fn holds<const N: usize>(a: Extent<N>, strategy: i16, b: Extent<N>) -> bool 
     }
 }
 
-/// Whether [`holds`] may be true of a box inside `around`.
+/// Whether [`box_operator_holds`] could be true for some box contained in `around`.
 pub fn may_hold_inside<const N: usize>(around: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
     let opposite = match strategy {
         LEFT => OVER_RIGHT,
@@ -129,7 +129,8 @@ const fn operator<const N: usize, const STRATEGY: i16>(
     BoxOperator { axes: N, strategy: STRATEGY, name, commutator, function, code }
 }
 
-/// Over the ordinates that both have. M counts at the places that are nearest in the others.
+/// Implements the n-dimensional distance, over the ordinates that both geometries have. M is compared at the points
+/// that are closest in the other ordinates.
 fn distance_nd(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (a, b): (Geometry, Geometry) = (arg(args, 0)?, arg(args, 1)?);
     let has_z = a.dims.z && b.dims.z;

@@ -1,4 +1,4 @@
-//! `spatial_ref_sys` and ST_Transform. A statement reads each row once.
+//! `spatial_ref_sys` and ST_Transform. Each row of the table is read at most once per statement.
 
 use super::COST;
 use super::epsg;
@@ -15,9 +15,10 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// Each row of a query may bring a PROJ string of its own.
+/// The maximum number of cached PROJ strings. A limit is needed because every row of a query may supply a different
+/// one.
 const MAX_KEPT_TEXTS: usize = 64;
-/// PostGIS has this system too, under another authority.
+/// The legacy SRID of Web Mercator, which PostGIS also includes, under a different authority.
 const OLD_WEB_MERCATOR: i32 = 900_913;
 
 struct Row {
@@ -80,12 +81,13 @@ pub fn define(x: &mut Definition) {
     x.scripts.insert(0, include_str!("spatial_ref_sys.sql"));
 }
 
-/// Whether a system has longitudes and latitudes.
+/// Whether a reference system uses longitude and latitude.
 pub fn is_geographic(env: &dyn Env, srid: i32) -> PgResult<bool> {
     Ok(srid == WGS84 || system(env, srid)?.is_geographic())
 }
 
-/// Whether a system's first axis is the latitude or the northing. WKT 1 of such a system usually names no axes.
+/// Whether a reference system's first axis is latitude or northing. The WKT 1 of such a system usually does not list
+/// its axes.
 pub fn is_north_first(env: &dyn Env, srid: i32) -> PgResult<bool> {
     let row = row(env, srid)?;
     let Some(wkt) = row.as_ref().and_then(|row| row.wkt.as_ref()).filter(|wkt| !wkt.is_empty()) else {
@@ -98,18 +100,18 @@ pub fn is_north_first(env: &dyn Env, srid: i32) -> PgResult<bool> {
     let Some((_, axis)) = own.split_once("AXIS[\"") else { return Ok(true) };
     let axis = axis.to_lowercase();
     let (name, direction) = axis.split_once("\",").unwrap_or_default();
-    // Around a pole both axes point north, or both south.
+    // In a polar projection both axes point north or both point south, so the direction alone is not enough.
     Ok(name.starts_with("lat")
         || name.starts_with("northing")
         || (direction.trim_start().starts_with("north") && !name.starts_with(['e', '('])))
 }
 
-/// Who has defined a system, and under which code.
+/// Returns the authority that defined a reference system, and the system's code in that authority.
 pub fn authority(env: &dyn Env, srid: i32) -> PgResult<Option<(String, i32)>> {
     Ok(row(env, srid)?.and_then(|row| row.authority.clone()))
 }
 
-/// The inverse of [`authority`].
+/// Looks up an SRID by authority and code. This is the inverse of [`authority`].
 pub fn srid_of(env: &dyn Env, name: &str, code: i32) -> PgResult<Option<i32>> {
     if authority(env, code)? == Some((name.into(), code)) {
         return Ok(Some(code));
@@ -118,7 +120,7 @@ pub fn srid_of(env: &dyn Env, name: &str, code: i32) -> PgResult<Option<i32>> {
     rows.iter().find(|row| row[0].as_str().is_ok_and(|own| own == name)).map(|row| arg(row, 4)).transpose()
 }
 
-/// ST_Transform.
+/// Implements ST_Transform.
 pub fn transform(env: &dyn Env, geometry: Geometry, srid: i32) -> PgResult<Geometry> {
     match srid {
         0 => Err(error("cannot transform to the unknown system, SRID 0")),
@@ -127,7 +129,8 @@ pub fn transform(env: &dyn Env, geometry: Geometry, srid: i32) -> PgResult<Geome
     }
 }
 
-/// By its authority's code if that is known, else by its text.
+/// Returns the reference system for an SRID. It uses the built-in definition if the authority's code is known, and
+/// otherwise the row's PROJ string or WKT.
 pub fn system(env: &dyn Env, srid: i32) -> PgResult<Rc<System>> {
     let row =
         row(env, srid)?.ok_or_else(|| error(format!("Cannot find SRID ({srid}) in spatial_ref_sys")))?;
@@ -185,7 +188,8 @@ fn select(env: &dyn Env, column: &str, value: i32) -> PgResult<Vec<Vec<Datum>>> 
     let schema = env
         .extension_schema(crate::EXTENSION.name)?
         .ok_or_else(|| error("spatial_ref_sys cannot be read here"))?;
-    // A query runs on behalf of a function, and the input of a type has none.
+    // A query must run on behalf of some function. A type's input routine has no calling function, so use one of the
+    // extension's.
     let function =
         env.reg_lookup(RegKind::Procedure, &format!("{schema}.get_proj4_from_srid(integer)"))?.unwrap_or(0);
     let query = format!(
@@ -195,7 +199,8 @@ fn select(env: &dyn Env, column: &str, value: i32) -> PgResult<Vec<Vec<Datum>>> 
     Ok(env.select(&CallContext { function, ..CallContext::new(env) }, &query)?.1)
 }
 
-/// Selects the rows that are not built in. It calls nothing of ours, since the way back of an import runs it on PostGIS.
+/// Returns the WHERE clause that selects the rows that are not built in. It calls no Redoubt-specific functions,
+/// because the reverse replication of an import runs it on real PostGIS.
 fn dump_condition() -> String {
     let codes = Vec::from_iter(epsg::SYSTEMS.keys().copied());
     let bounds = Vec::from_iter(

@@ -1,4 +1,4 @@
-//! Points, arcs of great circles and rings on the unit sphere, as vectors in space.
+//! Points, great-circle arcs and rings on the unit sphere, represented as 3D vectors.
 
 use crate::calls::{paced, progress};
 use crate::model::Coord;
@@ -7,10 +7,10 @@ use std::cell::OnceCell;
 use std::f64::consts::PI;
 use std::ops::{Add, Mul, Sub};
 
-/// Places that are no farther apart, in radians, are the same. On Earth it is about 0.1 µm.
+/// Points that are at most this many radians apart are considered equal. On Earth this is about 0.1 µm.
 pub const TOLERANCE: f64 = 2e-14;
 
-/// Where the axes pierce the sphere.
+/// The six points at which the coordinate axes intersect the sphere.
 pub const AXES: [Vector; 6] = [
     Vector([1.0, 0.0, 0.0]),
     Vector([-1.0, 0.0, 0.0]),
@@ -20,32 +20,33 @@ pub const AXES: [Vector; 6] = [
     Vector([0.0, 0.0, -1.0]),
 ];
 
-/// Two directions at about a right angle, which no round longitude or latitude meets.
+/// Two reference directions for point-in-ring tests. They are roughly perpendicular, and do not lie on any round
+/// longitude or latitude.
 const LANDMARKS: [Vector; 2] =
     [Vector([0.531_907, 0.317_411, 0.785_069]), Vector([-0.512_443, 0.858_719, 0.011_903])];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Vector(pub [f64; 3]);
 
-/// The shorter arc between two points, which may be the same.
+/// The shorter great-circle arc between two points, which may be equal.
 #[derive(Clone, Copy, Debug)]
 pub struct Edge(pub Vector, pub Vector);
 
-/// A closed path. Its inside is the smaller of its two sides, whichever way it runs.
+/// A closed path. Its interior is the smaller of the two regions that it bounds, regardless of its direction.
 pub struct Ring {
     pub points: Vec<Vector>,
     has_landmark: [OnceCell<bool>; 2],
 }
 
 impl Vector {
-    /// Of a longitude and a latitude in degrees.
+    /// Converts a longitude and latitude in degrees to a unit vector.
     pub fn of(at: Coord) -> Vector {
         progress(1);
         let ((sin_x, cos_x), (sin_y, cos_y)) = (at.x.to_radians().sin_cos(), at.y.to_radians().sin_cos());
         Vector([cos_y * cos_x, cos_y * sin_x, sin_y])
     }
 
-    /// The inverse of [`Vector::of`], for any length.
+    /// Converts a vector of any length to longitude and latitude. This is the inverse of [`Vector::from_lon_lat`].
     pub fn coord(self) -> Coord {
         progress(1);
         let [x, y, z] = self.0;
@@ -95,7 +96,7 @@ impl Mul<f64> for Vector {
 }
 
 impl Edge {
-    /// The straight distance between its ends.
+    /// Returns the straight-line distance between the edge's end points.
     pub fn chord(self) -> f64 {
         (self.1 - self.0).length()
     }
@@ -104,7 +105,7 @@ impl Edge {
         2.0 * self.chord().atan2((self.0 + self.1).length())
     }
 
-    /// Whether its ends are opposite, so that no arc is the shorter one.
+    /// Whether the end points are antipodal, in which case there is no unique shorter arc.
     pub fn is_antipodal(self) -> bool {
         (self.0 + self.1).length() <= TOLERANCE
     }
@@ -113,32 +114,33 @@ impl Edge {
         (self.0 + self.1).unit()
     }
 
-    /// The pole on its left, unless it is a point. Taking the difference first keeps short edges precise.
+    /// Returns the pole of the great circle on the edge's left, or `None` if the edge is a single point. Subtracting
+    /// the end points first keeps the result precise for short edges.
     pub fn pole(self) -> Option<Vector> {
         progress(1);
         let normal = (self.0 + self.1).cross(self.1 - self.0);
         (normal.length() > TOLERANCE).then(|| normal.unit())
     }
 
-    /// Its point that is nearest to another.
+    /// Returns the point on the edge that is closest to `to`.
     pub fn nearest_to(self, to: Vector) -> Vector {
         let nearer_end =
             || if Edge(self.0, to).chord() <= Edge(self.1, to).chord() { self.0 } else { self.1 };
         self.pole().and_then(|pole| self.foot(pole, to)).unwrap_or_else(nearer_end)
     }
 
-    /// Its ends, and the points between them that reach farthest along an axis.
+    /// Returns the edge's end points, and the points between them that are extreme along an axis.
     pub fn extremes(self) -> impl Iterator<Item = Vector> {
         let pole = self.pole();
         AXES.into_iter().filter_map(move |axis| self.foot(pole?, axis)).chain([self.0, self.1])
     }
 
-    /// Where another edge passes from one of its sides to the other.
+    /// Returns the point at which `other` crosses from one side of this edge to the other.
     pub fn crossing(self, other: Edge) -> Option<Vector> {
         self.crossing_around(self.pole()?, other)
     }
 
-    /// The shortest arc from it to another edge.
+    /// Returns the shortest arc from this edge to another one.
     pub fn way_to(self, other: Edge) -> Edge {
         if let Some(at) = self.crossing(other) {
             return Edge(at, at);
@@ -152,14 +154,15 @@ impl Edge {
         if other.chord() < self.chord() { other } else { self }
     }
 
-    /// An end on the great circle counts as lying to its right, so a path through it crosses once.
+    /// Like `crossing`, given this edge's pole. An end point that lies on the great circle counts as being on its
+    /// right, so a path through that point crosses only once.
     fn crossing_around(self, pole: Vector, other: Edge) -> Option<Vector> {
         let (from, to) = (pole.dot(other.0), pole.dot(other.1));
         let at = ((from > 0.0) != (to > 0.0)).then(|| (other.0 * to.abs() + other.1 * from.abs()).unit())?;
         self.spans(pole, at).then_some(at)
     }
 
-    /// The foot of the perpendicular from a point, if that is on the edge.
+    /// Returns the foot of the perpendicular from a point to the great circle, if it lies on the edge.
     fn foot(self, pole: Vector, from: Vector) -> Option<Vector> {
         let foot = pole.cross(from).cross(pole).unit();
         self.spans(pole, foot).then_some(foot)
@@ -170,7 +173,7 @@ impl Edge {
     }
 }
 
-/// The edges of a path. A single point is one.
+/// Returns the edges of a path. A single point yields one zero-length edge.
 pub fn edges(points: &[Vector]) -> impl Iterator<Item = Edge> {
     paced(points).zip(&points[usize::from(points.len() > 1)..]).map(|(from, to)| Edge(*from, *to))
 }
@@ -180,7 +183,8 @@ impl Ring {
         Ring { points, has_landmark: Default::default() }
     }
 
-    /// Counts the crossings on the way to a landmark. On the ring itself the answer may be either.
+    /// Whether the ring contains a point, determined by counting the crossings on the arc to a reference point. The
+    /// result is unspecified for a point on the ring itself.
     pub fn contains(&self, at: Vector) -> bool {
         let which = usize::from(at.dot(LANDMARKS[0]).abs() > 0.7);
         let way = Edge(at, LANDMARKS[which].unit());
@@ -189,12 +193,12 @@ impl Ring {
         *self.has_landmark[which].get_or_init(|| self.encloses(way.1)) != (crossings % 2 == 1)
     }
 
-    /// The triangles from a point's antipode to the edges add up to the side that the point is not on. Each term is half
-    /// of a triangle's signed area.
+    /// Whether the ring contains a point, determined by area. The triangles from the point's antipode to the edges add
+    /// up to the region that does not contain the point. Each term is half of a triangle's signed area.
     fn encloses(&self, at: Vector) -> bool {
         let half_area = |Edge(a, b)| at.dot((a - at).cross(b - at)).atan2((a - at).dot(b - at));
         let sum: f64 = edges(&self.points).map(half_area).sum();
-        // Of two hemispheres, the one on the left is inside.
+        // If the ring bounds two exact hemispheres, the one on its left is the interior.
         (sum + 1e-9).abs() > PI
     }
 }

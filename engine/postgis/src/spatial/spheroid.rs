@@ -1,4 +1,5 @@
-//! The figure of the Earth, and the type `spheroid`: the equator's radius and the inverse flattening, little-endian, then a name.
+//! Earth ellipsoids and the SQL type `spheroid`. A value is stored as the equatorial radius and the inverse flattening,
+//! both little-endian, followed by a name.
 
 use super::sphere::{Edge, Vector};
 use crate::calls::error;
@@ -35,7 +36,7 @@ pub fn define(x: &mut Definition) {
 impl Spheroid {
     pub const WGS84: Spheroid = Spheroid { major_meters: 6_378_137.0, flattening: 1.0 / 298.257_223_563 };
 
-    /// Of a system of longitudes and latitudes.
+    /// Returns the spheroid of a longitude/latitude reference system.
     pub fn of(env: &dyn Env, srid: i32) -> PgResult<Spheroid> {
         if srid == WGS84 || srid == 0 {
             return Ok(Spheroid::WGS84);
@@ -51,17 +52,19 @@ impl Spheroid {
         Spheroid { major_meters: radius_meters, flattening: 0.0 }
     }
 
-    /// The mean radius.
+    /// Returns the mean radius.
     pub fn radius(self) -> f64 {
         self.major_meters - self.major_meters * self.flattening / 3.0
     }
 
-    /// No radian of an arc is shorter: a little less than the radius of a meridian's curvature at the equator.
+    /// Returns a lower bound on the length of one radian of arc. It is slightly less than the meridian's radius of
+    /// curvature at the equator.
     pub fn least_radius(self) -> f64 {
         self.major_meters * (1.0 - self.flattening).powi(2) * (1.0 - 1e-9)
     }
 
-    /// No radian is longer: a little more than the radius of curvature at the poles.
+    /// Returns an upper bound on the length of one radian of arc. It is slightly more than the radius of curvature at
+    /// the poles.
     pub fn greatest_radius(self) -> f64 {
         self.major_meters / (1.0 - self.flattening) * (1.0 + 1e-9)
     }
@@ -78,7 +81,7 @@ impl Spheroid {
         if self.flattening == 0.0 {
             return self.major_meters * Edge(Vector::of(a), Vector::of(b)).radians();
         }
-        // A geometry's latitude may run over a pole.
+        // Normalize the positions, because the latitude of a `geometry` may exceed 90 degrees.
         let [a, b] = [a, b].map(|at| if at.y.abs() > 90.0 { Vector::of(at).coord() } else { at });
         self.geodesic().inverse(a.y, a.x, b.y, b.x)
     }

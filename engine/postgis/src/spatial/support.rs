@@ -1,4 +1,5 @@
-//! Which condition on boxes each predicate implies, so that it uses an index by itself.
+//! The planner support function, which gives the bounding box condition that each predicate implies, so that the
+//! predicate uses an index automatically.
 
 use super::extent::with_margin;
 use super::spheroid::Spheroid;
@@ -13,7 +14,8 @@ const SUPPORT: &str = "postgis_index_supportfn";
 
 const OVERLAPS: Implied = Implied { operator: "&&", widening: None };
 const NEAR: Implied = Implied { operator: "&&", widening: Some("st_expand") };
-/// `&&&` compares all ordinates that both sides have, so one side must lose those that the predicate ignores.
+/// `&&&` compares all ordinates that both operands have, so the ordinates that the predicate ignores must be removed
+/// from one operand.
 const NEAR_IN_XY: Implied = Implied { operator: "&&&", widening: Some("_st_expand_xy") };
 const NEAR_IN_XYZ: Implied = Implied { operator: "&&&", widening: Some("_st_expand_xyz") };
 
@@ -34,7 +36,7 @@ pub fn define(x: &mut Definition) {
         )),
     );
     x.declare(&format!("{SUPPORT}(internal) internal"), Some(Code::Support(implied)));
-    // It must be installed before the functions that name it.
+    // The support function must be installed before the functions that refer to it.
     x.functions.rotate_right(1);
     for function in &mut x.functions {
         if !implied(&function.symbol(&crate::EXTENSION)).is_empty() {
@@ -62,7 +64,7 @@ fn implied(symbol: &str) -> &'static [Implied] {
     }
 }
 
-/// The diagonal of a geometry's box, grown by a distance.
+/// Returns the diagonal of a geometry's bounding box, after expanding the box by `by`.
 fn diagonal(geometry: &Geometry, dims: Dims, by: f64) -> Geometry {
     let bounds = geometry.shape.bounds().map(|bounds| bounds.expanded(Coord { z: by, ..Coord::xy(by, by) }));
     Geometry {

@@ -1,4 +1,4 @@
-//! A geography on the unit sphere: its box, its nearest way to another, and what it covers.
+//! A geography on the unit sphere, with its bounding box, its shortest arc to another geography, and coverage tests.
 
 use super::extent::{gap, halve, spans};
 use super::sphere::{AXES, Edge, Ring, TOLERANCE, Vector, edges};
@@ -11,7 +11,7 @@ use redoubt_functions::{Env, interrupts, memory};
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 
-/// How far beside an edge its two sides are tested, in radians.
+/// The distance from an edge at which points on its two sides are tested, in radians.
 const BESIDE: f64 = 50.0 * TOLERANCE;
 const EDGES_PER_LEAF: usize = 8;
 
@@ -19,21 +19,21 @@ type Sides = [[f64; 2]; 3];
 
 #[derive(Default)]
 pub struct Surface {
-    /// Points and lines.
+    /// The points and lines.
     paths: Vec<Vec<Vector>>,
-    /// Each with its box, and its shell first.
+    /// The polygons, each as its bounding box and its rings, with the shell first.
     polygons: Vec<(Sides, Vec<Ring>)>,
     tree: OnceCell<Node>,
 }
 
-/// A tree of boxes around edges.
+/// A node in a tree of bounding boxes over edges.
 struct Node {
     sides: Sides,
     edges: Vec<Edge>,
     halves: Option<Box<[Node; 2]>>,
 }
 
-/// The last value of each argument, which in a search or a join comes again.
+/// A cache of the most recent value of each argument, which is usually repeated in a scan or a join.
 #[derive(Default)]
 struct Recent([RefCell<(Vec<u8>, Rc<Surface>)>; 2]);
 
@@ -57,7 +57,7 @@ impl Surface {
         surface
     }
 
-    /// Of a function's argument 0 or 1.
+    /// Returns the surface for a function's argument at `position` 0 or 1, from the cache if possible.
     pub fn of_argument(env: &dyn Env, position: usize, value: Stored<'_>) -> PgResult<Rc<Surface>> {
         let recent = cached::<Recent>(env);
         let mut recent = recent.0[position].borrow_mut();
@@ -73,13 +73,14 @@ impl Surface {
         Ok(recent.1.clone())
     }
 
-    /// Its box in space.
+    /// Returns the 3D bounding box.
     pub fn sides(&self) -> Sides {
         let of_paths = self.paths.iter().flat_map(|path| edges(path)).flat_map(Edge::extremes);
         sides_of(of_paths.chain(self.polygons.iter().flat_map(|(sides, _)| corners(*sides))))
     }
 
-    /// The shortest arc between the two, in either direction, unless it is longer than `limit` or either is empty.
+    /// Returns the shortest arc between two surfaces, in either direction. Returns `None` if its chord is longer than
+    /// `limit`, or if either surface is empty.
     pub fn way_to(&self, other: &Surface, limit: f64) -> PgResult<Option<Edge>> {
         for (outer, inner) in [(self, other), (other, self)] {
             for path in inner.all_paths() {
@@ -101,7 +102,8 @@ impl Surface {
         Ok(best)
     }
 
-    /// Whether no point of the other lies outside. Between two places where the outlines meet, one point speaks for all.
+    /// Whether no point of `other` lies outside this surface. Between two points where the outlines intersect, it is
+    /// enough to test one point.
     pub fn covers(&self, other: &Surface) -> PgResult<bool> {
         for edge in other.all_paths().flat_map(edges) {
             for piece in self.pieces(edge)? {
@@ -111,7 +113,7 @@ impl Surface {
                 }
             }
         }
-        // The outline is covered, but there may be a hole within it.
+        // The outline of `other` is covered, but this surface may have a hole inside it.
         for edge in
             other.rings().chain(self.rings()).take_while(|_| !other.polygons.is_empty()).flat_map(edges)
         {
@@ -125,7 +127,7 @@ impl Surface {
         Ok(other.all_paths().next().is_some())
     }
 
-    /// An edge, cut where it meets the outline.
+    /// Splits an edge at the points where it touches this surface's outline.
     fn pieces(&self, edge: Edge) -> PgResult<Vec<Edge>> {
         let mut cuts = self.contacts(edge)?;
         cuts.extend([edge.0, edge.1]);
@@ -185,8 +187,8 @@ impl Node {
         }
     }
 
-    /// Visits the pairs of edges that may be nearer than a chord, which the visitor may shorten. The two trees take turns
-    /// in being halved, so a pair comes in either order.
+    /// Visits the pairs of edges that may be closer than the chord length `reach`, which the visitor may reduce. The
+    /// two trees are descended alternately, so a pair may be passed in either order.
     fn visit_near(
         &self,
         other: &Node,
@@ -209,7 +211,7 @@ impl Node {
     }
 }
 
-/// Refuses a path whose course is not defined.
+/// Returns an error if a path is not well defined: it has a non-finite coordinate, or an edge between antipodal points.
 pub fn check_path(path: &[Coord]) -> PgResult<()> {
     if path.iter().any(|at| !(at.x + at.y).is_finite()) {
         return Err(error("a longitude or latitude is infinite or NaN"));

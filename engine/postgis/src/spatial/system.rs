@@ -1,7 +1,7 @@
-//! A reference system, and transformations between two of them.
+//! Spatial reference systems, and transformations between them.
 //!
-//! A position is unprojected, shifted to WGS 84, shifted to the other datum, and projected. Each shift is the most accurate
-//! one for that place that needs no grid.
+//! A position is unprojected, shifted to WGS 84, shifted to the target datum, and projected. Each datum shift is the
+//! most accurate one for that location that does not need a grid file.
 
 use super::epsg::{self, ELLIPSOIDAL, Entry, Shift};
 use super::spheroid::Spheroid;
@@ -16,13 +16,13 @@ use std::cell::{Cell, OnceCell};
 use std::f64::consts::{FRAC_PI_2, PI, TAU};
 use std::sync::LazyLock;
 
-/// `proj4rs` would pass over these and compute something else.
+/// PROJ parameters that are rejected, because `proj4rs` would ignore them and compute a wrong result.
 const UNKNOWN_PARAMETERS: [&str; 6] = ["R_A", "hyperbolic", "geoidgrids", "init", "step", "z_0"];
 const NAD27: i32 = 4267;
-/// Real ones have a few hundred.
+/// The maximum length of a PROJ string. Real ones have a few hundred bytes.
 const MAX_PROJ_STRING_BYTES: usize = 65_536;
 
-/// `proj4rs` shifts nothing to or from a system without a datum.
+/// A longitude/latitude system without a datum. `proj4rs` applies no datum shift to or from such a system.
 static UNPROJECTED: LazyLock<Proj> =
     LazyLock::new(|| proj("+proj=longlat +ellps=WGS84").expect("it is valid"));
 static WGS84: LazyLock<Proj> = LazyLock::new(|| proj("+proj=longlat +datum=WGS84").expect("it is valid"));
@@ -31,14 +31,14 @@ type Position = (f64, f64, f64);
 
 pub struct System {
     projection: Proj,
-    /// What its X and Y are multiplied by for `proj4rs`, which has angles in radians.
+    /// The factor that converts this system's X and Y to the units of `proj4rs`, which uses radians for angles.
     unit: f64,
-    /// The middle of its longitudes, in radians, if they are to be wrapped.
+    /// The central longitude in radians, if longitudes must be wrapped around it.
     wrap: Option<f64>,
     vertical: Option<&'static str>,
-    /// None if its datum is not known.
+    /// The shifts from this system's datum to WGS 84. Empty if the datum is unknown.
     shifts: Cow<'static, [Shift]>,
-    /// For each shift: longitudes and latitudes on the datum that it defines.
+    /// For each shift, a longitude/latitude system on the datum that the shift defines.
     shifted: Vec<OnceCell<PgResult<Proj>>>,
     has_named_grid: Cell<bool>,
 }
@@ -48,7 +48,7 @@ impl System {
         if entry.proj.is_empty() {
             return Err(PgError::unsupported("the projection of this reference system"));
         }
-        // Heights keep their unit, since they are never converted.
+        // Drop the vertical parameters. Heights keep their unit, because they are never converted.
         let flat = Vec::from_iter(entry.proj.split(' ').filter(|word| !word.starts_with("+v")));
         let mut system = System::parse(&flat.join(" "))?.with_shifts(entry.shifts().into());
         if entry.is_in_grads && system.is_geographic() {
@@ -57,7 +57,7 @@ impl System {
         Ok(System { vertical: entry.vertical.as_deref(), ..system })
     }
 
-    /// From a PROJ string, or a name such as `EPSG:4326`.
+    /// Parses a PROJ string, or a name such as `EPSG:4326`.
     pub fn parse(text: &str) -> PgResult<System> {
         let name = text.trim().trim_start_matches("+init=").split_once(':');
         if let Some(entry) = name.and_then(|(authority, code)| epsg::find(authority, code.parse().ok()?)) {
@@ -126,7 +126,7 @@ impl System {
         Spheroid { major_meters, flattening: (major_meters - minor) / major_meters }
     }
 
-    /// The SRID stays as it is.
+    /// Transforms a geometry's coordinates to the system `to`. Its SRID is not changed.
     pub fn transform(&self, env: &dyn Env, mut geometry: Geometry, to: &System) -> PgResult<Geometry> {
         if let Some((old, new)) =
             self.vertical.zip(to.vertical).filter(|(old, new)| geometry.dims.z && old != new)
@@ -163,7 +163,8 @@ impl System {
         if [self.vertical, to.vertical] != [Some(ELLIPSOIDAL); 2] {
             at.2 = height;
         }
-        // Maps of the world reach the poles, which PROJ puts far away and `proj4rs` refuses.
+        // World maps reach the poles. In Mercator, PROJ projects them to a very large value but `proj4rs` rejects them,
+        // so move the point slightly off the pole.
         if (at.1.abs() - FRAC_PI_2).abs() < 2e-10 && matches!(to.projection.projname(), "merc" | "webmerc") {
             at.1 = (FRAC_PI_2 - 2e-10).copysign(at.1);
         }
@@ -171,7 +172,7 @@ impl System {
         if let Some(middle) = to.wrap {
             at.0 -= TAU * ((at.0 - middle) / TAU).round_ties_even();
         }
-        // The way through radians would change the last digit.
+        // If nothing changed, return the input, because converting to radians and back would alter the last digit.
         Ok(if at == start && self.unit == to.unit {
             from
         } else {
@@ -179,7 +180,7 @@ impl System {
         })
     }
 
-    /// The offset of the best shift, and its datum unless that is WGS 84.
+    /// Chooses the best datum shift for a position. Returns its offset, and its datum unless that is WGS 84.
     fn datum_at(&self, env: &dyn Env, (x, y, _): Position) -> PgResult<([f64; 2], Option<&Proj>)> {
         let all = || self.shifts.iter().zip(&self.shifted);
         let best = |with_grid: bool| {

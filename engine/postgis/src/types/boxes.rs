@@ -1,4 +1,4 @@
-//! The types `box2d` and `box3d`, and the functions of bounding boxes.
+//! The types `box2d` and `box3d`, and the bounding box functions.
 
 use crate::boxes::{Bounds, BoxValue};
 use crate::calls::{aggregate, argument, error, guard};
@@ -154,9 +154,10 @@ fn define_growth(x: &mut Definition) {
     );
 }
 
-/// A point, a line, a rectangle or the six faces, by the number of axes along which a box extends.
+/// Converts a box to a point, a line, a rectangle or a six-faced solid, depending on the number of axes along which it
+/// has a nonzero extent.
 pub(crate) fn shape_of(Bounds { min, max }: Bounds) -> Shape {
-    // The bits of a corner's number choose the upper X, Y and Z.
+    // The three bits of a corner's number select the maximum rather than the minimum X, Y and Z.
     let corner = |number: usize| Coord {
         x: [min.x, max.x][number & 1],
         y: [min.y, max.y][number >> 1 & 1],
@@ -206,7 +207,7 @@ fn box3d(g: Stored<'_>) -> PgResult<Option<BoxValue>> {
     Ok(bounds.map(|bounds| BoxValue { bounds, srid: g.srid }))
 }
 
-/// The arguments after the first. Those that are missing equal the one for X.
+/// Reads the margins of `ST_Expand` from the arguments after the first. A missing margin defaults to the one for X.
 fn margins(args: &[Datum]) -> PgResult<Coord> {
     let x = argument(args, 1)?;
     let other = |at| argument::<Option<f64>>(args, at).map(|margin| margin.unwrap_or(x));

@@ -1,4 +1,5 @@
-//! Type modifiers, as in `geometry(PointZ, 4326)`. Clients decode the number: the SRID from bit 8, the kind from bit 2, Z, M.
+//! Type modifiers, as in `geometry(PointZ, 4326)`. Clients decode the typmod themselves: the SRID starts at bit 8, the
+//! geometry type at bit 2, and bits 1 and 0 are Z and M.
 
 use super::{geographic_srid, valid_srid};
 use crate::formats::wkt::after_word;
@@ -40,7 +41,7 @@ pub(super) fn define(x: &mut Definition) {
     );
 }
 
-/// Checks a value against its column. One without an SRID takes the column's.
+/// Checks a value against its column's type modifier. A value without an SRID gets the column's SRID.
 pub(super) fn enforce(value: Datum, typmod: i32) -> PgResult<Datum> {
     if typmod < 0 {
         return Ok(value);
@@ -49,7 +50,7 @@ pub(super) fn enforce(value: Datum, typmod: i32) -> PgResult<Datum> {
     if column.srid != 0 && g.srid == 0 {
         return enforce(Geometry { srid: column.srid, ..g.decode()? }.into_datum()?, typmod);
     }
-    // Older writers of WKB have no other form of an empty point.
+    // Accept an empty multipoint as an empty point, because older WKB writers have no other way to encode one.
     if column.kind == Some(Kind::Point) && g.kind == Kind::MultiPoint && g.is_empty() {
         return enforce(g.decode()?.with(Shape::Point(None)).into_datum()?, typmod);
     }
@@ -122,7 +123,8 @@ fn print(typmod: i32) -> String {
     }
 }
 
-/// A modifier's name for so many ordinates; or the old name, which is in capitals and shows only a lone M.
+/// Returns the type modifier's name for a geometry type with `count` ordinates. If `is_new` is false, returns the
+/// old-style name, which is in upper case and has a suffix only for M without Z.
 fn type_name(name: &str, count: i32, is_new: bool) -> Option<String> {
     let mut named = Modifier::named(name)?;
     if named.dims == Dims::XY {

@@ -1,4 +1,4 @@
-//! Putting values into variables and their parts (PostgreSQL's `exec_assign_value` and `exec_move_row`).
+//! Assignment to variables and to their fields and elements (PostgreSQL's `exec_assign_value` and `exec_move_row`).
 
 use super::cast::{UNKNOWN, column_type, not_a_row};
 use super::expression::{Columns, Value};
@@ -15,17 +15,17 @@ use redoubt_functions::{
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
-/// A step whose subscripts have been computed.
+/// A step of an assignment target's path, with its subscripts evaluated.
 enum Place {
     Field(Arc<str>),
     Element(Vec<i32>),
-    /// Subscripts of a `jsonb` or an `hstore`.
+    /// The subscripts of a `jsonb` or `hstore` value.
     Keys(Vec<Value>),
     Slice(Vec<(Option<i32>, Option<i32>)>),
 }
 
 impl Machine<'_> {
-    /// Puts a value where an assignment says.
+    /// Assigns a value to a target, which is a variable or a part of one.
     pub fn assign(&mut self, target: &Target, value: Value) -> PgResult<()> {
         if target.path.is_empty() {
             return self.set(target.slot, value);
@@ -39,7 +39,7 @@ impl Machine<'_> {
             [Step::Field(name)] => &[Place::Field(name.clone())][..],
             path => &self.places(path, target.slot)?[..],
         };
-        // Taken out, so that a large array or row need not be copied.
+        // Move the old value out of the variable, so that a large array or row does not have to be copied.
         let old = std::mem::replace(&mut self.values[target.slot], Datum::Null);
         let name = &self.function.variables[target.slot].name;
         let (value, result) = match self.with_part(old, ty, places, value, name) {
@@ -51,7 +51,7 @@ impl Machine<'_> {
         result
     }
 
-    /// Carries out `x := array_append(x, element)` without copying the array; false for any other assignment.
+    /// Executes `x := array_append(x, element)` without copying the array. Returns false for any other assignment.
     pub fn append_in_place(
         &mut self,
         target: &Target,
@@ -77,7 +77,7 @@ impl Machine<'_> {
         Ok(true)
     }
 
-    /// Gives a variable a value.
+    /// Assigns a value to a whole variable, casting it if necessary.
     #[inline]
     pub fn set(&mut self, slot: Slot, value: Value) -> PgResult<()> {
         if let VariableType::Value(ty) = &self.function.variables[slot].ty
@@ -134,7 +134,8 @@ impl Machine<'_> {
             .and_then(|code| code.subscript))
     }
 
-    /// The type of the variable or field that these steps lead to, if they are all fields that exist.
+    /// Returns the type of the variable or field that the steps lead to, or `None` unless they all name existing
+    /// fields.
     fn type_at(&mut self, slot: Slot, places: &[Place]) -> Option<ColumnType> {
         let mut ty = self.type_of(slot);
         for (depth, place) in places.iter().enumerate() {
@@ -148,7 +149,7 @@ impl Machine<'_> {
         Some(ty)
     }
 
-    /// A `jsonb` or an `hstore` with one part replaced.
+    /// Returns a `jsonb` or `hstore` value with the part at `keys` replaced.
     fn with_keyed(&mut self, old: &Datum, ty: ColumnType, keys: &[Value], value: Value) -> PgResult<Datum> {
         let mut cast = |value: &Value, target| self.cast(value.datum.clone(), value.ty, (target, -1));
         let new = cast(&value, if ty.type_oid == types::JSONB { types::JSONB } else { types::TEXT })?;
@@ -201,7 +202,7 @@ impl Machine<'_> {
             }
             places.push(match is_slice {
                 false => Place::Element(bounds.into_iter().filter_map(|(_, _, upper)| upper).collect()),
-                // One subscript among slices is the slice from 1.
+                // In a list that contains slices, a single subscript `n` means the slice `1:n`.
                 true => Place::Slice(
                     bounds
                         .into_iter()
@@ -219,7 +220,8 @@ impl Machine<'_> {
         })
     }
 
-    /// A value with one part of it replaced. An error brings back the value as it was.
+    /// Returns `old` with one part replaced by `value`. On failure, returns the error together with the unchanged old
+    /// value.
     fn with_part(
         &mut self,
         old: Datum,
@@ -240,7 +242,7 @@ impl Machine<'_> {
             {
                 self.with_field(old, ty, field, rest, value, name)
             }
-            // A domain looks at the whole.
+            // For a domain, modify the base value and cast it back, so that the constraints check the whole value.
             Place::Field(field) => {
                 let new = self.null_type(ty).and_then(|base| {
                     let row = self
@@ -308,12 +310,12 @@ impl Machine<'_> {
         }
     }
 
-    /// Gives a row the columns that its type has now. One that was read from a column lacks their names.
+    /// Updates a row value to its type's current columns. A row that was read from a table column has no column names.
     fn refresh_row(&mut self, row: &mut Arc<RecordValue>) -> PgResult<()> {
         let is_triggers =
             self.table_row.as_ref().is_some_and(|(_, desc)| Arc::ptr_eq(&desc.attrs, &row.desc.attrs));
         if row.type_oid != types::RECORD && !is_triggers {
-            // A variable may outlive its type.
+            // The type may have been dropped while the variable still holds a value of it.
             let now = self.look_up(|catalog| Ok(catalog.composite_desc(row.type_oid)))?;
             if let Ok(desc) = now
                 && !crate::routine::same_columns(&row.desc, &desc)
@@ -324,7 +326,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// A row of a composite type without values.
+    /// Returns a row of a composite type in which all fields are NULL.
     fn row_of_nulls(&mut self, type_oid: Oid) -> PgResult<RecordValue> {
         let scope = self.kept_access()?;
         let shown = |scope: &redoubt_statement::scope::StatementScope<'_>| {
@@ -367,7 +369,7 @@ impl Machine<'_> {
                 let source = self.cast(value.datum, value.ty, (base, typmod))?;
                 match source {
                     Datum::Array(source) => assign_slice(&array, bounds, &source)?,
-                    // Nothing is stored of a NULL in the place of a slice, but a NULL array becomes empty.
+                    // Assigning NULL to a slice stores nothing, but turns a NULL array into an empty one.
                     _ if old.is_null() => ArrayValue::empty(info.elem),
                     _ => return Ok(old.clone()),
                 }
@@ -379,18 +381,19 @@ impl Machine<'_> {
             }
             Place::Field(_) | Place::Keys(_) => unreachable!("the caller has met fields and keys"),
         };
-        // A domain looks at the whole.
+        // Cast back to the variable's type, so that a domain's constraints check the whole array.
         let whole = ColumnType { type_oid: base, typmod, collation: ty.collation };
         self.cast(Datum::Array(Arc::new(new)), whole, (ty.type_oid, ty.typmod))
     }
 
-    /// Whether a type is a domain: what is in it may be refused.
+    /// Whether a type is a domain, whose constraints may reject a value.
     fn is_domain(&mut self, ty: ColumnType) -> bool {
-        // What cannot be looked up is looked up again, and tells why.
+        // Ignore a lookup failure here. The type is looked up again later, and the error is reported then.
         self.null_type(ty).is_ok_and(|base| base.type_oid != ty.type_oid)
     }
 
-    /// The type to take a NULL from for a variable of this type: that under a domain.
+    /// Returns the base type if `ty` is a domain, and otherwise `ty` itself. A NULL for a variable is created with this
+    /// type and then cast.
     pub fn null_type(&mut self, ty: ColumnType) -> PgResult<ColumnType> {
         if is_built_in(ty.type_oid) {
             return Ok(ty);
@@ -399,7 +402,7 @@ impl Machine<'_> {
         Ok(ColumnType { type_oid, typmod, ..ty })
     }
 
-    /// Replaces an element that is there, or adds one at the end, without copying the array.
+    /// Replaces an existing array element, or appends one, without copying the array.
     fn with_element_in_place(
         &mut self,
         old: Datum,
@@ -426,7 +429,7 @@ impl Machine<'_> {
         Ok(Datum::Array(array))
     }
 
-    /// Gives variables the columns of a row, or NULLs where there is none (`exec_move_row`).
+    /// Assigns the columns of a row to the targets, or NULLs if there is no row (PostgreSQL's `exec_move_row`).
     pub fn assign_row(
         &mut self,
         targets: &[Target],
@@ -458,14 +461,15 @@ impl Machine<'_> {
             VariableType::Value(ty) => self.row_under_domain(ty.type_oid)?,
             VariableType::Record | VariableType::Tested => None,
         };
-        // Unlike in PostgreSQL, one column is the whole row if it is of the variable's type, or the first field cannot take it.
+        // Unlike in PostgreSQL, a single composite column is assigned as the whole row if it has the variable's type,
+        // or if the first field cannot accept it.
         if let (Some([record @ Datum::Record(_)]), [(_, ty)], Some((type_oid, desc))) =
             (row, &columns[..], &wanted)
             && (ty.type_oid == *type_oid || !self.first_field_takes_row(desc)?)
         {
             return self.set(slot, Value { datum: record.clone(), ty: *ty });
         }
-        // The rows of a query share what describes them.
+        // All rows of a query share one tuple descriptor.
         let descs = &mut self.activation.row_descs;
         descs.resize(descs.len().max(slot + 1), None);
         descs[slot].take_if(|desc| !describes(desc, columns));
@@ -497,12 +501,13 @@ impl Machine<'_> {
         Ok(info.category == 'S' || info.typtype == 'c')
     }
 
-    /// The columns of a composite type, which this call or another session may have altered since it was compiled.
+    /// Returns the current columns of a composite type. This call or another session may have altered the type since
+    /// the function was compiled.
     pub fn current_columns(&mut self, type_oid: Oid, compiled: &TupleDesc) -> PgResult<TupleDesc> {
         if type_oid == types::RECORD {
             return Ok(compiled.clone());
         }
-        // A variable may outlive its type.
+        // The type may have been dropped while the variable still exists.
         self.look_up(|catalog| match catalog.type_info(type_oid)? {
             Some(_) => catalog.composite_desc(type_oid),
             None => Ok(compiled.clone()),
@@ -517,7 +522,7 @@ fn describes(desc: &TupleDesc, columns: &Columns) -> bool {
         })
 }
 
-/// Whether an element can be replaced, or added at the end, where nobody else has the array.
+/// Whether an element can be replaced or appended in place, which requires that the array is not shared.
 fn is_in_place(old: &Datum, subscripts: &[i32]) -> bool {
     let (Datum::Array(array), [subscript]) = (old, subscripts) else { return false };
     let [dimension] = array.dims[..] else { return false };
@@ -526,7 +531,7 @@ fn is_in_place(old: &Datum, subscripts: &[i32]) -> bool {
     Arc::strong_count(array) == 1 && Arc::weak_count(array) == 0 && (0..room).contains(&at)
 }
 
-/// An element of an array, NULL if there is none there.
+/// Returns an array element, or NULL if the subscripts are out of range.
 fn element_at(array: &ArrayValue, subscripts: &[i32]) -> Datum {
     if subscripts.len() != array.dims.len() {
         return Datum::Null;

@@ -1,4 +1,4 @@
-//! Casts of values whose types are known only now: results of queries on their way into variables
+//! Casts of values whose types are only known at run time, such as query results that are assigned to variables
 //! (PostgreSQL's `exec_cast_value`).
 
 use super::linked::{CastKey, is_self_contained};
@@ -14,23 +14,24 @@ use rustc_hash::FxHashMap;
 use std::cell::RefCell;
 use std::sync::Arc;
 
-/// The type of a NULL that stands for a missing value.
+/// The type of a NULL that substitutes for a missing value.
 pub(super) const UNKNOWN: ColumnType = ColumnType { type_oid: types::UNKNOWN, typmod: -1, collation: 0 };
 
-/// The casts that a session has compiled, by the types and modifiers.
+/// The session's cache of compiled casts, keyed by the source and target types and type modifiers.
 #[derive(Default)]
 pub(crate) struct Casts(RefCell<FxHashMap<CastKey, Arc<Cast>>>);
 
 struct Cast {
-    /// Nothing while others change the catalogs: it is good for once.
+    /// The conditions under which the cast remains valid. `None` if other sessions were changing the catalogs, in which
+    /// case it is used only once.
     made_under: Option<Circumstances>,
-    /// Nothing where only the text form leads from one type to the other.
+    /// The compiled cast. `None` if the value must be converted through its text form.
     program: Option<Arc<RowProgram>>,
     is_self_contained: bool,
 }
 
 impl Machine<'_> {
-    /// A value of a type as one of another, as an assignment makes it.
+    /// Casts a value from one type to another, using the rules for assignment.
     #[inline]
     pub fn cast(&mut self, value: Datum, from: ColumnType, to: (Oid, i32)) -> PgResult<Datum> {
         if from.type_oid == to.0 && (to.1 < 0 || to.1 == from.typmod) {
@@ -42,7 +43,7 @@ impl Machine<'_> {
     #[inline(never)]
     fn convert(&mut self, value: Datum, from: ColumnType, to: (Oid, i32)) -> PgResult<Datum> {
         if value.is_null() && from.type_oid == types::UNKNOWN {
-            // Only a domain can refuse it.
+            // Cast the NULL from the base type, because only a domain can reject it.
             let base = self.null_type(ColumnType { type_oid: to.0, typmod: to.1, collation: 0 })?;
             return self.cast(value, base, to);
         }
@@ -107,7 +108,7 @@ impl Machine<'_> {
         Ok(self.run_linked(number, &scope)?.datum)
     }
 
-    /// The composite type that a domain is over, and its columns. Nothing for other types.
+    /// If the type is a domain over a composite type, returns that composite type and its columns.
     pub fn row_under_domain(&mut self, type_oid: Oid) -> PgResult<Option<(Oid, TupleDesc)>> {
         let base = self.null_type(ColumnType { type_oid, typmod: -1, collation: 0 })?.type_oid;
         if base == type_oid {
@@ -138,8 +139,8 @@ impl Machine<'_> {
         Ok(Cast { made_under: Circumstances::recorded(scope, recording), program, is_self_contained })
     }
 
-    /// A row as one of other columns, by their places (`exec_move_row`): what is missing is NULL, what is too much
-    /// is left out.
+    /// Converts a row to a different row type, matching columns by position (PostgreSQL's `exec_move_row`). Missing
+    /// columns become NULL, and extra columns are dropped.
     pub fn cast_row(&mut self, record: &RecordValue, type_oid: Oid, desc: &TupleDesc) -> PgResult<Datum> {
         let mut given = record.desc.attrs.iter().zip(record.fields.iter()).filter(|(attr, _)| !attr.dropped);
         let mut fields = Vec::with_capacity(desc.len());
@@ -158,13 +159,13 @@ impl Machine<'_> {
         Ok(Datum::Record(Arc::new(record)))
     }
 
-    /// A value as text, as RAISE and EXECUTE want it.
+    /// Converts a value to text with its output function, for RAISE and EXECUTE.
     pub fn text(&mut self, value: &Datum, type_oid: Oid) -> PgResult<String> {
         let scope = self.kept_access()?;
         io::output_string(value, type_oid, &scope.env())
     }
 
-    /// An integer, or nothing for NULL.
+    /// Evaluates an expression as an integer. Returns `None` for NULL.
     pub fn integer(&mut self, expression: &super::expression::Expression) -> PgResult<Option<i32>> {
         let value = self.value(expression)?;
         match self.cast(value.datum, value.ty, (types::INT4, -1))? {
@@ -173,7 +174,7 @@ impl Machine<'_> {
         }
     }
 
-    /// Whether a condition holds; NULL does not.
+    /// Evaluates an expression as a condition. NULL counts as false.
     pub fn condition(&mut self, expression: &super::expression::Expression) -> PgResult<bool> {
         let value = if self.is_ready(expression.number)? {
             let (output, ty) =
@@ -189,7 +190,7 @@ impl Machine<'_> {
     }
 }
 
-/// The columns of a composite type; nothing for other types.
+/// Returns the columns of a composite type, or `None` for any other type.
 fn composite(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Option<TupleDesc>> {
     if type_oid == types::RECORD || scope.catalog().type_info_must(type_oid)?.typtype != 'c' {
         return Ok(None);
@@ -201,7 +202,7 @@ pub(super) fn column_type(attribute: &Attribute) -> ColumnType {
     ColumnType { type_oid: attribute.type_oid, typmod: attribute.typmod, collation: attribute.collation }
 }
 
-/// The error of a value that had to be a row.
+/// Returns the error for assigning a non-composite value to a record variable.
 pub(super) fn not_a_row() -> PgError {
     PgError::new(code::DATATYPE_MISMATCH, "cannot assign non-composite value to a record variable")
 }

@@ -1,5 +1,5 @@
-//! From what a body says to what can be run: names become numbers of variables, types are looked up, labels found
-//! (PostgreSQL's pl_comp.c and the actions of pl_gram.y).
+//! Compiles a parsed PL/pgSQL body into its executable form: names are resolved to variable slots, types are looked up,
+//! and labels are resolved (PostgreSQL's pl_comp.c and the actions of pl_gram.y).
 
 mod declarations;
 mod scope;
@@ -24,33 +24,34 @@ use std::cell::Cell;
 use std::sync::Arc;
 use written::Written;
 
-/// What is to be compiled.
+/// The input to the compiler: a body, and the function and call that it is compiled for.
 pub(super) struct Source<'a> {
     pub text: &'a str,
-    /// The function's name alone.
+    /// The function's name, without schema or argument types.
     pub name: &'a str,
     pub signature: String,
-    /// Nothing for DO.
+    /// The function's `pg_proc` row. `None` for a DO block.
     pub row: Option<&'a Arc<PgProc>>,
-    /// The types of the arguments and of the result in the call at hand.
+    /// The actual types of the arguments and of the result in the current call.
     pub arguments: &'a [Oid],
     pub result: Oid,
-    /// The collation of the call, 0 for none.
+    /// The collation of the call, or 0 if there is none.
     pub collation: Oid,
-    /// It is compiled because it is called, so the client has not just sent the text.
+    /// Whether the body is being compiled for a call, in which case its text is not part of the client's current
+    /// statement.
     pub is_called: bool,
-    /// Where the text begins in the client's statement, if it stands there.
+    /// The byte offset of the body in the client's statement, if it appears there.
     pub begins: Option<usize>,
 }
 
 impl Source<'_> {
-    /// Whether CREATE FUNCTION is checking it, which is before it has an OID.
+    /// Whether CREATE FUNCTION is validating the body. At that point the function has no OID yet.
     fn is_checked(&self) -> bool {
         self.row.is_some_and(|row| row.oid == 0)
     }
 }
 
-/// The variables that the language gives to trigger functions besides `new` and `old`.
+/// The variables that are predefined in trigger functions, apart from `new` and `old`.
 pub(super) const TRIGGER_VARIABLES: [(&str, Oid); 10] = [
     ("tg_name", types::NAME),
     ("tg_when", types::TEXT),
@@ -64,7 +65,7 @@ pub(super) const TRIGGER_VARIABLES: [(&str, Oid); 10] = [
     ("tg_argv", types::TEXT_ARRAY),
 ];
 
-/// A function on its way.
+/// The state of the compilation of one function.
 struct Compiler<'a> {
     scope: &'a StatementScope<'a>,
     source: &'a Source<'a>,
@@ -72,23 +73,23 @@ struct Compiler<'a> {
     variables: Vec<Variable>,
     cursors: Vec<DeclaredCursor>,
     scopes: Vec<Scope>,
-    /// `$1`, `$2`, ...
+    /// The slots of the parameters `$1`, `$2` and so on.
     parameters: Vec<Slot>,
     outputs: Vec<Slot>,
     conflict: NameConflict,
     next_program: Cell<usize>,
     next_id: usize,
-    /// Where the compiler is.
+    /// The line that is currently being compiled.
     line: &'a Cell<u32>,
-    /// It contains types of tables' columns and rows, and is good as long as those are the same.
+    /// Whether the function uses the types of table columns or rows. If so, it is only valid while those are unchanged.
     looks_up: bool,
     leniency: Cell<Option<Leniency>>,
 }
 
-/// Compiles a body.
+/// Compiles a PL/pgSQL body.
 ///
 /// # Errors
-/// PostgreSQL's, with positions in the body.
+/// The same errors as in PostgreSQL, with positions relative to the body.
 pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResult<Function> {
     scope.tx.load_plpgsql();
     let line = Cell::new(1);
@@ -102,7 +103,7 @@ pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResu
             Err(error)
         }
     };
-    // A position in the client's own statement says enough.
+    // An error with a position in the client's own statement needs no context line.
     compiled.map_err(|error| match error.fields().position {
         Some(_) if !source.is_called => written.place(error),
         _ => written.place(error).context(format!(
@@ -184,7 +185,7 @@ fn compile_body(
     })
 }
 
-/// `variable_conflict` and `print_strict_params`, from the body or else the settings.
+/// Returns the values of `variable_conflict` and `print_strict_params`. Options in the body override the settings.
 fn options_of(scope: &StatementScope<'_>, body: &Body) -> PgResult<(NameConflict, bool)> {
     let settings = scope.tx.settings.borrow();
     let mut conflict = match settings.text(Parameter::PlpgsqlVariableConflict) {
@@ -211,7 +212,7 @@ impl Compiler<'_> {
         AnalyzeContext { catalog: scope.catalog(), env, path: &scope.path, params: Params::fixed(Vec::new()) }
     }
 
-    /// Sends a warning whose position is in the body as it was written.
+    /// Sends a warning whose position refers to the original text of the body.
     fn warn(&self, warning: PgError) {
         self.scope.tx.notice(match self.source.begins {
             Some(begins) => warning.moved_by(begins),
@@ -230,7 +231,8 @@ impl Compiler<'_> {
         self.next_id
     }
 
-    /// The variables of the parameters, and what the function gives.
+    /// Declares the variables for the function's parameters. Returns the slots of the inputs and the shape of the
+    /// result.
     fn signature(&mut self) -> PgResult<(Vec<Slot>, Shape)> {
         if self.source.arguments.contains(&types::ANYARRAY) {
             let message = "PL/pgSQL functions cannot accept type anyarray";
@@ -288,7 +290,7 @@ impl Compiler<'_> {
                 let message = "event trigger functions cannot have declared arguments";
                 return Err(PgError::new(code::INVALID_FUNCTION_DEFINITION, message));
             }
-            // They stand where other triggers have their rows.
+            // Return these two slots in place of the NEW and OLD slots of other triggers.
             return Ok(Some((
                 self.add_value("tg_event", types::TEXT)?,
                 self.add_value("tg_tag", types::TEXT)?,
@@ -310,13 +312,13 @@ impl Compiler<'_> {
         Ok(Some((new, old)))
     }
 
-    /// A variable of a plain type that the language itself declares.
+    /// Declares a predefined variable of a scalar type.
     fn add_value(&mut self, name: &str, type_oid: Oid) -> PgResult<Slot> {
         let ty = type_of_value(&self.scope.catalog(), type_oid, -1)?;
         Ok(self.add(name.into(), ty, true))
     }
 
-    /// Adds a variable to the innermost scope.
+    /// Adds a variable to the innermost scope, and returns its slot.
     fn add(&mut self, name: Arc<str>, ty: VariableType, visible: bool) -> Slot {
         self.looks_up |= matches!(ty, VariableType::Row(..));
         let slot = self.variables.len();
@@ -329,13 +331,13 @@ impl Compiler<'_> {
         slot
     }
 
-    /// An expression or statement with the variables that it may mean.
+    /// Compiles an SQL expression or statement, and collects the variables that it may refer to.
     fn expression(&self, fragment: &Fragment, form: Form) -> PgResult<Expression> {
         let mentioned = words(&fragment.text);
         let mut inputs: Vec<Input> = Vec::new();
         let by_number = mentioned.iter().any(|word| word.starts_with('$'));
         if by_number {
-            // Numbers mean the parameters, so that these come first, in their order.
+            // `$n` refers to the function's parameters, so these must come first, in their declared order.
             for slot in &self.parameters {
                 let qualifier = self.scopes[0].label.clone().unwrap_or_default();
                 let name = self.variables[*slot].name.clone();
@@ -354,7 +356,8 @@ impl Compiler<'_> {
         let number = self.next_program.replace(self.next_program.get() + 2);
         let mut expression = Expression::read(&fragment.text, form, inputs, self.conflict, number)
             .map_err(|error| error.moved_by(fragment.pos))?;
-        // As in PostgreSQL, a piece of SQL warns for itself: when it is checked, and when it is first used.
+        // As in PostgreSQL, each SQL fragment sends its own escape warnings: when the function is validated, and when
+        // the fragment is first used.
         if self.source.is_checked() {
             self.warn_of_escapes(fragment.pos, fragment.text.len());
         } else if self.source.row.is_some() {

@@ -2,7 +2,7 @@
 
 use redoubt_error::{SqlState, code};
 
-/// Not PostgreSQL's names, but functions written for the first release may have them.
+/// Condition names that PostgreSQL does not have, but that functions written for Redoubt's first release may use.
 const ALIASES: &[(SqlState, &str)] = &[
     (code::L_E_INVALID_SPECIFICATION, "l_e_invalid_specification"),
     (code::INVALID_ARGUMENT_FOR_LOG, "invalid_argument_for_log"),
@@ -30,7 +30,7 @@ const ALIASES: &[(SqlState, &str)] = &[
     (code::INVALID_PSTATEMENT_DEFINITION, "invalid_pstatement_definition"),
 ];
 
-/// The codes that a condition's name stands for.
+/// Returns the SQLSTATE codes that have the given condition name.
 pub(super) fn codes_named(name: &str) -> impl Iterator<Item = SqlState> {
     code::ALL.iter().chain(ALIASES).filter(move |(_, known)| *known == name).map(|(state, _)| *state)
 }

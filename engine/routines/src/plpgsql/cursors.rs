@@ -1,5 +1,5 @@
-//! Cursors of functions. They are the session's, under names that variables of type `refcursor` hold, and may outlive
-//! the call.
+//! Cursors in PL/pgSQL. They belong to the session and may outlive the call. A variable of type `refcursor` contains a
+//! cursor's name.
 
 use super::expression::{Columns, Expression, Value};
 use super::machine::Machine;
@@ -14,7 +14,7 @@ use redoubt_statement::running::changes_rows;
 use redoubt_version::{Behavior, Leniency};
 
 impl Machine<'_> {
-    /// The name of the cursor that a variable stands for.
+    /// Returns the cursor name that a variable contains, or an error if it is NULL.
     fn cursor_name(&self, slot: Slot) -> PgResult<String> {
         match &self.values[slot] {
             Datum::Null => {
@@ -26,7 +26,8 @@ impl Machine<'_> {
         }
     }
 
-    /// The name for a cursor that is to be opened: the variable's value, or one that nobody has.
+    /// Returns the name for a cursor that is about to be opened: the variable's value or, if that is NULL, a generated
+    /// unique name.
     fn new_cursor_name(&mut self, slot: Slot) -> PgResult<String> {
         if !self.values[slot].is_null() {
             return self.cursor_name(slot);
@@ -45,7 +46,7 @@ impl Machine<'_> {
         Ok(name)
     }
 
-    /// OPEN of a cursor that was declared with its query.
+    /// Executes OPEN for a bound cursor, which was declared with its query.
     pub fn open_declared(&mut self, slot: Slot, arguments: &[Expression]) -> PgResult<()> {
         let function = self.function;
         let declared = function.variables[slot].cursor.map(|at| &function.cursors[at]);
@@ -78,7 +79,8 @@ impl Machine<'_> {
             && *variable.name == *name
             && !self.open_cursors.contains(&slot);
         match host.open_cursor(&name, planned.clone(), values.clone(), scroll, &query.origin.text) {
-            // Another call has a cursor of this name. Released versions allow that, as PostgreSQL 16 does.
+            // Another call has a cursor with this name, so generate one. Earlier Redoubt releases allow this case, as
+            // PostgreSQL 16 does.
             Err(error)
                 if has_first_name
                     && error.code() == code::DUPLICATE_CURSOR
@@ -90,7 +92,7 @@ impl Machine<'_> {
         }
     }
 
-    /// OPEN FOR.
+    /// Executes OPEN ... FOR.
     pub fn open_rows(&mut self, slot: Slot, scroll: Option<bool>, rows: &Rows) -> PgResult<()> {
         match rows {
             Rows::Query(query) => self.open_query(slot, scroll, query),
@@ -107,7 +109,7 @@ impl Machine<'_> {
         self.caller.host.close_cursor(&name)
     }
 
-    /// FETCH and MOVE.
+    /// Executes FETCH or MOVE.
     pub fn fetch(
         &mut self,
         slot: Slot,
@@ -128,7 +130,7 @@ impl Machine<'_> {
             Direction::AbsoluteTo(row) => FetchDirection::Absolute(count(self, row)?),
             Direction::RelativeBy(by) => FetchDirection::Relative(count(self, by)?),
         };
-        // A negative number of rows is a way back.
+        // A negative row count moves backward.
         let direction = match direction {
             FetchDirection::Forward(rows) if rows < 0 => FetchDirection::Backward(-rows),
             other => other,
@@ -143,7 +145,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// The last row that a cursor passes on its way.
+    /// Moves a cursor. Returns its columns, the last row that it moved over, and the number of rows.
     fn next_of_cursor(
         &mut self,
         name: &str,
@@ -158,7 +160,7 @@ impl Machine<'_> {
         Ok((columns, row, passed))
     }
 
-    /// FOR over a declared cursor, which is opened for the loop.
+    /// Executes a FOR loop over a bound cursor, which is open for the duration of the loop.
     pub fn for_cursor(
         &mut self,
         target: Slot,
@@ -172,7 +174,8 @@ impl Machine<'_> {
         self.caller.routines.loop_cursors.borrow_mut().push(name.clone());
         let ended = self.rounds_of_cursor(&name, target, body);
         self.caller.routines.loop_cursors.borrow_mut().pop();
-        // After an error too: no abort would close one that is held.
+        // Close the cursor even after an error, because a transaction abort would not close it if it has become
+        // holdable.
         let closed = self.caller.host.close_cursor(&name);
         let (found, flow) = ended?;
         closed?;
@@ -183,7 +186,7 @@ impl Machine<'_> {
         Ok(flow)
     }
 
-    /// Also says whether there was a row.
+    /// Runs the loop's body for each row of a cursor. Returns whether there was any row, and how execution continues.
     fn rounds_of_cursor(&mut self, name: &str, target: Slot, body: &Loop) -> PgResult<(bool, Flow)> {
         let (targets, mut found) = ([Target { slot: target, path: Vec::new() }], false);
         loop {

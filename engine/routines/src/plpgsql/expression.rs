@@ -1,6 +1,6 @@
-//! SQL inside of functions: read once, analyzed with the variables as parameters, planned, and kept as long as the
-//! plan is good (PostgreSQL's `exec_prepare_plan`). An expression that is nothing but that is computed without an
-//! executor (`exec_eval_simple_expr`).
+//! SQL expressions and statements inside PL/pgSQL. Each is parsed once, analyzed with the variables as parameters, and
+//! planned. The plan is cached while it remains valid (PostgreSQL's `exec_prepare_plan`). A simple expression is
+//! evaluated without the executor (`exec_eval_simple_expr`).
 
 mod kept_plans;
 mod origin;
@@ -28,7 +28,7 @@ use simple::Simple;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A variable that the text may mean.
+/// A variable that the SQL text may refer to.
 #[derive(Clone, Debug)]
 pub(super) struct Input {
     pub slot: Slot,
@@ -36,47 +36,48 @@ pub(super) struct Input {
     pub name: Arc<str>,
 }
 
-/// A piece of SQL.
+/// An SQL expression or statement in a PL/pgSQL body.
 pub(super) struct Expression {
     pub origin: Origin,
-    /// That of its program in an activation. The next is that of the element which it appends to an array.
+    /// The index of the expression's program in an `Activation`. If the expression appends to an array, the next index
+    /// is the program for the appended element.
     pub number: usize,
-    /// If it constructs a row: a bit for each of the first fields that is a literal without a type.
+    /// If the expression is a row constructor, a bit mask of those among its first 64 fields that are untyped literals.
     pub untyped_fields: u64,
-    /// What its first use has to say of backslashes.
+    /// The warnings about backslash escapes to send when the expression is first used.
     pub escape_warnings: Mutex<Vec<PgError>>,
     statement: StatementKind,
     inputs: Vec<Input>,
-    /// The names in the text.
+    /// The identifiers that appear in the text.
     words: Vec<String>,
-    /// One of them is a system column's.
+    /// Whether one of the identifiers is the name of a system column.
     names_system_column: bool,
     conflict: NameConflict,
     ready: Arc<Mutex<Option<Ready>>>,
 }
 
-/// A plan, and what it was made for.
+/// A cached plan, and the variable types that it was built for.
 struct Ready {
-    /// The types of the variables, where those can change.
+    /// The types of the input variables when the plan was built, for those whose type can change.
     shapes: Vec<Shape>,
     plan: Kept,
 }
 
-/// What a variable was when a plan was made.
+/// The type that a variable had when a plan was built.
 #[derive(Clone, Debug)]
 pub(super) enum Shape {
     Fixed,
     Tested(Oid),
     Unassigned,
     Record(Oid, TupleDesc),
-    /// A table that only the call has.
+    /// A table that is only visible to this call, namely a trigger's transition table.
     Table(Arc<str>, Oid),
 }
 
 enum Kept {
     Simple(Arc<Simple>),
     Query(Arc<CachedPlan>, Columns),
-    /// A query whose plan was dropped to free memory.
+    /// A query whose plan was evicted to free memory.
     Evicted(Box<ResolvedNames>),
 }
 
@@ -92,7 +93,7 @@ impl Shape {
         }
     }
 
-    /// Whether a variable still has it.
+    /// Whether the variable in `slot` still has this type.
     #[inline]
     pub fn fits(&self, machine: &Machine<'_>, slot: Slot) -> bool {
         match self {
@@ -107,17 +108,17 @@ impl Shape {
     }
 }
 
-/// A value with its type.
+/// A value together with its type.
 pub(super) struct Value {
     pub datum: Datum,
     pub ty: ColumnType,
 }
 
 impl Expression {
-    /// Reads the text.
+    /// Parses an SQL fragment.
     ///
     /// # Errors
-    /// Those of syntax, with positions in the text.
+    /// Syntax errors, with positions relative to `text`.
     pub fn read(
         text: &str,
         form: Form,
@@ -138,7 +139,7 @@ impl Expression {
                 }
             }
         };
-        // Only the trees of queries are needed; a utility statement is run as it stands.
+        // Only the parse trees of queries are needed for analysis; a utility statement is executed as written.
         let (words, ready) = (redoubt_sql::plpgsql::words(text), Arc::default());
         Ok(Expression {
             origin: Origin { text: text.into(), form },
@@ -154,7 +155,7 @@ impl Expression {
         })
     }
 
-    /// The utility statement that it is, if it is one.
+    /// Returns the utility statement, if this fragment is one.
     pub fn utility(&self) -> Option<&UtilityStatement> {
         match &self.statement {
             StatementKind::Utility(utility) => Some(utility),
@@ -162,7 +163,7 @@ impl Expression {
         }
     }
 
-    /// Whether it is a bare name.
+    /// Whether the expression consists of a single identifier.
     pub fn is_one_name(&self) -> bool {
         matches!(&self.words[..], [only] if self.origin.text.trim().trim_matches('"').eq_ignore_ascii_case(only))
     }
@@ -175,12 +176,13 @@ impl Expression {
         matches!(self.utility(), Some(UtilityStatement::Do { .. }))
     }
 
-    /// An error of it.
+    /// Adds this fragment's text to an error, as its context or its internal query.
     pub fn blame(&self, error: PgError) -> PgError {
         self.origin.blame(error)
     }
 
-    /// An error of its program names it only for the sake of a position, or as a cursor's argument.
+    /// Annotates an error from the expression's program with the expression's text, but only if the error has a
+    /// position or the expression is a cursor argument.
     #[cold]
     pub fn blame_position(&self, error: PgError) -> PgError {
         let is_named = error.fields().position.is_some() || matches!(self.origin.form, Form::Argument(_));
@@ -193,7 +195,7 @@ impl Expression {
         self.inputs.iter().map(shape).chain(tables).collect()
     }
 
-    /// The tables of the call that the text names.
+    /// Returns the call's transition tables that the text mentions.
     fn tables<'m>(
         &self,
         machine: &'m Machine<'_>,
@@ -201,12 +203,13 @@ impl Expression {
         machine.tables.iter().filter(|(name, _, _)| self.words.iter().any(|word| **word == **name))
     }
 
-    /// The system columns of a trigger's OLD and NEW, if the text may want them. They are the last parameters.
+    /// Returns the system columns of a trigger's OLD and NEW, if the text may refer to them. They are passed as the
+    /// last parameters.
     fn system_rows<'m>(&self, machine: &'m Machine<'_>) -> &'m [Datum] {
         if self.names_system_column { &machine.system_rows } else { &[] }
     }
 
-    /// Whether the variables are what they were when a plan was made.
+    /// Whether the variables still have the types in `shapes`, which a plan was built for.
     fn fits(&self, machine: &Machine<'_>, shapes: &[Shape]) -> bool {
         if machine.tables.is_empty() && shapes.iter().all(|shape| matches!(shape, Shape::Fixed)) {
             return true;
@@ -220,7 +223,8 @@ impl Expression {
         same_tables && self.inputs.iter().zip(shapes).all(|(input, shape)| shape.fits(machine, input.slot))
     }
 
-    /// The variables as parameters: their names and types. Every analysis begins here, and the first sends the warnings.
+    /// Returns the names and types of the variables, as query parameters. Every analysis starts with this call, and the
+    /// first one also sends the escape warnings.
     pub fn params(&self, machine: &Machine<'_>) -> Params {
         let (tx, warnings) = (machine.caller.tx, std::mem::take(&mut *self.escape_warnings.lock()));
         if !warnings.is_empty() && tx.settings.bool(Parameter::EscapeStringWarning) {
@@ -260,7 +264,7 @@ impl Expression {
         Params::named(oids, Arc::new(VariableNames { names, conflict: self.conflict, tables }))
     }
 
-    /// The variable that an argument of CALL is, so that an output parameter can be assigned to it.
+    /// Resolves an argument of CALL to a variable, so that an output parameter can be assigned to it.
     pub fn variable_of(&self, column: &ast::ColumnRef) -> Option<Target> {
         let named = |name: &str| self.inputs.iter().rev().find(|input| *input.name == *name);
         let target = |input: &Input, fields: &[ast::Ident]| Target {
@@ -277,7 +281,7 @@ impl Expression {
         named(first.as_str()).map(|input| target(input, rest))
     }
 
-    /// The variables' values.
+    /// Returns the current values of the query's parameters.
     pub fn values(&self, machine: &Machine<'_>) -> Vec<Datum> {
         let mut values = Vec::from_iter(self.inputs.iter().map(|input| machine.values[input.slot].clone()));
         self.tables(machine).for_each(|(_, _, rows)| values.push(rows.clone()));
@@ -285,18 +289,19 @@ impl Expression {
         values
     }
 
-    /// The variables that have a part in it, with their values: what `print_strict_params` shows.
+    /// Returns the names and slots of the variables that the fragment uses, for `print_strict_params`.
     pub fn shown_inputs(&self) -> impl Iterator<Item = (&str, Slot)> {
         self.inputs.iter().map(|input| (&*input.name, input.slot))
     }
 
-    /// The statement to be planned.
+    /// Returns the statement to plan. It is an error if the fragment is a utility statement.
     pub fn dml(&self) -> PgResult<DmlStatement> {
         let dml = self.statement.as_dml();
         dml.ok_or_else(|| PgError::internal("a utility statement was to be planned"))
     }
 
-    /// The plan of a query, its tables locked. If it was kept, the machine is left with the scope to run it in.
+    /// Returns the plan for a query, with its tables locked. If a cached plan is reused, `machine.scope` is set to the
+    /// scope in which to run it.
     pub fn plan(&self, machine: &mut Machine<'_>) -> PgResult<(Planned, Columns)> {
         let caller = machine.caller;
         let callers = machine.callers.clone();
@@ -336,7 +341,8 @@ impl Expression {
         Ok((planned, columns))
     }
 
-    /// A custom plan would read a constant such as `'now'` anew.
+    /// Whether to try a custom plan instead of the generic one. Never true for a plan with a constant such as `'now'`,
+    /// which replanning would evaluate again.
     fn prefers_custom(&self, machine: &Machine<'_>, generic: &CachedPlan) -> bool {
         let planned = &generic.planned;
         let pays =
@@ -354,7 +360,7 @@ impl Expression {
         Ok(custom.inspect(|custom| generic.note_custom(custom)).map(|custom| (custom, columns)))
     }
 
-    /// Whether an earlier plan has checked USAGE on the schemas that the query names.
+    /// Whether an earlier plan has already checked USAGE on the schemas that the query refers to.
     fn has_resolved_names(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> bool {
         self.ready.lock().as_ref().is_some_and(|ready| match &ready.plan {
             Kept::Simple(_) => false,
@@ -364,13 +370,14 @@ impl Expression {
         })
     }
 
-    /// Plans and locks, for the variables' values if they are given.
+    /// Plans the query and locks its tables. If `values` is not empty, builds a custom plan for those parameter values.
     fn plan_for(&self, machine: &Machine<'_>, values: &[Datum], columns: &mut Columns) -> PgResult<Planned> {
         let (tx, dml) = (machine.caller.tx, self.dml()?);
         let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
             let params = self.params(machine);
-            // USAGE is checked only for names that are looked up under the scope's own path, and not under a copy.
+            // USAGE is only checked for names that are looked up through the scope's own search path, so passing a copy
+            // skips the check.
             let copy = self.has_resolved_names(machine, scope).then(|| scope.path.clone());
             let path = copy.as_ref().unwrap_or(&scope.path);
             let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path, params };
@@ -400,7 +407,7 @@ fn untyped_fields(statement: &StatementKind) -> u64 {
     fields.iter().zip(0..u64::BITS).map(|(field, at)| u64::from(is_untyped(field)) << at).sum()
 }
 
-/// The fields of a record, for the analyzer. A dropped column is one that no name fits.
+/// Returns a record's fields for the analyzer. A dropped column gets an empty name, which no identifier matches.
 fn fields_of(desc: &TupleDesc) -> Vec<(Arc<str>, ColumnType)> {
     let field = |attribute: &Attribute| {
         let name = if attribute.dropped { "".into() } else { attribute.name.clone() };

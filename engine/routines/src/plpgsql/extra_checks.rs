@@ -1,10 +1,10 @@
-//! `plpgsql.extra_errors` and `plpgsql.extra_warnings`.
+//! The settings `plpgsql.extra_errors` and `plpgsql.extra_warnings`.
 
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 
-/// How what a check finds is reported, if the check is on.
+/// Returns the severity with which violations of `check` are reported, or `None` if the check is disabled.
 pub(super) fn severity_of(tx: Transaction<'_>, check: &str) -> Option<Severity> {
     let lists = |setting| {
         let checks = tx.settings.text(setting);

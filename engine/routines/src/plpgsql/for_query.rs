@@ -1,7 +1,8 @@
-//! FOR over the rows of a query.
+//! FOR loops over the rows of a query.
 //!
-//! Where no transaction can end, PostgreSQL fetches a loop's rows in batches before the body runs for them. A query that locks
-//! rows or calls functions with effects can tell, so it is fetched in the same batches here.
+//! Where the transaction cannot end, PostgreSQL fetches a loop's rows in batches before it runs the body for them. This
+//! is observable if the query locks rows or calls functions with side effects, so such queries are fetched in the same
+//! batches here.
 
 use super::loop_queries::LoopQuery;
 use super::machine::{Machine, Running};
@@ -20,13 +21,14 @@ use std::collections::VecDeque;
 
 const FIRST_BATCH_ROWS: usize = 10;
 const LATER_BATCH_ROWS: usize = 50;
-/// A batch ends early at this size, so that a loop over large values stays within the memory limit.
+/// A batch ends early when it reaches this size, so that a loop over large values stays within the memory limit.
 const MAX_BATCH_BYTES: usize = 16 << 20;
 
-/// Where a loop's rows come from.
+/// The source of a loop's rows.
 enum Source<'s> {
     Own(RowStream<'s>),
-    /// The body may have to end the query, to commit or to run DDL.
+    /// A query that is registered with the session, because the loop's body may have to end it in order to commit or to
+    /// run DDL.
     Shared(LoopQuery<'s>),
 }
 
@@ -48,18 +50,18 @@ impl Source<'_> {
     }
 }
 
-/// The rows that have been fetched before their turn.
+/// The rows that have been fetched ahead of the loop.
 struct Batches {
     rows: VecDeque<Vec<Datum>>,
     next_size: usize,
     has_effects: bool,
     is_at_end: bool,
-    /// The error of the row after these. It is raised if the loop gets that far.
+    /// The error from fetching the row after these. It is only raised if the loop reaches that row.
     error: Option<PgError>,
 }
 
 impl Batches {
-    /// Returns nothing if the rows may as well be fetched one by one.
+    /// Creates the prefetch buffer for a loop, or returns `None` if the rows can just as well be fetched one at a time.
     fn for_loop(machine: &Machine<'_>, rows: &RowStream<'_>) -> PgResult<Option<Batches>> {
         let RowStream::Running(running) = rows else { return Ok(None) };
         if !machine.prefetches || running.statement.changes_rows() {
@@ -100,7 +102,8 @@ impl Batches {
                 }
                 Ok(false) => self.is_at_end = true,
                 Err(error) => {
-                    // What a failed call has written is undone only if its error is raised.
+                    // Raise the error now if the failed call has written anything, because only raising it undoes those
+                    // writes.
                     if error.is_transient()
                         || machine.caller.tx.refuses(Leniency::UnreachedLoopErrors)
                         || self.unused_command(machine)? != before
@@ -114,7 +117,7 @@ impl Batches {
         Ok(())
     }
 
-    /// A value that changes whenever the query's functions write something.
+    /// Returns a command ID that changes whenever the query's functions write something.
     fn unused_command(&self, machine: &Machine<'_>) -> PgResult<Option<CommandId>> {
         if !self.has_effects {
             return Ok(None);
@@ -124,7 +127,7 @@ impl Batches {
     }
 }
 
-/// Whether computing a row of the plan may change something, or see what the loop's body has changed.
+/// Whether computing a row of the plan may have side effects, or may see changes made by the loop's body.
 fn has_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
     if let Some(known) = plan.has_effects.get() {
         return Ok(*known);
@@ -144,8 +147,9 @@ fn find_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
 }
 
 impl<'s> Machine<'s> {
-    /// Hands a loop's query to the session. If its rows may have to be stored early, that could be in the middle of one of the
-    /// body's statements, where no effects must happen. So a query that has some is stored now.
+    /// Registers a loop's query with the session. Its rows might later have to be materialized in the middle of one of
+    /// the body's statements, where side effects are not allowed. A query with side effects is therefore materialized
+    /// now.
     fn share(&mut self, running: Running<'s>) -> PgResult<LoopQuery<'s>> {
         let plan = running.statement.plan();
         let is_visible = !plan.read_only || has_effects(&running.scope, plan)?;
@@ -156,7 +160,7 @@ impl<'s> Machine<'s> {
         Ok(query)
     }
 
-    /// FOR over the rows of a query.
+    /// Executes a FOR loop over the rows of a query.
     pub fn for_rows(&mut self, targets: &[Target], rows: &Rows, body: &Loop) -> PgResult<Flow> {
         let mut rows = self.open_stream(rows, |tag, _| cannot_open(&format!("{tag} query")))?;
         let mut forbids_commit = !rows.is_select();

@@ -1,4 +1,4 @@
-//! Types of variables.
+//! Maps SQL types to the types of PL/pgSQL variables.
 
 use super::program::VariableType;
 use redoubt_analyze::query::ColumnType;
@@ -6,10 +6,10 @@ use redoubt_catalog::CatalogView;
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, types};
 
-/// What a variable of a type holds.
+/// Returns the `VariableType` for a variable of the given SQL type.
 ///
 /// # Errors
-/// `XX000` when there is no such type; those of reading the catalogs.
+/// `XX000` if the type does not exist. Also fails if the catalogs cannot be read.
 pub(super) fn type_of_value(catalog: &CatalogView<'_>, type_oid: Oid, typmod: i32) -> PgResult<VariableType> {
     if type_oid == types::RECORD {
         return Ok(VariableType::Record);

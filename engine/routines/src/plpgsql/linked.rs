@@ -1,5 +1,5 @@
-//! The programs of a function's expressions and casts, linked to its variables and kept from call to call. One check stands
-//! for all that are self-contained: see the README.
+//! Activations: the programs for a function's expressions and casts, linked to its variables and reused across calls. A
+//! single check validates all self-contained programs at once; see the README.
 
 use super::expression::{Shape, Value};
 use super::machine::Machine;
@@ -17,40 +17,40 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
-/// How many activations a function keeps. It has more than one only if it calls itself.
+/// The maximum number of idle activations that a function caches. Only a recursive function has more than one.
 const MAX_IDLE: usize = 32;
-/// The generation of a program that has to be checked by itself. Real ones begin behind it.
+/// The generation of a program that must be validated individually. Real generations start after this value.
 const UNMARKED: u64 = 0;
-/// A call's generation while its stamp may have changed.
+/// The value of `Machine::verified_generation` while the activation's stamp may be out of date.
 pub(super) const UNVERIFIED: u64 = u64::MAX;
 
-/// The types and modifiers that a cast leads from and to.
+/// The source and target of a cast, each as (type, type modifier).
 pub(super) type CastKey = ((Oid, i32), (Oid, i32));
 
-/// What a call takes over from an earlier one.
+/// The storage and linked programs for one call of a function, which later calls reuse.
 #[derive(Default)]
 pub(super) struct Activation {
-    /// The variables, and behind them the programs' regions. The machine has them while it runs.
+    /// The variables, followed by the programs' working slots. During a call they are moved into the `Machine`.
     values: Vec<Datum>,
-    /// By the expressions' numbers, and behind those the casts.
+    /// The linked programs: first those of the expressions, by program index, then those of the casts.
     programs: Vec<Option<Box<Linked>>>,
     casts: Vec<CastKey>,
-    /// What the programs of the present generation were checked under.
+    /// The environment in which the programs of the current generation were validated.
     stamp: Option<Stamp>,
     generation: u64,
-    /// The columns of the query's row that each row variable was last given.
+    /// For each row variable, the descriptor of the query row that was last assigned to it.
     pub row_descs: Vec<Option<TupleDesc>>,
 }
 
 struct Linked {
     program: LinkedProgram,
     ty: ColumnType,
-    /// Of the variables whose types can change.
+    /// The types that the program was compiled for, for those variables whose type can change.
     shapes: Vec<(Slot, Shape)>,
     generation: u64,
 }
 
-/// All that decides what an expression means, besides its variables' types.
+/// A record of everything that determines the meaning of an expression, apart from the types of its variables.
 struct Stamp {
     catalogs: CatalogState,
     search_path: Arc<[String]>,
@@ -59,7 +59,8 @@ struct Stamp {
 }
 
 impl Stamp {
-    /// Nothing if others have changed the catalogs since the environment's scope was made.
+    /// Captures the stamp of an environment. Returns `None` if other sessions have changed the catalogs since the
+    /// environment's scope was created.
     fn of(env: &StatementEnv<'_>) -> Option<Stamp> {
         let (catalogs, settings) = (env.catalog.state()?, env.tx.settings);
         let (search_path, formats) = (settings.search_path(), settings.formats());
@@ -77,7 +78,7 @@ impl Stamp {
 }
 
 impl Function {
-    /// An activation and its values, with all variables NULL.
+    /// Returns an idle or new activation and its value slots, with all variables set to NULL.
     pub(super) fn activate(&self) -> (Box<Activation>, Vec<Datum>) {
         let idle = self.idle.lock().pop();
         let mut activation = idle.unwrap_or_else(|| {
@@ -89,7 +90,7 @@ impl Function {
         (activation, values)
     }
 
-    /// Keeps them for another call.
+    /// Returns an activation and its value slots to the function's cache, for reuse by a later call.
     pub(super) fn deactivate(&self, mut activation: Box<Activation>, mut values: Vec<Datum>) {
         values[..self.variables.len()].iter_mut().for_each(|value| value.set(Datum::Null));
         activation.values = values;
@@ -101,7 +102,7 @@ impl Function {
 }
 
 impl Activation {
-    /// The number of a cast's program.
+    /// Returns the index of a cast's program, allocating one if necessary.
     pub fn number_of_cast(&mut self, key: CastKey) -> usize {
         let first = self.programs.len() - self.casts.len();
         first
@@ -119,7 +120,7 @@ impl Activation {
 }
 
 impl Machine<'_> {
-    /// Whether a program is self-contained and still good, so that [`Machine::run_ready`] may follow.
+    /// Whether a program is self-contained and still valid, so that it can be run with [`Machine::run_verified`].
     #[inline(always)]
     pub fn is_ready(&mut self, number: usize) -> PgResult<bool> {
         match &self.activation.programs[number] {
@@ -157,7 +158,8 @@ impl Machine<'_> {
         self.activation.stamp.as_ref().is_some_and(|stamp| stamp.holds(env))
     }
 
-    /// Runs a program that is ready. Its value stays in the slot that is returned, until it is taken.
+    /// Runs a program for which `is_verified` returned true. Returns the slot that holds its result until `take_output`
+    /// is called, and the result type.
     #[inline(always)]
     pub fn run_ready(&mut self, number: usize) -> PgResult<(Slot, ColumnType)> {
         let linked = self.activation.linked(number);
@@ -171,7 +173,7 @@ impl Machine<'_> {
         Ok((output, linked.ty))
     }
 
-    /// Runs a program that was found good in this scope.
+    /// Runs a program that has been validated in `scope`.
     pub fn run_linked(&mut self, number: usize, scope: &StatementScope<'_>) -> PgResult<Value> {
         let linked = self.activation.linked(number);
         let output = (run_in_scope(&mut linked.program, &mut self.values, scope)?, linked.ty);
@@ -183,12 +185,13 @@ impl Machine<'_> {
         Value { datum: std::mem::replace(&mut self.values[slot], Datum::Null), ty }
     }
 
-    /// Where a program's columns go that are no variables.
+    /// Returns the slots for those input columns of a program that are not variables.
     pub fn own_columns(&mut self, number: usize) -> &mut [Datum] {
         &mut self.values[self.activation.linked(number).program.own_columns()]
     }
 
-    /// Puts a program whose first columns are these variables under a number, unless it is there.
+    /// Links a program whose first columns are `variables`, and stores it at index `number`. Does nothing if it is
+    /// already there.
     pub fn link(
         &mut self,
         number: usize,
@@ -205,7 +208,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Notes that a self-contained program is good in the kept scope, since whose making no user's code has run.
+    /// Records that a self-contained program is valid in the cached scope. No user code may have run since that scope
+    /// was created.
     pub fn mark(&mut self, number: usize, scope: &StatementScope<'_>, variables: impl Iterator<Item = Slot>) {
         let env = scope.env();
         if !self.has_stamp_of(&env) {
@@ -224,20 +228,21 @@ impl Machine<'_> {
     }
 }
 
-/// Whether an expression runs no user's code, changes nothing and reads no table, so that it needs no snapshot.
+/// Whether an expression runs no user code, has no side effects and reads no table, so that it needs no snapshot.
 pub(super) fn is_self_contained(expr: &Expr) -> bool {
     !visit::any(expr, &mut |node, _| match node {
-        // A domain has constraints.
+        // A cast to a user-defined type may check the constraints of a domain.
         Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => !is_built_in(ty.type_oid),
         _ => !visit::own_calls(node).all(is_self_contained_call),
     })
 }
 
 fn is_self_contained_call(call: &Call) -> bool {
-    /// `textanycat`, `anytextcat`, `concat_ws`, `row_to_json`, `to_json`, `json_build_object`, `jsonb_build_object` and
-    /// `to_jsonb`, which are stable only because they print their arguments.
+    /// The OIDs of `textanycat`, `anytextcat`, `concat_ws`, `row_to_json`, `to_json`, `json_build_object`,
+    /// `jsonb_build_object` and `to_jsonb`. These are only STABLE rather than IMMUTABLE because they convert their
+    /// arguments to text.
     const PRINTING: [Oid; 8] = [2003, 2004, 3059, 3155, 3176, 3200, 3273, 3787];
-    // Those that are written in SQL cast to text, for which a user's type may have a function.
+    // Those that are written in SQL use a cast to text, which for a user-defined type may call a user-defined function.
     let may_cast = call.function.is_none() && !call.arg_types.iter().copied().all(is_built_in);
     let reads_no_table = call.properties.is_immutable()
         || matches!(call.properties.effect, Effect::ReadsSettings | Effect::Independent)

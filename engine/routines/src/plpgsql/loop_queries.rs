@@ -1,7 +1,8 @@
 //! The queries of FOR loops whose bodies may end the transaction.
 //!
-//! Such a query is fetched as the loop goes. The first COMMIT or ROLLBACK, which may be in a procedure that the body calls,
-//! stores the remaining rows and ends the query. So the session keeps these queries, and not the calls that loop over them.
+//! Such a query is fetched incrementally as the loop runs. The first COMMIT or ROLLBACK, which may be in a procedure
+//! that the body calls, materializes the remaining rows and ends the query. These queries are therefore owned by the
+//! session, rather than by the calls that loop over them.
 
 use super::expression::Origin;
 use super::machine::{Machine, Running, blame_in_loop, is_statement, statement_text};
@@ -21,17 +22,18 @@ use redoubt_txn::Snapshot;
 use redoubt_version::Leniency;
 use std::cell::RefCell;
 
-/// One entry for each loop, the outermost first.
+/// The session's loop queries, with one entry per active loop and the outermost first.
 #[derive(Default)]
 pub(crate) struct LoopQueries(RefCell<Vec<Entry>>);
 
 enum Entry {
     Running(Box<Query>),
-    /// The remaining rows, and how many the statement has returned or changed.
+    /// The remaining rows, and the number of rows that the statement returned or modified.
     Stored(Box<StoredRows>, u64),
-    /// Storing has failed. The loop fails too, even if the planner has ignored the error of the call that caused it.
+    /// Materializing the rows failed. The loop then fails too, even if the planner ignored the error of the call that
+    /// triggered it.
     Failed(PgError),
-    /// It has been taken out to run.
+    /// The entry has been temporarily taken out in order to run its query.
     Absent,
 }
 
@@ -40,23 +42,24 @@ struct Query {
     snapshot: Snapshot,
     origin: Origin,
     meter: NestedMeter,
-    /// See [`StatementScope::swap_calls`].
+    /// The functions that the statement has called; see [`StatementScope::swap_calls`].
     calls: Vec<(Oid, Oid)>,
-    /// How many switches to an owner's role, and how many subtransactions, were around the loop when it began.
+    /// The number of switches to an owner's role and the number of subtransactions that were active when the loop
+    /// started.
     began_under: (u32, usize),
 }
 
-/// A loop's handle on its entry, which goes when this is dropped.
+/// A loop's handle to its entry in `LoopQueries`. Dropping the handle removes the entry.
 pub(super) struct LoopQuery<'s> {
     caller: Caller<'s>,
     at: usize,
     audit: AuditedPlan<'s>,
-    /// The row that was fetched last.
+    /// The most recently fetched row.
     pub row: Vec<Datum>,
 }
 
 impl<'s> LoopQuery<'s> {
-    /// Hands a query to the session. Its changes must be complete.
+    /// Registers a running query with the session. The query must have completed all of its data modifications.
     pub fn new(machine: &mut Machine<'s>, running: Running<'s>) -> Self {
         let Running { scope, statement, origin, meter, audit, .. } = running;
         let (caller, snapshot) = (machine.caller, scope.snapshot.clone());
@@ -74,7 +77,7 @@ impl<'s> LoopQuery<'s> {
         LoopQuery { caller, at: entries.len() - 1, audit, row: Vec::new() }
     }
 
-    /// Fetches the next row; false at the end.
+    /// Fetches the next row. Returns false if there are no more.
     pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
         machine.publish_statement(None);
         let queries = &self.caller.routines.loop_queries;
@@ -89,7 +92,7 @@ impl<'s> LoopQuery<'s> {
         has_row
     }
 
-    /// Ends the query, unless that has happened.
+    /// Finishes the query, unless it has already been finished.
     pub fn finish(mut self, machine: &mut Machine<'_>) -> PgResult<()> {
         let rows = match self.caller.routines.loop_queries.take(self.at) {
             Entry::Running(query) if !query.statement.is_aborted() => query.finish(self.caller.tx)?,
@@ -110,7 +113,7 @@ impl Drop for LoopQuery<'_> {
 }
 
 impl Caller<'_> {
-    /// Before a COMMIT or ROLLBACK: stores the remaining rows of all loops.
+    /// Materializes the remaining rows of all loops, before a COMMIT or ROLLBACK.
     pub(crate) fn store_loop_queries(self) -> PgResult<()> {
         self.store_chosen(|query| match query.statement.changes_rows() {
             true if self.tx.refuses(Leniency::CommitInChangingLoop) => Err(commit_in_changing_loop()),
@@ -118,9 +121,9 @@ impl Caller<'_> {
         })
     }
 
-    /// Unless `redoubt.strict` is on, the body of such a loop may drop or rewrite what the query reads. So the rows are stored
-    /// before any utility statement. They must not be computed as a routine's owner, under its settings or in an inner
-    /// subtransaction, so they are also stored before one of these begins.
+    /// Materializes the remaining rows of loops before a utility statement, because the loop's body may drop or rewrite
+    /// what the query reads, unless `redoubt.strict` is on. The rows must not be computed as a routine's owner, under a
+    /// routine's settings or in an inner subtransaction, so this is also called before any of those begins.
     #[inline]
     pub(crate) fn store_loop_queries_early(self) -> PgResult<()> {
         if self.routines.loop_queries.is_empty() || self.tx.refuses(Leniency::DdlUnderInnerQuery) {
@@ -132,7 +135,8 @@ impl Caller<'_> {
         })
     }
 
-    /// The same before a call of a routine that has its own user or settings.
+    /// Calls `materialize_loop_queries_early` if the routine that is about to be called has SECURITY DEFINER or a SET
+    /// clause.
     #[inline]
     pub(crate) fn before_call(self, routine: &PgProc) -> PgResult<()> {
         if routine.prosecdef || routine.proconfig.is_some() {
@@ -166,7 +170,7 @@ impl Caller<'_> {
 }
 
 impl Machine<'_> {
-    /// See [`Caller::store_loop_queries_early`].
+    /// Discards the cached scope and calls [`Caller::materialize_loop_queries_early`], if there are any loop queries.
     #[inline]
     pub fn store_loop_queries_early(&mut self) -> PgResult<()> {
         if self.caller.routines.loop_queries.is_empty() {
@@ -183,7 +187,7 @@ impl LoopQueries {
         self.0.borrow().is_empty()
     }
 
-    /// An entry is taken out while its query runs, because that may call functions with loops of their own.
+    /// Takes an entry out while its query runs, because the query may call functions that have their own loops.
     fn take(&self, at: usize) -> Entry {
         std::mem::replace(&mut self.0.borrow_mut()[at], Entry::Absent)
     }

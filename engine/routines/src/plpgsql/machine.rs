@@ -1,4 +1,4 @@
-//! A function that runs: its variables, and what its statements need of the session.
+//! The run-time state of a PL/pgSQL call: its variables, and the session state that its statements need.
 
 use super::expression::Form;
 use super::expression::{Columns, Expression, Origin, Value};
@@ -24,70 +24,72 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Where a call has got to, for the context that its callees report.
+/// The current position of a call, which its callees include in their reported context.
 pub(crate) struct Frame {
     pub function: Arc<Function>,
     pub line: u32,
     pub doing: &'static str,
-    /// The SQL that it is running.
+    /// The SQL fragment that the call is currently running.
     pub statement: Option<Origin>,
 }
 
-/// One call of a function.
+/// The interpreter state for one call of a PL/pgSQL function.
 pub(super) struct Machine<'s> {
     pub caller: Caller<'s>,
     pub function: &'s Arc<Function>,
-    /// The variables, and behind them the slots of the activation's programs.
+    /// The variables, followed by the working slots of the activation's programs.
     pub values: Vec<Datum>,
     pub activation: Box<Activation>,
-    /// The environment of the statement that waits for the call.
+    /// The environment of the calling statement.
     pub callers_env: Option<&'s StatementEnv<'s>>,
-    /// The activation's generation, while its stamp is known to hold.
+    /// The activation's generation while its stamp is known to be valid, and otherwise `UNVERIFIED`.
     pub verified: Cell<u64>,
-    /// What that was found in, unless it was `scope`.
+    /// The environment in which the stamp was verified. `None` if it was verified in `scope`.
     pub verified_env: Option<&'s StatementEnv<'s>>,
-    /// Only self-contained programs have run since `scope` was made.
+    /// Whether only self-contained programs have run since `scope` was created.
     pub is_scope_fresh: Cell<bool>,
-    /// Its [`Frame`] has the statement at hand.
+    /// Whether the call's [`Frame`] already shows the current statement.
     is_place_published: Cell<bool>,
-    /// The types of values that CASE statements test.
+    /// The types of the values that CASE statements are testing, by slot.
     tested: Vec<(Slot, ColumnType)>,
-    /// Of a trigger for rows: the type and the columns of its table.
+    /// For a trigger function, the row type and the columns of the trigger's table.
     pub table_row: Option<(Oid, TupleDesc)>,
-    /// Tables that only this call has: the transition tables of a trigger.
+    /// The transition tables of a trigger, which are only visible to this call.
     pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
-    /// The system columns of a trigger's OLD and NEW, if the function names any.
+    /// The system columns of a trigger's OLD and NEW, if the function refers to any.
     pub system_rows: Vec<Datum>,
-    /// What the caller sees, which a function sees too that changes nothing.
+    /// The caller's snapshot, if the function is not VOLATILE and therefore uses it too.
     pub callers: Option<Snapshot>,
-    /// Kept while nothing happens that the next expression must see.
+    /// The cached statement scope. It is reused until something happens that the next expression must see.
     pub scope: Option<Rc<StatementScope<'s>>>,
-    /// It may not end transactions: a query waits for it.
+    /// Whether the call may not end transactions, because a query is waiting for its result.
     pub atomic: bool,
-    /// Its loops fetch rows in batches: it is atomic, or was called within a subtransaction.
+    /// Whether loops fetch rows in batches. They do if the call is atomic or was made inside a subtransaction.
     pub prefetches: bool,
-    /// The rows of a function that returns a set, once it has returned any.
+    /// The result rows of a set-returning function, once it has returned any.
     pub results: Option<Box<StoreWriter>>,
-    /// What RETURN has given.
+    /// The value of the RETURN statement.
     pub returned: Option<Value>,
-    /// [`Expression::untyped_fields`] of that. They are texts here, but an error calls them what the author wrote.
+    /// The [`Expression::untyped_fields`] of the returned expression. These fields have become `text`, but error
+    /// messages report them as untyped literals.
     pub returned_untyped: u64,
-    /// The columns that the caller expects where the function is declared to return any.
+    /// The columns that the caller expects, if the function is declared to return `record`.
     pub expected: Option<TupleDesc>,
-    /// ROW_COUNT.
+    /// The value of ROW_COUNT for GET DIAGNOSTICS.
     pub row_count: u64,
-    /// The errors that are being handled, innermost last.
+    /// The errors that exception handlers are currently handling, with the innermost last.
     pub handled: Vec<PgError>,
-    /// The statement at hand, or what the function does besides.
+    /// The line of the current statement. `activity` is that statement's name, or a description of what else the
+    /// function is doing.
     pub line: u32,
     pub doing: &'static str,
-    /// The error on its way knows already where in this function it comes from.
+    /// Whether the error that is being propagated already has this function's context line.
     pub blamed: bool,
-    /// Loops over rows of queries that write: no transaction may end inside of them.
+    /// The number of active loops over data-modifying queries. The transaction may not end inside one.
     pub writing_loops: u32,
-    /// Declared cursors that have been opened under their own names since their block began.
+    /// The bound cursors that have been opened under their declared names since their block was entered.
     pub open_cursors: Vec<Slot>,
-    /// `Routines::utilities_run` when the call began.
+    /// The value of `Routines::utilities_run` when the call started.
     pub utilities_before: u64,
 }
 
@@ -135,12 +137,12 @@ impl<'s> Machine<'s> {
         }
     }
 
-    /// The type of a variable.
+    /// Returns the current type of a variable.
     pub fn type_of(&self, slot: Slot) -> ColumnType {
         match &self.function.variables[slot].ty {
             VariableType::Value(ty) | VariableType::Row(ty, _) => *ty,
             VariableType::Record => {
-                // A row of a table is one of its type, as far as functions ask.
+                // For function resolution, a record that contains a table's row has that table's row type.
                 let type_oid = self.columns_of(slot).map_or(types::RECORD, |(type_oid, _)| type_oid);
                 ColumnType { type_oid, typmod: -1, collation: 0 }
             }
@@ -148,8 +150,8 @@ impl<'s> Machine<'s> {
         }
     }
 
-    /// The type and the columns that a variable of type `record` has now: its row's. A trigger's NEW or OLD has the table's
-    /// even when the event has no such row; it is NULL then.
+    /// Returns the type and columns of the row that a `record` variable currently contains. A trigger's NEW and OLD
+    /// have the table's columns even if the event has no such row, in which case their value is NULL.
     #[inline]
     pub fn columns_of(&self, slot: Slot) -> Option<(Oid, &TupleDesc)> {
         match &self.values[slot] {
@@ -162,7 +164,7 @@ impl<'s> Machine<'s> {
         }
     }
 
-    /// The type of the value that a CASE tests.
+    /// Returns the type of the value that a CASE statement is testing.
     pub fn tested_type(&self, slot: Slot) -> ColumnType {
         let known = self.tested.iter().rev().find(|(tested, _)| *tested == slot);
         known.map_or(ColumnType { type_oid: types::TEXT, typmod: -1, collation: 0 }, |(_, ty)| *ty)
@@ -174,7 +176,8 @@ impl<'s> Machine<'s> {
         self.values[slot] = value.datum;
     }
 
-    /// A way to the catalogs and tables that is good enough for what looks at nothing but variables.
+    /// Returns the cached statement scope, creating one if there is none. It may be old, so it is only sufficient for
+    /// code that reads nothing but variables.
     pub fn kept_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
         if let Some(scope) = &self.scope {
             self.before_users_code();
@@ -183,16 +186,17 @@ impl<'s> Machine<'s> {
         self.new_access()
     }
 
-    /// The same with the search path and the catalogs of now.
+    /// Returns a scope that reflects the current search path and catalogs, reusing the cached one if it still does.
     pub fn fresh_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
         if self.is_scope_fresh.get() { self.kept_access() } else { self.new_access() }
     }
 
-    /// The same as of now.
+    /// Creates and caches a new statement scope.
     pub fn new_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
         self.forget_scope();
         if self.callers.is_none() {
-            // It sees what the statements before it have done, its caller's so far among them.
+            // A VOLATILE function sees the effects of all earlier statements, including what its caller has done so
+            // far.
             self.caller.tx.txn().advance_command()?;
         }
         let scope = Rc::new(look(self.caller.tx, self.callers.as_ref())?);
@@ -200,13 +204,14 @@ impl<'s> Machine<'s> {
         Ok(scope)
     }
 
-    /// Something has happened that the next expression must see.
+    /// Discards the cached scope, because something has happened that the next expression must see.
     pub fn forget_scope(&mut self) {
         self.before_users_code();
         self.scope = None;
     }
 
-    /// What follows may ask where this call is, and change settings or the catalogs. Whoever takes a scope says so.
+    /// Prepares for running user code, which may read this call's position and may change settings or catalogs. Every
+    /// method that returns a scope calls this.
     #[inline]
     fn before_users_code(&self) {
         self.verified.set(UNVERIFIED);
@@ -218,20 +223,21 @@ impl<'s> Machine<'s> {
         }
     }
 
-    /// Moves on to a line, and what is done there.
+    /// Sets the current line and activity.
     #[inline(always)]
     pub fn set_place(&mut self, place: (u32, &'static str)) {
         (self.line, self.doing) = place;
         self.is_place_published.set(false);
     }
 
-    /// The caller's environment, if it sees the catalogs as they are now. Stored texts are read with `pg_catalog` alone in
-    /// the place of the session's search path, and their callees must not take that over.
+    /// Returns the caller's environment if it sees the current catalogs. An environment whose search path is only
+    /// `pg_catalog` is excluded: that path is used for reading stored SQL text, and called functions must not inherit
+    /// it.
     pub fn current_callers_env(&self) -> Option<&'s StatementEnv<'s>> {
         self.callers_env.filter(|env| env.catalog.version().is_some() && !matches!(env.path, [PG_CATALOG]))
     }
 
-    /// Looks something up by its OID.
+    /// Runs a catalog lookup by OID, in the caller's environment if possible and otherwise in the cached scope.
     pub fn look_up<T>(&mut self, find: impl FnOnce(CatalogView<'_>) -> PgResult<T>) -> PgResult<T> {
         match self.current_callers_env() {
             Some(env) => find(env.catalog),
@@ -239,7 +245,7 @@ impl<'s> Machine<'s> {
         }
     }
 
-    /// Computes an expression.
+    /// Evaluates an expression.
     pub fn value(&mut self, expression: &Expression) -> PgResult<Value> {
         if !self.is_ready(expression.number)? {
             return self.check_and_compute(expression);
@@ -248,7 +254,7 @@ impl<'s> Machine<'s> {
         Ok(self.take_output(output))
     }
 
-    /// The same for one that is not ready.
+    /// The slow path of `evaluate`, for an expression that has no verified program.
     #[inline(never)]
     pub fn check_and_compute(&mut self, expression: &Expression) -> PgResult<Value> {
         if let Some(value) = expression.simple_value(self)? {
@@ -273,7 +279,7 @@ impl<'s> Machine<'s> {
         Ok(Value { datum, ty })
     }
 
-    /// Begins to run a query.
+    /// Starts running a query.
     pub fn start(&mut self, expression: &Expression) -> PgResult<Running<'s>> {
         self.begin_statement()?;
         let (planned, columns) = expression.plan(self).map_err(|error| expression.blame(error))?;
@@ -281,13 +287,13 @@ impl<'s> Machine<'s> {
         self.run_plan(planned, &values, columns, expression.origin.clone())
     }
 
-    /// A statement sees what those before it have done.
+    /// Prepares for a new statement, so that it sees the effects of the statements before it.
     pub fn begin_statement(&mut self) -> PgResult<()> {
         self.forget_scope();
         if self.callers.is_none() { self.caller.tx.txn().advance_command() } else { Ok(()) }
     }
 
-    /// Refuses what a function must not do that is said to change nothing.
+    /// Returns an error if the function is not VOLATILE, because it may not run the command `tag`.
     pub fn check_volatile(&self, tag: &str) -> PgResult<()> {
         if self.callers.is_none() {
             return Ok(());
@@ -296,7 +302,7 @@ impl<'s> Machine<'s> {
         Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
     }
 
-    /// Shows callees which SQL has called them.
+    /// Records the running SQL fragment in this call's frame, so that callees can report it as context.
     pub fn publish_statement(&self, statement: Option<&Origin>) {
         self.before_users_code();
         if let Some(frame) = self.caller.routines.stack.borrow_mut().last_mut() {
@@ -304,7 +310,7 @@ impl<'s> Machine<'s> {
         }
     }
 
-    /// Begins to run a plan, which was made or checked after [`Machine::begin_statement`].
+    /// Starts running a plan, which must have been built or revalidated after [`Machine::begin_statement`].
     pub fn run_plan(
         &mut self,
         Planned { plan, param_types, .. }: Planned,
@@ -328,7 +334,8 @@ impl<'s> Machine<'s> {
         let mut values = std::borrow::Cow::Borrowed(values);
         if self.utilities_before != self.caller.routines.utilities_run.get() {
             for value in values.to_mut() {
-                // Sorts and index keys compare whole rows. A field that cannot be converted fails where it is used.
+                // Update row values to their types' current columns, because sorts and index keys compare whole rows. A
+                // field that cannot be converted causes an error only where it is used.
                 let _unfit = value.conform(&scope.env());
             }
         }
@@ -346,7 +353,7 @@ impl<'s> Machine<'s> {
     }
 }
 
-/// A running statement, with what a routine reports of it.
+/// A running statement, with the information needed for error context, statistics and auditing.
 pub(super) struct Running<'s> {
     pub scope: Rc<StatementScope<'s>>,
     pub statement: RunningStatement,
@@ -354,12 +361,12 @@ pub(super) struct Running<'s> {
     pub origin: Origin,
     pub meter: NestedMeter,
     pub audit: AuditedPlan<'s>,
-    /// A FOR loop reads it as it would a cursor: errors do not name the statement.
+    /// Whether a FOR loop reads the statement. As with a cursor, errors then do not mention the statement.
     is_looped_over: bool,
 }
 
 impl Running<'_> {
-    /// Prepares it for a FOR loop, whose body runs between the rows. Any changes are made now.
+    /// Prepares the statement for a FOR loop, whose body runs between rows. Any data modifications are completed now.
     pub fn begin_loop(&mut self, machine: &Machine<'_>) -> PgResult<()> {
         self.is_looped_over = true;
         machine.publish_statement(None);
@@ -367,7 +374,7 @@ impl Running<'_> {
         completed.map_err(|error| self.blame(error))
     }
 
-    /// Fetches the next row; false at the end.
+    /// Fetches the next row. Returns false if there are no more.
     pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
         machine.before_users_code();
         let has_row = self.meter.around(|| self.statement.next_row(&self.scope));
@@ -379,7 +386,7 @@ impl Running<'_> {
         if self.is_looped_over { blame_in_loop(&self.origin, error) } else { self.origin.blame(error) }
     }
 
-    /// Hands all remaining rows to `each`, and says how many they were.
+    /// Passes all remaining rows to `each`, and returns their number.
     pub fn fetch_all(
         &mut self,
         machine: &Machine<'_>,
@@ -394,7 +401,8 @@ impl Running<'_> {
         self.statement.row()
     }
 
-    /// Finishes the statement, and says how many rows it has changed or returned. What follows sees what it has done.
+    /// Finishes the statement, and returns the number of rows that it modified or returned. Later statements see its
+    /// effects.
     pub fn finish(self, machine: &mut Machine<'_>) -> PgResult<u64> {
         let Running { scope, statement, origin, mut meter, mut audit, .. } = self;
         let is_counted = is_statement(&origin, statement.plan());
@@ -409,7 +417,7 @@ impl Running<'_> {
         Ok(rows)
     }
 
-    /// Ends a statement that has failed, when its error is not raised.
+    /// Cleans up a failed statement whose error is not going to be raised.
     pub fn abort(self, machine: &mut Machine<'_>) {
         self.statement.abort();
         machine.publish_statement(None);
@@ -417,12 +425,12 @@ impl Running<'_> {
     }
 }
 
-/// An error of a loop's query names the query only if it points into its text.
+/// Annotates an error from a loop's query with the query's text, but only if the error has a position in that text.
 pub(super) fn blame_in_loop(origin: &Origin, error: PgError) -> PgError {
     if error.fields().position.is_none() { error } else { origin.blame(error) }
 }
 
-/// An expression that reads no table is no statement.
+/// Whether a fragment counts as a statement for statistics and auditing. An expression that reads no table does not.
 pub(super) fn is_statement(origin: &Origin, plan: &Plan) -> bool {
     matches!(origin.form, Form::Statement | Form::Perform) || !plan.ranges.is_empty()
 }
@@ -435,7 +443,8 @@ pub(super) fn statement_text(Origin { text, form }: &Origin) -> String {
     }
 }
 
-/// How a function sees the catalogs and tables: as of now, or as its caller does.
+/// Creates the statement scope for a function: with the caller's snapshot if one is given, and otherwise with a current
+/// one.
 pub(super) fn look<'s>(tx: Transaction<'s>, callers: Option<&Snapshot>) -> PgResult<StatementScope<'s>> {
     match callers {
         Some(snapshot) => StatementScope::new(tx, snapshot.clone()),

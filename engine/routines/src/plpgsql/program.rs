@@ -1,4 +1,5 @@
-//! A function, compiled: names have become numbers of variables, SQL has been read.
+//! The compiled form of a PL/pgSQL function, in which names have been resolved to variable slots and SQL has been
+//! parsed.
 
 use super::expression::Expression;
 use super::linked::Activation;
@@ -13,55 +14,56 @@ use redoubt_sql::plpgsql::tree::{DiagnosticsItem, Level, RaiseOption};
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-/// The number of a variable.
+/// The index of a variable.
 pub(super) type Slot = usize;
 
-/// A function, a procedure, or the block of a DO.
+/// A compiled function, procedure or DO block.
 pub(crate) struct Function {
-    /// What messages call it: `f(integer)`.
+    /// The function's signature as it appears in messages, such as `f(integer)`.
     pub(super) signature: String,
-    /// Nothing for DO.
+    /// The function's `pg_proc` row. `None` for a DO block.
     pub(crate) row: Option<Arc<PgProc>>,
     pub(super) variables: Vec<Variable>,
-    /// Those that the arguments go to.
+    /// The variables that receive the arguments.
     pub(super) inputs: Vec<Slot>,
-    /// Those that make the result, if there are any.
+    /// The variables of the output parameters, if there are any.
     pub(super) outputs: Vec<Slot>,
     pub(super) shape: Shape,
     pub(super) cursors: Vec<DeclaredCursor>,
     pub(super) found: Slot,
     pub(super) body: Block,
-    /// `plpgsql.print_strict_params`.
+    /// The value of `plpgsql.print_strict_params` for this function.
     pub(super) print_strict_params: bool,
-    /// `new` and `old` of a trigger function.
+    /// For a trigger function, the slots of `new` and `old`.
     pub(super) rows: Option<(Slot, Slot)>,
-    /// Whether a trigger function may ask for `new.ctid` or the like.
+    /// Whether a trigger function may refer to system columns, such as `new.ctid`.
     pub(super) reads_system_columns: bool,
-    /// Which of `TRIGGER_VARIABLES` its text names. The others get no values.
+    /// The indexes of the `TRIGGER_VARIABLES` that the body mentions. The others are not assigned values.
     pub(super) named_trigger_variables: Vec<usize>,
-    /// How many numbers its expressions have for their programs.
+    /// The number of program indexes that the function's expressions use.
     pub(super) programs: usize,
-    /// The activations that no call is using.
+    /// The activations that are not in use by any call.
     #[allow(clippy::vec_box, reason = "each call moves one out and in")]
     pub(super) idle: Mutex<Vec<Box<Activation>>>,
-    /// Whether it has types of tables' rows or columns.
+    /// Whether the function uses the types of table rows or columns.
     pub(super) looks_up: bool,
-    /// Those of its variables.
+    /// The row types of the function's variables.
     pub(super) row_types: redoubt_statement::row_types::RowTypes,
-    /// The lookups of its types; nothing while others were changing the catalogs.
+    /// The catalog lookups made to resolve the function's types. `None` if other sessions were changing the catalogs at
+    /// the time.
     pub(super) made_under: Option<Dependencies>,
-    /// One that it could not have been compiled without.
+    /// A leniency that the function needed in order to compile, if any.
     pub(super) leniency: Option<Leniency>,
 }
 
-/// A variable, before it has a value.
+/// The declaration of a variable.
 #[derive(Clone, Debug)]
 pub(super) struct Variable {
     pub name: Arc<str>,
     pub ty: VariableType,
     pub constant: bool,
     pub not_null: bool,
-    /// A cursor that was declared with its query.
+    /// For a bound cursor, its index in `Function::cursors`.
     pub cursor: Option<usize>,
 }
 
@@ -77,16 +79,16 @@ impl Variable {
     }
 }
 
-/// What a variable holds.
+/// The type of a variable.
 #[derive(Clone, Debug)]
 pub(super) enum VariableType {
-    /// A value of a type.
+    /// A value of a non-composite type.
     Value(ColumnType),
     /// A row of a composite type.
     Row(ColumnType, TupleDesc),
-    /// Any row.
+    /// A `record`, which can contain a row of any type.
     Record,
-    /// The value that a CASE tests, of whatever type that has.
+    /// The hidden variable for the value that a CASE statement tests. It has whatever type that value has.
     Tested,
 }
 
@@ -104,42 +106,43 @@ impl VariableType {
     }
 }
 
-/// A block. Blocks and loops that can be left by name have numbers.
+/// A block. Blocks and loops have IDs, which EXIT and CONTINUE refer to.
 pub(super) struct Block {
     pub id: usize,
-    /// Variables get their first values whenever the block begins: variable, line, default.
+    /// The variables to initialize each time the block is entered, as (slot, line, default).
     pub initial: Vec<(Slot, u32, Option<Expression>)>,
     pub body: Vec<Statement>,
     pub handlers: Option<Handlers>,
 }
 
-/// EXCEPTION.
+/// The EXCEPTION section of a block.
 pub(super) struct Handlers {
-    /// The variables `sqlstate` and `sqlerrm`.
+    /// The slots of the variables `sqlstate` and `sqlerrm`.
     pub sqlstate: Slot,
     pub sqlerrm: Slot,
     pub list: Vec<(Vec<Caught>, Vec<Statement>)>,
 }
 
-/// What a handler catches.
+/// A condition that an exception handler catches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caught {
     Others,
-    /// This code; if it ends in 000, its whole class.
+    /// A specific SQLSTATE, or its whole class if it ends in 000.
     Code(SqlState),
 }
 
-/// Where a value goes: a variable, or a part of one.
+/// The target of an assignment: a variable, or a part of one.
 pub(super) struct Target {
     pub slot: Slot,
     pub path: Vec<Step>,
 }
 
 impl Target {
-    /// The type whose values, NULL aside, it takes without a cast or a check; 0 if there is none.
+    /// Returns the type whose non-NULL values can be stored in the target without a cast or a check, or 0 if there is
+    /// none.
     pub fn plain_type(&self, variables: &[Variable]) -> Oid {
         match variables[self.slot].ty {
-            // Anonymous rows may nest too deeply.
+            // Arrays of anonymous records must be checked, because they may be nested too deeply.
             VariableType::Value(ty) if ty.type_oid == redoubt_functions::types::RECORD_ARRAY => 0,
             VariableType::Value(ty) if ty.typmod == -1 && self.path.is_empty() => ty.type_oid,
             _ => 0,
@@ -147,13 +150,13 @@ impl Target {
     }
 }
 
-/// One step into a value.
+/// A field selection or subscript in an assignment target.
 pub(super) enum Step {
     Field(Arc<str>),
     Subscript { slice: bool, lower: Option<Box<Expression>>, upper: Option<Box<Expression>> },
 }
 
-/// INTO.
+/// An INTO clause.
 pub(super) struct Destination {
     pub strict: bool,
     pub targets: Vec<Target>,
@@ -161,12 +164,12 @@ pub(super) struct Destination {
 
 pub(super) struct Statement {
     pub line: u32,
-    /// [`Kind::name`].
+    /// The statement's name for error messages; see [`StatementOp::name`].
     pub name: &'static str,
     pub kind: Kind,
 }
 
-/// A declared cursor.
+/// A bound cursor, which is declared together with its query.
 pub(super) struct DeclaredCursor {
     pub scroll: Option<bool>,
     pub parameters: Vec<Slot>,
@@ -176,7 +179,7 @@ pub(super) struct DeclaredCursor {
 pub(super) struct Loop {
     pub id: usize,
     pub body: Vec<Statement>,
-    /// The body may end transactions.
+    /// Whether the loop's body may end the transaction.
     pub commits: bool,
 }
 
@@ -185,7 +188,7 @@ pub(super) enum Kind {
     Assign {
         target: Target,
         value: Expression,
-        /// [`Target::plain_type`].
+        /// The cached result of [`Target::plain_type`].
         plain_type: Oid,
     },
     If {
@@ -193,7 +196,7 @@ pub(super) enum Kind {
         otherwise: Vec<Statement>,
     },
     Case {
-        /// The value under test: where it is kept, and what it is.
+        /// For a simple CASE, the slot that stores the tested value, and the expression that computes it.
         subject: Option<(Slot, Expression)>,
         branches: Vec<(Expression, Vec<Statement>)>,
         otherwise: Option<Vec<Statement>>,
@@ -272,13 +275,13 @@ pub(super) enum Kind {
     Null,
 }
 
-/// A query, known or made.
+/// The source of a statement's rows: a static query, or a dynamic one that is run with EXECUTE.
 pub enum Rows {
     Query(Expression),
     Execute(Expression, Vec<Expression>),
 }
 
-/// Where FETCH and MOVE go.
+/// The direction and count of a FETCH or MOVE.
 pub(super) enum Direction {
     Forward(i64),
     ForwardBy(Expression, i64),
@@ -287,10 +290,10 @@ pub(super) enum Direction {
     RelativeBy(Expression),
 }
 
-/// RAISE.
+/// A RAISE statement.
 pub(super) struct Raise {
     pub level: Level,
-    /// It raises the error that is being handled again.
+    /// Whether this is a RAISE without arguments, which re-raises the error being handled.
     pub again: bool,
     pub condition: Option<(SqlState, String)>,
     pub message: Option<String>,
@@ -299,7 +302,7 @@ pub(super) struct Raise {
 }
 
 impl Kind {
-    /// What error messages call it (PostgreSQL's `plpgsql_stmt_typename`).
+    /// Returns the statement's name for error messages (PostgreSQL's `plpgsql_stmt_typename`).
     pub fn name(&self) -> &'static str {
         match self {
             Kind::Block(_) => "statement block",

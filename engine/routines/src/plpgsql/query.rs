@@ -1,4 +1,4 @@
-//! Statements of SQL: planned, utility, and made at run time.
+//! Executes SQL statements from PL/pgSQL: planned statements, utility statements, and dynamic SQL.
 
 use super::expression::{Columns, Expression, Form, Origin, Value};
 use super::extra_checks::{report, severity_of};
@@ -20,7 +20,7 @@ use redoubt_statement::running::changes_rows;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-/// The rows of a statement: of a query that runs, or all there already.
+/// The rows of a statement, either from a running query or already materialized.
 pub(super) enum RowStream<'s> {
     Running(Running<'s>),
     Kept { columns: Columns, rows: Box<StoredRows>, current: Vec<Datum>, processed: u64 },
@@ -41,7 +41,7 @@ impl<'s> RowStream<'s> {
         }
     }
 
-    /// Hands all remaining rows to `each`, and says how many they were.
+    /// Passes all remaining rows to `each`, and returns their number.
     pub fn fetch_all(
         &mut self,
         machine: &Machine<'_>,
@@ -68,7 +68,7 @@ impl<'s> RowStream<'s> {
         }
     }
 
-    /// An error about the statement.
+    /// Adds the statement's text to an error, if the statement is a running query.
     pub fn blame(&self, error: PgError) -> PgError {
         match self {
             RowStream::Running(running) => running.origin.blame(error),
@@ -76,7 +76,7 @@ impl<'s> RowStream<'s> {
         }
     }
 
-    /// Whether it is a query. It may still have a data-modifying WITH.
+    /// Whether the statement is a SELECT. It may still have a data-modifying WITH clause.
     pub fn is_select(&self) -> bool {
         match self {
             RowStream::Running(running) => running.statement.plan().command == CommandType::Select,
@@ -84,7 +84,7 @@ impl<'s> RowStream<'s> {
         }
     }
 
-    /// Finishes the statement, and says how many rows it has changed or returned.
+    /// Finishes the statement, and returns the number of rows that it modified or returned.
     pub fn finish(self, machine: &mut Machine<'_>) -> PgResult<u64> {
         match self {
             RowStream::Running(running) => running.finish(machine),
@@ -93,7 +93,7 @@ impl<'s> RowStream<'s> {
     }
 }
 
-/// Stored rows that are read once, from first to last.
+/// Materialized rows that are read once, from first to last.
 pub(super) struct StoredRows {
     store: TupleStore,
     next: usize,
@@ -104,7 +104,7 @@ impl StoredRows {
         StoredRows { store, next: 0 }
     }
 
-    /// Copies the next row into `row`; false at the end.
+    /// Copies the next row into `row`. Returns false if there are no more.
     pub fn read_into(&mut self, row: &mut Vec<Datum>) -> PgResult<bool> {
         if self.next == self.store.len() {
             return Ok(false);
@@ -115,7 +115,7 @@ impl StoredRows {
     }
 }
 
-/// The text of an EXECUTE, parsed, with the values of USING.
+/// The parsed statements of an EXECUTE, and the values of its USING clause.
 pub(super) struct Dynamic {
     pub origin: Origin,
     pub statements: Vec<ast::Statement>,
@@ -123,18 +123,19 @@ pub(super) struct Dynamic {
     values: Vec<Datum>,
 }
 
-/// Where a statement's rows come from.
+/// The SQL that produced a statement's rows: a static statement in the body, or an EXECUTE.
 #[derive(Clone, Copy)]
 enum Asked<'a> {
     Body(&'a Expression),
     Execute(&'a Dynamic),
 }
 
-/// Makes the error for a statement with this tag that should give rows, and does not.
+/// A function that builds the error for a statement that was expected to return rows but does not, given its command
+/// tag.
 type WithoutRows = fn(&str, &Origin) -> PgError;
 
 impl<'s> Machine<'s> {
-    /// A statement of SQL in the body.
+    /// Executes a static SQL statement from the body.
     pub fn sql(&mut self, query: &Expression, into: Option<&Destination>) -> PgResult<()> {
         if let Some(utility) = query.utility() {
             match utility {
@@ -158,8 +159,8 @@ impl<'s> Machine<'s> {
         Ok(())
     }
 
-    /// Runs a planned statement to its end, and says how many rows it has processed. A statement that gives rows must
-    /// say where they go.
+    /// Runs a planned statement to completion, and returns the number of rows processed. A statement that returns rows
+    /// must have an INTO clause.
     pub fn run_query(
         &mut self,
         query: &Expression,
@@ -176,7 +177,7 @@ impl<'s> Machine<'s> {
         self.deliver(rows, into, Asked::Body(query))
     }
 
-    /// Reads rows to their end, the first of them into variables.
+    /// Consumes a statement's rows, and assigns the first one to the INTO targets if there are any.
     fn deliver(
         &mut self,
         mut rows: RowStream<'s>,
@@ -192,7 +193,8 @@ impl<'s> Machine<'s> {
         if columns.is_empty() {
             return Err(no_rows_to_give());
         }
-        // What changes rows must not change more of them than can be told of. EXECUTE is not so strict.
+        // A data-modifying statement must not return more than one row, because INTO could not report the others. This
+        // rule does not apply to EXECUTE.
         let is_static = matches!(asked, Asked::Body(_));
         let one_only = into.strict || is_static && !rows.is_select();
         let too_many = if one_only {
@@ -206,7 +208,7 @@ impl<'s> Machine<'s> {
             fetched += 1;
             if fetched == 1 {
                 first = Some(rows.row().to_vec());
-                // EXECUTE runs its query to the end.
+                // EXECUTE always runs its query to completion.
                 if is_static && too_many.is_none() {
                     break;
                 }
@@ -217,7 +219,8 @@ impl<'s> Machine<'s> {
         let sets_found = is_static && matches!(rows, RowStream::Running(_));
         let is_first_only = sets_found && rows.is_select();
         let processed = rows.finish(self).map(|count| if is_first_only { count.min(1) } else { count })?;
-        // The statement ends before its rows are judged, so its own errors come first, and a handler sees its FOUND.
+        // The statement is finished before its row count is checked, so that its own errors take precedence and an
+        // exception handler sees the updated FOUND.
         if sets_found {
             self.set_found(processed > 0);
         }
@@ -238,7 +241,7 @@ impl<'s> Machine<'s> {
         Ok(processed)
     }
 
-    /// `plpgsql.print_strict_params`: what the query was asked with.
+    /// Adds the query's parameter values to an error, if `plpgsql.print_strict_params` is on.
     fn with_params(&mut self, error: PgError, asked: Asked<'_>) -> PgResult<PgError> {
         let inputs = match asked {
             _ if !self.function.print_strict_params => return Ok(error),
@@ -263,7 +266,7 @@ impl<'s> Machine<'s> {
         Ok(error.detail(format!("parameters: {}", shown.join(", "))))
     }
 
-    /// EXECUTE.
+    /// Runs an EXECUTE statement.
     pub fn execute(
         &mut self,
         query: &Expression,
@@ -277,7 +280,8 @@ impl<'s> Machine<'s> {
         self.deliver(rows, into, Asked::Execute(&dynamic)).map(drop)
     }
 
-    /// Begins to run the statement that an expression gives; nothing if that is a utility without rows.
+    /// Runs the statements of an EXECUTE, and returns the rows of the last one, or `None` if that is a utility
+    /// statement without rows.
     fn start_dynamic(&mut self, dynamic: &Dynamic) -> PgResult<Option<RowStream<'s>>> {
         let mut result = None;
         for statement in &dynamic.statements {
@@ -289,12 +293,12 @@ impl<'s> Machine<'s> {
         Ok(result)
     }
 
-    /// Runs one of its statements to the end.
+    /// Runs one statement of an EXECUTE to completion, and discards its rows.
     pub fn discard_rows(&mut self, rows: RowStream<'s>, dynamic: &Dynamic) -> PgResult<()> {
         self.deliver(rows, None, Asked::Execute(dynamic)).map(drop)
     }
 
-    /// Begins to run one of its statements.
+    /// Starts running one statement of an EXECUTE.
     pub fn start_part(
         &mut self,
         dynamic: &Dynamic,
@@ -326,7 +330,7 @@ impl<'s> Machine<'s> {
         })
     }
 
-    /// For a cursor: the statement that an expression gives, with its parameters' values, and its text.
+    /// Plans the dynamic query of a cursor. Returns the query, its parameter values and its text.
     pub fn plan_dynamic(
         &mut self,
         query: &Expression,
@@ -345,7 +349,7 @@ impl<'s> Machine<'s> {
         Ok((query, values, origin.text))
     }
 
-    /// Refuses a utility statement that has no rows.
+    /// Builds the cursor query for a utility statement. Returns an error if the statement does not return rows.
     pub fn utility_for_cursor(&self, utility: &UtilityStatement, params: Params) -> PgResult<CursorQuery> {
         let columns = self.caller.host.describe_utility(utility, &params)?;
         let columns = columns.ok_or_else(|| cannot_open(&format!("{} query", utility.tag())))?;
@@ -369,7 +373,7 @@ impl<'s> Machine<'s> {
         for notice in statements.iter().flat_map(|statement| &statement.notices) {
             tx.notice(origin.blame(notice.clone()));
         }
-        // The tables of the call come behind the values.
+        // The call's transition tables are passed as parameters after the USING values.
         let given = using.iter().map(|value| value.ty.type_oid);
         let oids = given.chain(self.tables.iter().map(|(_, ty, _)| ty.type_oid)).collect();
         let first = using.len() as u32 + 1;
@@ -408,7 +412,7 @@ impl<'s> Machine<'s> {
         Ok((planned.map_err(|error| origin.blame(error))?, columns))
     }
 
-    /// Runs a utility statement of the body, with the variables that it names.
+    /// Runs a static utility statement from the body, passing the variables that it refers to.
     fn static_utility(
         &mut self,
         utility: &UtilityStatement,
@@ -418,7 +422,7 @@ impl<'s> Machine<'s> {
         self.utility(utility, &query.origin, Bound::named(&params, &values))
     }
 
-    /// Runs a utility statement; gives its rows if it is of a kind that has some.
+    /// Runs a utility statement, and returns its rows if it is a kind of statement that returns any.
     pub fn utility(
         &mut self,
         utility: &UtilityStatement,
@@ -451,7 +455,7 @@ impl<'s> Machine<'s> {
         let tag = meter.around(|| self.caller.host.run_utility(utility, &origin.text, bound, &mut client));
         self.forget_scope();
         let tag = tag.map_err(|error| origin.blame(error))?;
-        // The tag of what copies or makes rows ends in their number.
+        // The command tag of COPY and CREATE TABLE AS ends with the number of rows.
         let is_counted = matches!(utility, UtilityStatement::Copy(_) | UtilityStatement::CreateTableAs(_));
         let counted = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).filter(|_| is_counted);
         let rows = client.take_rows();
@@ -463,8 +467,8 @@ impl<'s> Machine<'s> {
         Ok(Some(RowStream::Kept { columns, rows, current: Vec::new(), processed }))
     }
 
-    /// CALL of another procedure, which may end transactions if this one may. Its output parameters go to the
-    /// variables in their places.
+    /// Executes a CALL. The called procedure may end transactions if this one may. Its output parameters are assigned
+    /// to the variables passed as the corresponding arguments.
     fn call(&mut self, query: &Expression, call: &FuncCall) -> PgResult<()> {
         self.begin_statement()?;
         let (params, values) = (query.params(self), query.values(self));
@@ -489,7 +493,7 @@ impl<'s> Machine<'s> {
                         (*number as usize).checked_sub(1).and_then(|at| query.shown_inputs().nth(at));
                     parameter.map(|(_, slot)| Target { slot, path: Vec::new() })
                 }
-                // What was left out has its default, and nobody asks for the result.
+                // An omitted argument used its default, so there is no variable to assign the result to.
                 None => continue,
                 _ => None,
             };
@@ -508,7 +512,7 @@ impl<'s> Machine<'s> {
         Ok(())
     }
 
-    /// The rows of a query that is known or made.
+    /// Starts a static or dynamic query, and returns its rows.
     pub fn open_stream(&mut self, rows: &Rows, without_rows: WithoutRows) -> PgResult<RowStream<'s>> {
         match rows {
             Rows::Query(query) => match query.utility() {
@@ -524,7 +528,8 @@ impl<'s> Machine<'s> {
         }
     }
 
-    /// The rows of the last statement in the text of an EXECUTE.
+    /// Runs the statements of an EXECUTE, and returns the rows of the last one. It is an error if that statement does
+    /// not return rows.
     pub fn open_last(&mut self, dynamic: &Dynamic, without_rows: WithoutRows) -> PgResult<RowStream<'s>> {
         let Some(last) = dynamic.statements.last() else {
             return Err(without_rows("empty", &dynamic.origin));
@@ -552,5 +557,5 @@ fn no_rows_to_give() -> PgError {
     PgError::new(code::SYNTAX_ERROR, "INTO used with a command that cannot return data")
 }
 
-/// The type of a value that is nothing but text.
+/// The type `text` with the default collation.
 pub(super) const TEXT: ColumnType = ColumnType { type_oid: types::TEXT, typmod: -1, collation: 100 };

@@ -12,7 +12,7 @@ impl Machine<'_> {
         if raise.again {
             return Err(match self.handled.last() {
                 Some(error) => {
-                    // It has been placed already.
+                    // The error already has its context line.
                     self.blamed = true;
                     error.clone()
                 }
@@ -74,7 +74,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// The message with values in the places of its percent signs.
+    /// Formats a RAISE message by replacing each `%` with the value of the next argument.
     fn formatted(&mut self, format: &str, arguments: &[Expression]) -> PgResult<String> {
         let mut message = String::with_capacity(format.len());
         let mut arguments = arguments.iter();
@@ -118,7 +118,7 @@ impl Machine<'_> {
     }
 }
 
-/// A condition's code, by its name or itself.
+/// Returns the SQLSTATE for a string that is either a condition name or a five-character code.
 fn condition(text: &str) -> PgResult<SqlState> {
     let is_state = text.len() == 5 && text.bytes().all(|b| b.is_ascii_digit() || b.is_ascii_uppercase());
     if is_state {

@@ -1,4 +1,4 @@
-//! What a function gives: RETURN NEXT, RETURN QUERY, and the value at its end.
+//! Function results: RETURN NEXT, RETURN QUERY, and the final return value.
 
 use super::cast::column_type;
 use super::expression::{Columns, Expression, Origin};
@@ -13,7 +13,7 @@ use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
 
 impl<'s> Machine<'s> {
-    /// RETURN NEXT.
+    /// Executes RETURN NEXT.
     pub fn return_next(&mut self, value: Option<&Expression>) -> PgResult<()> {
         let Some(value) = value else {
             let row = match (self.outputs()?, &self.function.shape) {
@@ -27,7 +27,7 @@ impl<'s> Machine<'s> {
         let result = match &function.shape {
             Shape::Void => Datum::Void,
             Shape::Scalar(oid) => match &value.datum {
-                // A record variable is a row of the result, which has one column.
+                // A record variable with a single column represents a row of the one-column result.
                 Datum::Record(row)
                     if expression.is_one_name()
                         && matches!(&row.desc.attrs[..], [only] if only.type_oid == *oid) =>
@@ -40,7 +40,7 @@ impl<'s> Machine<'s> {
                 Datum::Record(record) => {
                     exact_row(self, &record, *type_oid, desc, "wrong record type supplied in RETURN NEXT")?
                 }
-                // A row of NULLs.
+                // NULL becomes a row of NULLs.
                 Datum::Null => null_row(*type_oid, desc),
                 _ => return Err(not_composite()),
             },
@@ -58,7 +58,7 @@ impl<'s> Machine<'s> {
         self.results.get_or_insert_with(|| Box::new(StoreWriter::new(self.caller.tx.work())))
     }
 
-    /// A row that the caller describes, if it does.
+    /// Converts a row to the columns that the caller expects, if the caller has specified any.
     fn as_expected(&self, record: Arc<RecordValue>, message: &str) -> PgResult<Datum> {
         match &self.expected {
             None => Ok(Datum::Record(record)),
@@ -66,7 +66,7 @@ impl<'s> Machine<'s> {
         }
     }
 
-    /// RETURN QUERY.
+    /// Executes RETURN QUERY.
     pub fn return_rows(&mut self, rows: &Rows) -> PgResult<()> {
         let (last, mut count) = match rows {
             Rows::Query(_) => (self.open_stream(rows, without_tuples)?, 0),
@@ -82,8 +82,9 @@ impl<'s> Machine<'s> {
         Ok(())
     }
 
-    /// Takes those statements out of the text of an EXECUTE, and says how many rows they have returned.
-    /// If one of them does not fit, PostgreSQL refuses the text. Then none returns rows.
+    /// For RETURN QUERY EXECUTE, removes all statements but the last from `dynamic`, runs them, and returns the number
+    /// of rows that they added to the result. If one of them does not match the result type, PostgreSQL would reject
+    /// the text; in that case none of them adds rows.
     fn return_all_but_last(&mut self, dynamic: &mut Dynamic) -> PgResult<u64> {
         let earlier = dynamic.statements.len().saturating_sub(1);
         let (rows_before, mut all_fit) = (self.result_rows().store.len(), true);
@@ -109,19 +110,20 @@ impl<'s> Machine<'s> {
         Ok((self.result_rows().store.len() - rows_before) as u64)
     }
 
-    /// Whether PostgreSQL takes these columns for the function's.
+    /// Whether PostgreSQL would accept these columns as the function's result columns.
     fn fits_result(&mut self, given: &TupleDesc) -> PgResult<bool> {
         let is_accepted = matches!(self.returned_row(given), Ok(Some(_)));
         match self.function.shape {
             Shape::Void => Ok(matches!(&given.attrs[..], [only] if only.type_oid == types::VOID)),
-            // For a domain over a row type it wants the row's columns.
+            // For a domain over a composite type, PostgreSQL expects the composite type's columns.
             Shape::Scalar(oid) if is_accepted => self
                 .look_up(|catalog| Ok(catalog.type_info_must(catalog.base_type(oid, -1)?.0)?.typtype != 'c')),
             _ => Ok(is_accepted),
         }
     }
 
-    /// The type and columns of the function's rows, if they are known. A query's columns must match them.
+    /// Checks a query's columns against the function's result, and returns the result's type and columns if they are
+    /// known.
     fn returned_row(&self, given: &TupleDesc) -> PgResult<Option<(Oid, TupleDesc)>> {
         let message = "structure of query does not match function result type";
         let function = self.function;
@@ -137,7 +139,7 @@ impl<'s> Machine<'s> {
         Ok(wanted)
     }
 
-    /// Adds a statement's rows to the function's, and says how many they were.
+    /// Appends a statement's rows to the function's result, and returns their number.
     fn return_stream(&mut self, mut rows: RowStream<'s>) -> PgResult<u64> {
         let (function, given) = (self.function, described(&rows.columns()));
         let wanted = self.returned_row(&given).map_err(|error| rows.blame(error))?;
@@ -169,11 +171,12 @@ impl<'s> Machine<'s> {
         Ok(fetched)
     }
 
-    /// The output parameters as the function's value.
+    /// Builds the function's result from its output parameters.
     pub fn outputs(&mut self) -> PgResult<Datum> {
         let function = self.function;
         match &function.shape {
-            // A function's only output parameter is its value, also if that is a row.
+            // Several output parameters form a record. A function's only output parameter is itself the result, even if
+            // it is a row.
             Shape::Row { type_oid, desc } if *type_oid == types::RECORD => {
                 let fields = function.outputs.iter().map(|slot| self.values[*slot].clone()).collect();
                 Ok(Datum::Record(Arc::new(RecordValue { type_oid: *type_oid, desc: desc.clone(), fields })))
@@ -182,7 +185,7 @@ impl<'s> Machine<'s> {
         }
     }
 
-    /// The value of a function that gives one.
+    /// Returns the result of a function that is not set-returning.
     pub fn result(&mut self, has_returned: bool) -> PgResult<Datum> {
         let function = self.function;
         if !function.outputs.is_empty() {
@@ -233,7 +236,7 @@ pub(super) fn null_row(type_oid: Oid, desc: &TupleDesc) -> Datum {
     Datum::Record(Arc::new(RecordValue { type_oid, desc: desc.clone(), fields }))
 }
 
-/// The columns of a query as those of rows.
+/// Converts a query's columns to a tuple descriptor.
 pub(super) fn described(columns: &Columns) -> TupleDesc {
     let attribute = |(name, ty): &(Arc<str>, redoubt_analyze::query::ColumnType)| Attribute {
         typmod: ty.typmod,
@@ -243,7 +246,8 @@ pub(super) fn described(columns: &Columns) -> TupleDesc {
     TupleDesc::new(columns.iter().map(attribute).collect::<Vec<_>>())
 }
 
-/// A row under other columns, which must be of the same types (PostgreSQL's `convert_tuples_by_position`).
+/// Converts a row to another descriptor, whose columns must have the same types (PostgreSQL's
+/// `convert_tuples_by_position`).
 pub(super) fn exact_row(
     machine: &Machine<'_>,
     record: &RecordValue,

@@ -1,4 +1,4 @@
-//! Running statements (PostgreSQL's src/pl/plpgsql/src/pl_exec.c).
+//! Executes PL/pgSQL statements (PostgreSQL's src/pl/plpgsql/src/pl_exec.c).
 
 use super::expression::{Columns, Expression, Value};
 use super::machine::Machine;
@@ -9,20 +9,20 @@ use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::plpgsql::tree::DiagnosticsItem;
 use redoubt_version::Behavior;
 
-/// Where to go on.
+/// Where execution continues after a statement.
 #[derive(Clone, Debug)]
 pub(super) enum Flow {
-    /// With the next statement.
+    /// Continue with the next statement.
     Next,
-    /// Behind the block or loop with this number.
+    /// Continue after the block or loop with this ID.
     Exit(usize),
-    /// With the next round of the loop with this number.
+    /// Continue with the next iteration of the loop with this ID.
     Continue(usize),
     Return,
 }
 
 impl Machine<'_> {
-    /// Runs statements one after the other.
+    /// Runs statements in sequence, and then restores the current position.
     #[inline(never)]
     pub fn run(&mut self, statements: &[Statement]) -> PgResult<Flow> {
         let before = (self.line, self.doing);
@@ -31,11 +31,11 @@ impl Machine<'_> {
         Ok(flow)
     }
 
-    /// The same, and leaves the place at the last of them.
+    /// Like `run`, but leaves the current position at the last statement that was executed.
     #[inline(always)]
     fn run_and_stay(&mut self, statements: &[Statement]) -> PgResult<Flow> {
         let backend = &self.caller.tx.facts.backend;
-        // The body of a loop may be empty.
+        // Check for interrupts here too, because a loop's body may be empty.
         if statements.is_empty() {
             backend.check_for_interrupts()?;
         }
@@ -74,13 +74,13 @@ impl Machine<'_> {
     #[inline(never)]
     fn assign_computed(&mut self, target: &Target, value: Value, of: &Expression) -> PgResult<()> {
         self.assign(target, value).map_err(|error| {
-            // A part of a value is found by what stands in front of it.
+            // Such an error is about the field or subscript on the left-hand side, so quote the assignment's text.
             let is_about_part = !target.path.is_empty() && error.class() == ErrorClass::SyntaxOrAccessRule;
             if is_about_part { of.blame(error) } else { error }
         })
     }
 
-    /// The error with the place in this function where it comes from.
+    /// Adds this function's current position to an error's context, unless an inner statement has already done so.
     #[cold]
     pub fn placed(&mut self, error: PgError) -> PgError {
         if std::mem::replace(&mut self.blamed, true) {
@@ -89,12 +89,12 @@ impl Machine<'_> {
         error.context(self.place())
     }
 
-    /// Where the function is, for the context of messages.
+    /// Returns the context line that describes the function's current position.
     pub fn place(&self) -> String {
         Self::place_in(&self.function.signature, self.line, self.doing)
     }
 
-    /// A context that ends in this function, continued through those that have called it.
+    /// Appends the context lines of all calling functions to a context that ends with this function.
     fn with_callers(&self, context: String) -> String {
         let mut lines = vec![context];
         let sql_stack = self.caller.routines.sql_stack.borrow();
@@ -205,7 +205,7 @@ impl Machine<'_> {
         self.values[slot].set(Datum::Bool(found));
     }
 
-    /// A block: its variables get their first values, its handlers look at what goes wrong.
+    /// Executes a block: initializes its variables, and runs its body under its exception handlers if it has any.
     pub fn block(&mut self, block: &Block) -> PgResult<Flow> {
         for (slot, line, default) in &block.initial {
             let before = (self.line, self.doing);
@@ -219,7 +219,7 @@ impl Machine<'_> {
                     self.open_cursors.retain(|open| open != slot);
                     Value { datum: Datum::Text(self.function.variables[*slot].name.clone()), ty }
                 }
-                // Of no type: a domain may refuse it.
+                // Use a NULL of the base type, so that the cast lets a domain reject it.
                 None => Value { datum: Datum::Null, ty: self.null_type(ty)? },
             };
             self.set(*slot, value)?;
@@ -235,7 +235,7 @@ impl Machine<'_> {
         })
     }
 
-    /// Statements whose errors are caught: they are a part of the transaction that can be undone alone.
+    /// Runs statements in a subtransaction. If they fail, rolls it back and runs the matching exception handler.
     fn guarded(&mut self, body: &[Statement], handlers: &Handlers) -> PgResult<Flow> {
         let before = (self.line, self.doing);
         self.store_loop_queries_early()?;
@@ -293,7 +293,7 @@ impl Machine<'_> {
         }
     }
 
-    /// Runs a loop's body once; says what ends the loop, if something does.
+    /// Runs one iteration of a loop's body. If that ends the loop, returns where execution continues.
     pub fn round(&mut self, body: &Loop) -> PgResult<Option<Flow>> {
         Ok(body.ending(self.run(&body.body)?))
     }
@@ -342,12 +342,12 @@ impl Machine<'_> {
                 Datum::Int4(old) => *old = at,
                 other => *other = Datum::Int4(at),
             }
-            // Nothing can fail between two rounds, so the place need not come back.
+            // Nothing can fail between two iterations, so the position does not need to be restored.
             if let Some(ended) = body.ending(self.run_and_stay(&body.body)?) {
                 flow = ended;
                 break;
             }
-            // It wraps only after the last round.
+            // The counter can only wrap around after the last iteration.
             at = at.wrapping_add(step);
         }
         self.set_found(found);
@@ -486,7 +486,8 @@ impl Machine<'_> {
     }
 }
 
-/// Moves a value from one slot to another. An integer is copied, so that both slots keep their kind.
+/// Moves a value from one slot to another, and returns false if it is NULL. An integer is copied instead, so that both
+/// slots keep their `Datum` variant.
 #[inline(always)]
 fn move_unless_null(values: &mut [Datum], from: Slot, to: Slot) -> bool {
     match values.get_disjoint_mut([from, to]) {
@@ -499,7 +500,7 @@ fn move_unless_null(values: &mut [Datum], from: Slot, to: Slot) -> bool {
 }
 
 impl Loop {
-    /// Where to go on behind the loop, if this ends it.
+    /// If `flow` ends this loop, returns where execution continues after it.
     #[inline(always)]
     fn ending(&self, flow: Flow) -> Option<Flow> {
         match flow {
@@ -512,7 +513,7 @@ impl Loop {
 }
 
 impl Caught {
-    /// Whether it is for this error. Who asks for all others means neither cancelling nor failed assertions.
+    /// Whether this condition matches an error. OTHERS matches neither query cancellation nor assertion failures.
     fn catches(self, error: &PgError) -> bool {
         let found = error.code();
         match self {

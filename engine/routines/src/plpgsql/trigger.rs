@@ -1,4 +1,4 @@
-//! Trigger functions.
+//! Calls trigger functions.
 
 use super::compile::TRIGGER_VARIABLES;
 use super::machine::Machine;
@@ -11,10 +11,10 @@ use redoubt_functions::{ArrayValue, Datum, types};
 use redoubt_statement::triggers::{Occasion, system_rows};
 use std::sync::Arc;
 
-/// Calls a trigger's function; gives the row that it returns, or NULL.
+/// Calls a trigger's function, and returns the row that it returns, or NULL.
 ///
 /// # Errors
-/// `0A000` for languages without triggers; those of the function.
+/// `0A000` if the function's language does not support triggers, and any error that the function raises.
 pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Datum> {
     let scope = occasion.scope;
     let row = scope.catalog().proc_by_oid(occasion.trigger.tgfoid)?;
@@ -84,18 +84,18 @@ pub fn call_event_trigger(
 }
 
 impl Machine<'_> {
-    /// Gives the variables of a trigger function their values.
+    /// Sets the predefined variables of a trigger function.
     fn set_occasion(&mut self, occasion: &Occasion<'_>) -> PgResult<()> {
         let Some((new, old)) = self.function.rows else {
             return Err(PgError::internal("a trigger calls a function that is none for triggers"));
         };
         let (trigger, table) = (occasion.trigger, occasion.table);
-        // For a statement the rows are NULL, and so are their fields.
+        // In a statement-level trigger, NEW and OLD are NULL, and so are their fields.
         self.table_row = Some((table.class.reltype, table.desc.clone()));
         self.values[new].set_copy(&occasion.new);
         self.values[old].set_copy(&occasion.old);
         for &at in &self.function.named_trigger_variables {
-            // They were declared one after the other, behind the two rows.
+            // These variables were declared consecutively, right after NEW and OLD.
             self.values[old + 1 + at].set(match TRIGGER_VARIABLES[at].0 {
                 "tg_name" => Datum::Text(trigger.tgname.clone()),
                 "tg_when" => Datum::text(trigger.timing().as_str()),
@@ -105,7 +105,7 @@ impl Machine<'_> {
                 "tg_relname" | "tg_table_name" => Datum::Text(table.name.clone()),
                 "tg_table_schema" => Datum::Text(occasion.schema()?),
                 "tg_nargs" => Datum::Int4(trigger.arguments().len() as i32),
-                // Arguments are counted from 0.
+                // The subscripts of TG_ARGV start at 0.
                 "tg_argv" => match Vec::from_iter(trigger.arguments().into_iter().map(Datum::text)) {
                     none if none.is_empty() => Datum::Null,
                     arguments => Datum::Array(Arc::new(ArrayValue::with_lower(types::TEXT, arguments, 0))),
@@ -116,7 +116,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// What the function says of the row.
+    /// Returns the row that the trigger function returned, converted to the table's columns, or NULL.
     fn trigger_result(&mut self, has_returned: bool, occasion: &Occasion<'_>) -> PgResult<Datum> {
         let Some(value) = self.returned.take().filter(|_| has_returned) else {
             (self.line, self.doing) = (0, "");
@@ -124,7 +124,7 @@ impl Machine<'_> {
             return Err(PgError::new(code::S_R_E_FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message));
         };
         let trigger = occasion.trigger;
-        // Nobody asks for the result of the others.
+        // The result of statement-level and AFTER triggers is ignored.
         if !trigger.is_row() || trigger.timing() == TriggerTiming::After {
             return Ok(Datum::Null);
         }

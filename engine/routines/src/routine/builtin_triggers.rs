@@ -8,7 +8,7 @@ use redoubt_functions::{CallContext, Datum, Oid, RecordValue, io, types};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::triggers::Occasion;
 
-/// Runs the trigger function with this C symbol, if there is one.
+/// Runs the trigger function with the given C symbol. Returns `None` if there is no such function.
 pub(crate) fn call(
     caller: crate::caller::Caller<'_>,
     scope: &StatementScope<'_>,
@@ -38,7 +38,8 @@ fn suppress_redundant_update(occasion: &Occasion<'_>) -> PgResult<Datum> {
     Err(misuse(format!("suppress_redundant_updates_trigger: must be called {when}")))
 }
 
-/// Generated columns do not count: they are computed after the triggers.
+/// Whether an update leaves the row unchanged. Generated columns are ignored, because they are computed after the
+/// triggers have run.
 fn changes_nothing(occasion: &Occasion<'_>) -> bool {
     let (Datum::Record(old), Datum::Record(new)) = (&occasion.old, &occasion.new) else { return false };
     let mut columns = occasion.table.desc.attrs.iter().zip(old.fields.iter().zip(new.fields.iter()));
@@ -47,7 +48,8 @@ fn changes_nothing(occasion: &Occasion<'_>) -> bool {
     })
 }
 
-/// The arguments name the `tsvector` column, the configuration or its column, and the columns of text.
+/// Implements `tsvector_update_trigger`. The trigger's arguments name the `tsvector` column, the text search
+/// configuration (or the column that contains it), and the text columns.
 fn update_tsvector(scope: &StatementScope<'_>, occasion: &Occasion<'_>, by_column: bool) -> PgResult<Datum> {
     let refuse = |what| Err(misuse(format!("tsvector_update_trigger: {what}")));
     let row = match &occasion.new {
@@ -94,7 +96,7 @@ fn update_tsvector(scope: &StatementScope<'_>, occasion: &Occasion<'_>, by_colum
     Ok(Datum::Record(RecordValue { type_oid: row.type_oid, desc: row.desc.clone(), fields }.into()))
 }
 
-/// Where a column is whose values pass for those of a type without conversion.
+/// Returns the index of the column `name`, which must be binary-coercible to the type `wanted`.
 fn column(scope: &StatementScope<'_>, row: &RecordValue, name: &str, wanted: Oid) -> PgResult<usize> {
     let (role, type_words) = match wanted {
         types::TSVECTOR => ("tsvector ", "tsvector"),

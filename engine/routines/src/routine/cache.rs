@@ -1,4 +1,4 @@
-//! The bodies of functions that a session has called, ready to run.
+//! A session's cache of compiled function bodies, and its other state for running routines.
 
 use super::sql::SqlFunction;
 use crate::plpgsql::{Casts, Function, KeptPlans, LoopQueries};
@@ -8,56 +8,58 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-/// Functions that are remembered per session.
+/// The maximum number of compiled functions that a session caches.
 const MAX_FUNCTIONS: usize = 256;
 
-/// So many pairs of a trigger function and a table have a compiled body of their own.
+/// The maximum number of (trigger function, table) pairs that get their own compiled body.
 const MAX_TRIGGER_TABLES: usize = 512;
 
-/// A function and the types that one call has for its polymorphic parameters and its result.
+/// The cache key of a compiled body: a function, and the actual types of its polymorphic parameters and its result in
+/// one call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CallShape {
     pub function: Oid,
     pub arguments: Vec<Oid>,
     pub result: Oid,
-    /// What parameters and variables take in the place of the default collation; 0 for none.
+    /// The collation that parameters and variables use instead of the default one, or 0 for none.
     pub collation: Oid,
-    /// The table of a trigger, whose columns its expressions are compiled for; else 0.
+    /// For a trigger, the table whose columns the function's expressions are compiled for. Otherwise 0.
     pub table: Oid,
 }
 
-/// A function in language SQL, and the row that it was made of.
+/// The `pg_proc` row that an SQL-language function was compiled from, and the compiled function.
 type Compiled = (Arc<PgProc>, Arc<SqlFunction>);
 
-/// What a session knows of functions.
+/// A session's caches and run-time state for user-defined routines.
 #[derive(Default)]
 pub struct Routines {
     sql: RefCell<FxHashMap<CallShape, Compiled>>,
     plpgsql: RefCell<FxHashMap<CallShape, Arc<Function>>>,
-    /// Those pairs. Their bodies do not count as functions.
+    /// The (trigger function, table) pairs that have their own compiled body. These do not count towards
+    /// `MAX_FUNCTIONS`.
     trigger_tables: RefCell<FxHashSet<(Oid, Oid)>>,
     pub(crate) kept_plans: KeptPlans,
-    /// Casts that functions in PL/pgSQL have needed.
+    /// The casts that have been compiled for PL/pgSQL functions.
     pub(crate) casts: Casts,
-    /// How many cursors without a name functions have opened.
+    /// The number of unnamed cursors that functions have opened.
     pub(crate) unnamed_portals: Cell<u32>,
-    /// How many utility statements PL/pgSQL has run. Each may have altered a type.
+    /// The number of utility statements that PL/pgSQL has run. Any of them may have altered a type.
     pub(crate) utilities_run: Cell<u64>,
     /// The cursors that FOR loops are reading.
     pub(crate) loop_cursors: RefCell<Vec<String>>,
     /// The queries of FOR loops whose bodies may end the transaction.
     pub(crate) loop_queries: LoopQueries,
-    /// Whether `set_ttdummy` has turned the keeping of history off.
+    /// Whether `set_ttdummy` has disabled the `ttdummy` trigger's history recording.
     pub history_off: Cell<bool>,
-    /// For `check_foreign_key`'s triggers, by table and name: whether the first event was a DELETE.
+    /// For each `check_foreign_key` trigger, keyed by table and trigger name, whether it first fired for a DELETE.
     pub(crate) refint_began_with_delete: RefCell<FxHashMap<(Oid, String), bool>>,
-    /// Where each PL/pgSQL function that is running has got to, the outermost first.
+    /// The current positions of the running PL/pgSQL functions, with the outermost first.
     pub(crate) stack: RefCell<Vec<crate::plpgsql::Frame>>,
-    /// The calls in language SQL between those.
+    /// The running SQL-language functions, which are interleaved with the calls in `stack`.
     pub(crate) sql_stack: RefCell<Vec<super::sql::SqlFrame>>,
 }
 
-/// What moves of [`Routines`] with a session.
+/// The part of [`Routines`] that is transferred when a session moves to another instance.
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct MovedRoutines {
     unnamed_portals: u32,
@@ -66,20 +68,21 @@ pub struct MovedRoutines {
 }
 
 impl Routines {
-    /// Describes them between two transactions. The rules are in `engine/session/src/moving.rs`.
+    /// Exports the state that moves with the session. It must be called between transactions. The rules are in
+    /// `engine/session/src/moving.rs`.
     pub fn describe_for_move(&self) -> MovedRoutines {
         let Routines {
             unnamed_portals,
             history_off,
             refint_began_with_delete,
-            // Caches.
+            // These are caches, and are not transferred.
             sql: _,
             plpgsql: _,
             trigger_tables: _,
             kept_plans: _,
             casts: _,
             utilities_run: _,
-            // These end with a call.
+            // These are only used during a call.
             loop_cursors: _,
             loop_queries: _,
             stack: _,
@@ -92,7 +95,7 @@ impl Routines {
         }
     }
 
-    /// Continues from a description.
+    /// Restores the state of a session that has moved.
     pub fn restore_moved(&mut self, moved: MovedRoutines) {
         let MovedRoutines { unnamed_portals, history_off, refint_began_with_delete } = moved;
         self.unnamed_portals.set(unnamed_portals);
@@ -100,28 +103,29 @@ impl Routines {
         self.refint_began_with_delete.get_mut().extend(refint_began_with_delete);
     }
 
-    /// Drops the plans of functions. No function may be running.
+    /// Evicts the cached plans of all functions. No function may be running.
     pub fn evict_plans(&self) {
         self.sql.take();
         self.kept_plans.evict();
     }
 
-    /// A function in language SQL, if it is still what its row says.
+    /// Returns a cached SQL-language function, if its `pg_proc` row has not changed.
     pub(crate) fn find(&self, shape: &CallShape, row: &Arc<PgProc>) -> Option<Arc<SqlFunction>> {
         let known = self.sql.borrow();
         let (made_of, function) = known.get(shape)?;
-        // The catalogs' caches give out one row as long as nothing has changed it.
+        // The catalog cache returns the same `Arc` for as long as the row is unchanged.
         Arc::ptr_eq(made_of, row).then(|| function.clone())
     }
 
-    /// A function in PL/pgSQL, if it is still what its row says.
+    /// Returns a cached PL/pgSQL function, if its `pg_proc` row has not changed.
     pub(crate) fn find_plpgsql(&self, shape: &CallShape, row: &Arc<PgProc>) -> Option<Arc<Function>> {
         let known = self.plpgsql.borrow();
         let function = known.get(shape)?;
         function.row.as_ref().is_some_and(|made_of| Arc::ptr_eq(made_of, row)).then(|| function.clone())
     }
 
-    /// [`CallShape::table`] for a trigger. The tables beyond the limit share one body.
+    /// Returns the value of [`CallSignature::table`] for a trigger. Beyond `MAX_TRIGGER_TABLES` it is 0, so that the
+    /// remaining tables share one compiled body.
     pub(crate) fn table_of_shape(&self, function: Oid, table: Oid) -> Oid {
         let mut pairs = self.trigger_tables.borrow_mut();
         let has_own = pairs.contains(&(function, table))

@@ -1,4 +1,4 @@
-//! Checking bodies in language SQL when their functions are made (`fmgr_sql_validator`).
+//! Validates the bodies of SQL-language functions when they are created (PostgreSQL's `fmgr_sql_validator`).
 
 use super::result::shape_of_result;
 use super::search_path::body_path;
@@ -10,10 +10,10 @@ use redoubt_functions::types;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
-/// Whether a function's body can be analyzed, and gives what the function is declared to return.
+/// Checks that a function's body can be analyzed, and that it returns the function's declared result type.
 ///
 /// # Errors
-/// PostgreSQL's, with positions in the body.
+/// The same errors as in PostgreSQL, with positions relative to the body.
 pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> {
     let catalog = scope.catalog();
     let declared = catalog.format_type(row.prorettype, None, &scope.path)?;
@@ -36,13 +36,13 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
             return Err(PgError::new(code::INVALID_FUNCTION_DEFINITION, message));
         }
     }
-    // What has a place in the statement needs no context.
+    // An error that has a position in the statement needs no context line.
     let in_body = |error: PgError| match error.fields().position {
         Some(_) => error,
         None => error.context(format!("SQL function \"{}\"", row.proname)),
     };
     let statements = statements_of(scope.tx, row).map_err(in_body)?;
-    // What polymorphic arguments are is known only when the function is called.
+    // The actual types of polymorphic arguments are only known when the function is called.
     if polymorphic {
         return Ok(());
     }

@@ -1,4 +1,5 @@
-//! Trigger functions that PostgreSQL has in libraries: `autoinc`, `lo_manage`, `moddatetime`, and those of `refint` and of its suite's `regress`.
+//! Trigger functions that PostgreSQL provides in loadable libraries: `autoinc`, `lo_manage`, `moddatetime`, and those
+//! in `refint` and in the regression suite's `regress` library.
 
 mod refint;
 
@@ -24,7 +25,7 @@ const FUNCTIONS: &[(&str, Function)] = &[
     ("ttdummy", keep_history),
 ];
 
-/// Whether a symbol is that of such a function.
+/// Whether `symbol` names one of these trigger functions.
 pub fn is_library_trigger(symbol: &str) -> bool {
     FUNCTIONS.iter().any(|(name, _)| *name == symbol)
 }
@@ -35,7 +36,7 @@ pub(super) fn call(
     symbol: &str,
     occasion: &Occasion<'_>,
 ) -> Option<PgResult<Datum>> {
-    // An extension's symbols begin with its name.
+    // The symbol of an extension's function starts with the extension's name.
     let (name, function) = FUNCTIONS.iter().find(|(name, _)| Some(*name) == symbol.split(':').next())?;
     Some(match (&occasion.new, &occasion.old) {
         _ if *name != "lo_manage" && occasion.trigger.timing() != redoubt_catalog::TriggerTiming::Before => {
@@ -92,7 +93,7 @@ impl Fired<'_, '_> {
     }
 }
 
-/// `autoinc(column, sequence, ...)`: a column that is NULL or 0 gets the sequence's next value other than 0.
+/// `autoinc(column, sequence, ...)`: sets each column that is NULL or 0 to its sequence's next nonzero value.
 fn number_row(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
     for pair in fired.occasion.trigger.arguments().chunks(2) {
         let [column, sequence] = pair else {
@@ -108,7 +109,7 @@ fn number_row(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
     Ok(Datum::Record(row.into()))
 }
 
-/// `lo_manage(column)`: a large object is unlinked when the column stops naming it.
+/// `lo_manage(column)`: unlinks a large object when the column no longer refers to it.
 fn unlink_replaced(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
     let Occasion { trigger, table, old, new, .. } = fired.occasion;
     let wrong = |what: &str| PgError::internal(format!("{}: {what}", trigger.tgname));
@@ -132,7 +133,7 @@ fn unlink_replaced(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
     Ok(Datum::Record(row.into()))
 }
 
-/// `moddatetime(column)`: the column gets the transaction's time.
+/// `moddatetime(column)`: sets the column to the transaction's timestamp.
 fn stamp_row(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
     let [column] = &fired.occasion.trigger.arguments()[..] else {
         return Err(fired.wrong("a single argument was expected"));
@@ -143,7 +144,8 @@ fn stamp_row(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
     Ok(Datum::Record(row.into()))
 }
 
-/// `ttdummy(from, to)`: a row that is changed or deleted stays as a copy, with the end of its time from `ttdummy_seq`.
+/// `ttdummy(from, to)`: keeps a copy of each updated or deleted row, whose validity period ends at the next value of
+/// `ttdummy_seq`.
 fn keep_history(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
     const OPEN_END: i32 = 999_999;
     if fired.caller.routines.history_off.get() {
@@ -161,7 +163,8 @@ fn keep_history(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> 
     if period(old)[1] != Some(OPEN_END) {
         return Ok(Datum::Null);
     }
-    // An update adds the new row and closes the old one in its place; a deletion adds the closed one.
+    // An update inserts the new row and replaces the old one with its closed version. A delete inserts the closed
+    // version.
     let mut closed = (**old).clone();
     closed.fields[end] = fired.next_of("ttdummy_seq")?;
     row.fields[start] = closed.fields[end].clone();

@@ -1,4 +1,4 @@
-//! CALL.
+//! The CALL and DO statements.
 
 use super::cache::CallShape;
 use super::result::{Shape, shape_of_result};
@@ -20,21 +20,21 @@ use redoubt_statement::transaction::Transaction;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// A procedure and the values it is called with.
+/// A resolved procedure, and the argument values to call it with.
 pub struct FoundCall {
-    /// The procedure.
+    /// The procedure's `pg_proc` row.
     pub row: Arc<PgProc>,
     shape: CallShape,
     args: Vec<Datum>,
 }
 
-/// The types of a call's parameters, of which the client has declared some.
+/// Returns the types of the `$n` parameters of a CALL. `declared` has the types that the client specified.
 pub fn parameters_of_call(tx: Transaction<'_>, call: &FuncCall, declared: Params) -> PgResult<Vec<Oid>> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
     let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: declared };
     let mut found = redoubt_analyze::call_parameter_types(&*without_outputs(&scope, call)?, context)?;
-    // What stands for an output parameter is never read.
+    // A parameter that is passed for an output argument is never read.
     for arg in &call.args {
         if let redoubt_sql::tree::Expr::Param { number, .. } = arg.value {
             found.resize(found.len().max(number.min(u16::MAX.into()) as usize), 0);
@@ -43,7 +43,7 @@ pub fn parameters_of_call(tx: Transaction<'_>, call: &FuncCall, declared: Params
     Ok(found.into_iter().map(|oid| if oid == 0 { redoubt_functions::types::TEXT } else { oid }).collect())
 }
 
-/// The columns that CALL returns; nothing for a procedure without output parameters.
+/// Returns the result columns of a CALL, or `None` if the procedure has no output parameters.
 pub fn columns_of_call(
     tx: Transaction<'_>,
     call: &FuncCall,
@@ -64,10 +64,11 @@ pub fn columns_of_call(
     }
 }
 
-/// DO.
+/// Executes a DO block.
 ///
 /// # Errors
-/// `42704` when there is no such language, `0A000` when it has no blocks; those of the block.
+/// `42704` if the language does not exist, `0A000` if it does not support inline code, and any error that the block
+/// raises.
 pub fn do_block(
     caller: Caller<'_>,
     language: Option<&Ident>,
@@ -93,7 +94,8 @@ pub fn do_block(
     })
 }
 
-/// Finds the procedure that a call means and computes its arguments, in which `params` stand for `values`.
+/// Resolves the procedure that a CALL refers to, and evaluates its arguments. `values` are the values of the parameters
+/// in `params`.
 pub fn find_call(
     tx: Transaction<'_>,
     call: &FuncCall,
@@ -141,12 +143,12 @@ pub fn find_call(
     Ok(FoundCall { row, shape, args })
 }
 
-/// Runs a procedure, and gives its output parameters.
+/// Runs a procedure, and returns its output parameters.
 pub fn run_call(caller: Caller<'_>, call: &FoundCall, atomic: bool) -> PgResult<Datum> {
     let scope = StatementScope::current(caller.tx)?;
     let language = scope.catalog().language_by_oid(call.row.prolang)?;
     if language.is_some_and(|language| language.lanispl) {
-        // What it does to the transaction must not happen behind anybody's back.
+        // Release the scope first, because the procedure may end the transaction that the scope belongs to.
         drop(scope);
         return run_procedure(caller, &call.row, call.shape.clone(), &call.args, atomic);
     }
@@ -157,7 +159,7 @@ pub fn run_call(caller: Caller<'_>, call: &FoundCall, atomic: bool) -> PgResult<
     sql::call(caller, &env, &context, &call.args)
 }
 
-/// The call without what stands in the places of output parameters: they are no part of finding the procedure.
+/// Returns the call without the arguments for output parameters, which are not used to resolve the procedure.
 fn without_outputs<'c>(scope: &StatementScope<'_>, call: &'c FuncCall) -> PgResult<Cow<'c, FuncCall>> {
     let rows = scope.catalog().procs_by_name(call.name.last().as_str())?;
     let inputs_for = |row: &Arc<PgProc>| {
@@ -169,7 +171,8 @@ fn without_outputs<'c>(scope: &StatementScope<'_>, call: &'c FuncCall) -> PgResu
                 None if row.provariadic != 0 => at.min(modes.len() - 1),
                 None => at,
             };
-            // The first release did not look at what stands for an output of PL/pgSQL.
+            // Skip the type check for PL/pgSQL procedures, because the first release did not check their output
+            // arguments.
             if *modes.get(at)? == 'o'
                 && !scope.catalog().language_by_oid(row.prolang).ok()??.lanispl
                 && !can_stand_for(scope, &arg.value, *row.proallargtypes.as_ref()?.get(at)?)
@@ -187,7 +190,7 @@ fn without_outputs<'c>(scope: &StatementScope<'_>, call: &'c FuncCall) -> PgResu
         .map_or(Cow::Borrowed(call), |args| Cow::Owned(FuncCall { args, ..call.clone() })))
 }
 
-/// Columns as clients are told of them.
+/// Converts a tuple descriptor to the column descriptions that are sent to clients.
 pub fn output_columns(scope: &StatementScope<'_>, desc: &TupleDesc) -> PgResult<Arc<[OutputColumn]>> {
     let column = |attribute: &Attribute| {
         let (type_oid, typmod) = scope.catalog().base_type(attribute.type_oid, attribute.typmod)?;
@@ -204,7 +207,7 @@ pub fn output_columns(scope: &StatementScope<'_>, desc: &TupleDesc) -> PgResult<
     desc.attrs.iter().map(column).collect()
 }
 
-/// False if the argument is known to be of a type that does not fit the parameter.
+/// Returns false if the argument's type is known not to match the parameter's.
 fn can_stand_for(scope: &StatementScope<'_>, arg: &redoubt_sql::tree::Expr, parameter: Oid) -> bool {
     redoubt_statement::stored_text::with_analysis(scope, |context| {
         redoubt_analyze::fits_parameter(arg, parameter, context)

@@ -1,4 +1,4 @@
-//! Queries that built-in functions are given as text.
+//! Runs queries that are passed to built-in functions as text.
 
 use super::{called, deeper};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
@@ -11,11 +11,11 @@ use redoubt_statement::run::Bound;
 use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 
-/// Runs a query that changes nothing under the caller's snapshot. Says whether the types of its columns fit; if they do
-/// not, it is not run.
+/// Runs a read-only query under the caller's snapshot, passing each row to `each`. If `fits` rejects the query's column
+/// types, returns false without running it.
 ///
 /// # Errors
-/// Those of the query and of `each`.
+/// Any error from the query or from `each`.
 pub fn read_query(
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,

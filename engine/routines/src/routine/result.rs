@@ -1,4 +1,4 @@
-//! What a function's last statement must give, and how its columns become the function's value
+//! The columns that a function's last statement must return, and their conversion to the function's result
 //! (PostgreSQL's `check_sql_fn_retval`).
 
 use redoubt_catalog::CatalogView;
@@ -7,20 +7,20 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc, types};
 use std::sync::Arc;
 
-/// The value of a function.
+/// The shape of a function's result.
 #[derive(Clone, Debug)]
 pub(crate) enum Shape {
-    /// None.
+    /// No result.
     Void,
-    /// One value of a type.
+    /// A single value of the given type.
     Scalar(Oid),
-    /// A row of a composite type or of output parameters.
+    /// A row of a composite type, or a row made of the output parameters.
     Row { type_oid: Oid, desc: TupleDesc },
-    /// A row that the caller describes.
+    /// A `record` whose columns are defined by the caller.
     AnyRow,
 }
 
-/// What a function returns in a call whose result has this type.
+/// Returns the shape of a function's result, for a call whose result type is `result`.
 pub(crate) fn shape_of_result(
     catalog: &CatalogView<'_>,
     row: &PgProc,
@@ -31,7 +31,7 @@ pub(crate) fn shape_of_result(
         return Ok(Shape::Void);
     }
     if result == types::RECORD {
-        // A function's only output parameter is its value.
+        // If a function has only one output parameter, that parameter is itself the result.
         let fewest = if row.prokind == 'p' { 1 } else { 2 };
         let Some(outputs) = outputs.filter(|outputs| outputs.len() >= fewest) else {
             return Ok(Shape::AnyRow);
@@ -52,7 +52,7 @@ pub(crate) fn shape_of_result(
     Ok(Shape::Scalar(result))
 }
 
-/// The names of output parameters.
+/// Returns the names of a function's output parameters.
 fn output_names(row: &PgProc) -> Vec<Arc<str>> {
     let (Some(modes), names) = (&row.proargmodes, &row.proargnames) else { return Vec::new() };
     let mut found = Vec::new();
@@ -67,7 +67,7 @@ fn output_names(row: &PgProc) -> Vec<Arc<str>> {
 }
 
 impl Shape {
-    /// Whether the composite type that it was made for still has these columns.
+    /// Whether the composite type that this shape was built for still has the same columns.
     pub(crate) fn is_current(&self, catalog: &CatalogView<'_>) -> PgResult<bool> {
         match self {
             Shape::Row { type_oid, desc } if *type_oid != types::RECORD => {
@@ -77,7 +77,7 @@ impl Shape {
         }
     }
 
-    /// The same with the columns that its composite type has now.
+    /// Returns this shape with the current columns of its composite type.
     pub(crate) fn current(&self, catalog: &CatalogView<'_>) -> PgResult<Shape> {
         match *self {
             Shape::Row { type_oid, .. } if type_oid != types::RECORD => {
@@ -87,18 +87,20 @@ impl Shape {
         }
     }
 
-    /// Whether a lone column of this type is the row. It never is for a procedure with one output.
+    /// Whether a single column of the type `column` is the whole result row. That is never the case for a procedure
+    /// with one output parameter.
     fn is_whole_row(&self, column: Oid) -> bool {
         matches!(self, Shape::Row { type_oid, desc } if column == *type_oid && (column != types::RECORD || desc.len() > 1))
     }
 
-    /// The types of the columns that the last statement must have, given those that it has; `None` for any.
+    /// Returns the column types that the last statement must have, given its actual types `found`. Returns `None` if
+    /// any columns are acceptable.
     pub(crate) fn wanted(&self, found: &[Oid]) -> Option<Vec<Oid>> {
         match self {
             Shape::Void => None,
             Shape::Scalar(oid) => Some(vec![*oid]),
             Shape::AnyRow => None,
-            // One column of the composite type itself is the row.
+            // A single column of the composite type itself is the whole row.
             _ if matches!(found, [only] if self.is_whole_row(*only)) => Some(found.to_vec()),
             Shape::Row { desc, .. } => {
                 Some(desc.attrs.iter().filter(|attr| !attr.dropped).map(|attr| attr.type_oid).collect())
@@ -106,7 +108,8 @@ impl Shape {
         }
     }
 
-    /// Makes the function's value of a row of its last statement, whose columns have these names and types.
+    /// Builds the function's result from a row of its last statement. `columns` has the names and types of that row's
+    /// columns.
     pub(crate) fn value(&self, row: &[Datum], columns: &[(Arc<str>, Oid)]) -> Datum {
         match self {
             Shape::Void => Datum::Void,
@@ -135,7 +138,7 @@ impl Shape {
     }
 }
 
-/// Whether what was compiled for rows of one description is good for those of the other.
+/// Whether two tuple descriptors have the same columns, so that code compiled for one is valid for the other.
 pub(crate) fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
     fn facts(column: &Attribute) -> (&str, Oid, i32, Oid, bool) {
         (&column.name, column.type_oid, column.typmod, column.collation, column.dropped)
@@ -143,7 +146,7 @@ pub(crate) fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
     Arc::ptr_eq(&one.attrs, &other.attrs) || one.attrs.iter().map(facts).eq(other.attrs.iter().map(facts))
 }
 
-/// The error of a body that does not give what the function is declared to return.
+/// Returns the error for a body that does not return the function's declared type.
 pub(crate) fn mismatch(declared: &str, detail: impl Into<String>) -> PgError {
     let message = format!("return type mismatch in function declared to return {declared}");
     PgError::new(code::INVALID_FUNCTION_DEFINITION, message).detail(detail)

@@ -1,4 +1,4 @@
-//! The search paths under which a function in SQL is analyzed and run.
+//! The search paths under which an SQL-language function is analyzed and run.
 
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::PgResult;
@@ -6,15 +6,17 @@ use redoubt_functions::Oid;
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_version::FIRST_NORMAL_OID;
 
-/// The search path of a body whose names are settled.
+/// Returns the fixed search path, containing only `pg_catalog`, for a body whose names are already resolved. Returns
+/// `None` for other bodies.
 pub(crate) fn body_path(row: &PgProc) -> Option<Vec<Oid>> {
-    // One that is being made has no OID yet.
+    // A function that is being created has no OID yet, and is not built in.
     let built_in = (1..FIRST_NORMAL_OID).contains(&row.oid);
     let fixed = built_in || row.prosqlbody.as_deref().is_some_and(|body| !redoubt_sql::is_stored_tree(body));
     fixed.then(|| vec![PG_CATALOG])
 }
 
-/// A body's own path only settles its names. What it computes, such as the text of a `regclass`, follows the session's.
+/// Switches a scope back to the session's search path for execution. A body's fixed path is only used to resolve its
+/// names; computed values, such as the text of a `regclass`, follow the session's path.
 pub(crate) fn with_session_path<'s>(
     row: &PgProc,
     mut scope: StatementScope<'s>,

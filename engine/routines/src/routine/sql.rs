@@ -1,5 +1,5 @@
-//! Functions in language SQL (PostgreSQL's src/backend/executor/functions.c): the statements of the body, run one
-//! after the other; the rows of the last are the value.
+//! SQL-language functions (PostgreSQL's src/backend/executor/functions.c). The statements of the body run in sequence,
+//! and the rows of the last one are the result.
 
 mod inline;
 
@@ -37,31 +37,31 @@ use std::sync::Arc;
 
 const SQL_LANGUAGE: Oid = 14;
 
-/// A function, ready to be called with arguments of certain types.
+/// An SQL-language function, prepared for calls with specific argument types.
 pub(crate) struct SqlFunction {
     row: Arc<PgProc>,
     statements: Vec<BodyStatement>,
     params: Params,
     shape: Shape,
-    /// How messages call what it returns.
+    /// The name of the declared result type, for error messages.
     declared: String,
-    /// The caller's column definition list, if it returns `record`.
+    /// The caller's column definition list, if the function returns `record`.
     expected: Option<TupleDesc>,
-    /// The body was read with `standard_conforming_strings` off.
+    /// Whether the body was parsed with `standard_conforming_strings` off.
     has_escapes: bool,
 }
 
-/// One statement of a body.
+/// One statement of an SQL function's body.
 pub(crate) struct BodyStatement {
-    /// What it says.
+    /// The parsed statement.
     pub action: Action,
-    /// Nothing for a body that is stored as trees.
+    /// The statement's text. `None` if the body is stored as parse trees.
     text: Option<String>,
-    /// The second is the plan that was made without checking USAGE on schemas.
+    /// The cached plans. The second one was built without checking USAGE on schemas.
     ready: [Ready; 2],
 }
 
-/// A statement that is planned, or one that is carried out.
+/// A statement that needs planning, or a utility statement.
 pub(crate) enum Action {
     Query(Box<DmlStatement>),
     Utility(Box<UtilityStatement>),
@@ -70,13 +70,13 @@ pub(crate) enum Action {
 type Ready = Mutex<Option<(Arc<CachedPlan>, Output)>>;
 type Columns = Arc<[(Arc<str>, Oid)]>;
 
-/// The names and types of a plan's columns, and the value that they make up.
+/// The names and types of a plan's columns, and the shape of the result that they form.
 type Output = (Columns, Shape);
 
-/// The statements of a function's body.
+/// Parses a function's body into statements.
 ///
 /// # Errors
-/// Those of syntax; `0A000` for what is no query.
+/// Syntax errors, or `0A000` for a statement that is neither a query nor a utility statement.
 pub(crate) fn statements_of(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<BodyStatement>> {
     if let Some(stored) = &row.prosqlbody {
         let statement =
@@ -98,7 +98,7 @@ pub(crate) fn statements_of(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<B
     statements.into_iter().map(read).collect()
 }
 
-/// What the body may call the arguments.
+/// Returns the names by which the body can refer to the arguments.
 pub fn argument_names(row: &PgProc) -> VariableNames {
     let qualifier = row.proname.clone();
     let inputs: Vec<Arc<str>> = match (&row.proargmodes, &row.proargnames) {
@@ -117,7 +117,7 @@ pub fn argument_names(row: &PgProc) -> VariableNames {
     }
 }
 
-/// A call that gives one value.
+/// Calls an SQL-language function that returns a single value.
 pub fn call(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
@@ -130,11 +130,11 @@ pub fn call(
         value.get_or_insert(row);
         Ok(())
     })?;
-    // A function that returns nothing returns NULL.
+    // If the last statement returns no rows, the result is NULL.
     Ok(value.unwrap_or(Datum::Null))
 }
 
-/// A call that gives any number of them.
+/// Calls a set-returning SQL-language function.
 pub fn call_set(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
@@ -147,7 +147,7 @@ pub fn call_set(
     Ok(rows.store.into_values())
 }
 
-/// The function as it is now.
+/// Returns the prepared function for this call, rebuilding it if the cached one is out of date.
 fn prepare(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
@@ -174,7 +174,8 @@ fn prepare(
     Ok(function)
 }
 
-/// A position in an error is one in the body, which the client has not sent.
+/// If an error has a position, attaches the function's body as its internal query, because the client did not send that
+/// text.
 fn in_body(error: PgError, row: &PgProc) -> PgError {
     if error.fields().position.is_some() { error.in_internal_query(&*row.prosrc) } else { error }
 }
@@ -206,7 +207,7 @@ impl SqlFunction {
         })
     }
 
-    /// Whether its plans serve a caller with this column definition list.
+    /// Whether the function's plans are valid for a caller with this column definition list.
     fn is_for(&self, expected: Option<&TupleDesc>) -> bool {
         match (&self.shape, &self.expected, expected) {
             (Shape::AnyRow, Some(own), Some(other)) => same_columns(own, other),
@@ -215,7 +216,8 @@ impl SqlFunction {
         }
     }
 
-    /// Casts the last statement's columns to what is declared, or to what the caller has defined, and gives them.
+    /// Casts the last statement's columns to the declared result type, or to the caller's column definition list, and
+    /// returns the resulting columns.
     fn convert_result(
         &self,
         query: &mut Query,
@@ -243,7 +245,7 @@ impl SqlFunction {
         Ok(desc.attrs.iter().map(|column| (column.name.clone(), column.type_oid)).collect())
     }
 
-    /// How the body sees the catalogs. A function that changes nothing sees what its caller sees.
+    /// Creates the statement scope for the body. A function that is not VOLATILE uses its caller's snapshot.
     fn scope<'s>(&self, tx: Transaction<'s>, callers: Option<&Snapshot>) -> PgResult<StatementScope<'s>> {
         let mut scope = match callers {
             Some(snapshot) => StatementScope::new(tx, snapshot.clone())?,
@@ -255,7 +257,7 @@ impl SqlFunction {
         Ok(scope)
     }
 
-    /// The plan of a statement, and the scope to run it in.
+    /// Returns the plan for a statement, its output description, and the scope to run it in.
     fn plan<'s>(
         &self,
         calling: &StatementScope<'s>,
@@ -263,7 +265,7 @@ impl SqlFunction {
         (dml, statement): (&DmlStatement, &BodyStatement),
         is_last: bool,
     ) -> PgResult<(Arc<Plan>, Output, StatementScope<'s>)> {
-        // As in PostgreSQL, USAGE on schemas is checked at a statement's first call only.
+        // As in PostgreSQL, USAGE on schemas is only checked the first time that a statement calls the function.
         let (tx, is_checked) = (calling.tx, calling.has_called_as_another_role(self.row.oid));
         let (look, kept) = (|| self.scope(tx, callers), &statement.ready[usize::from(is_checked)]);
         let ready = kept.lock().clone();
@@ -276,12 +278,13 @@ impl SqlFunction {
         let mut output: Output = (Arc::new([]), Shape::Void);
         let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
-            // Only names that are looked up under the scope's own path need the privilege.
+            // USAGE is only checked for names that are looked up through the scope's own search path, so passing a copy
+            // skips the check.
             let path = if is_checked { &scope.path.clone() } else { &scope.path };
             let context = |params| AnalyzeContext { catalog: scope.catalog(), env: &env, path, params };
             let (mut query, params) = analyze_statement(dml, context(self.params.clone()))?;
             if is_last {
-                // The statement's locks may have waited for a change of the result's row type.
+                // The result's row type may have changed while the statement was waiting for its locks.
                 let shape = self.shape.current(&scope.catalog())?;
                 output = (
                     self.convert_result(
@@ -293,7 +296,8 @@ impl SqlFunction {
                     shape,
                 );
             }
-            // Another role may lack USAGE on the schemas that the body names.
+            // The plan is only valid for the current role, because another role may lack USAGE on the schemas that the
+            // body refers to.
             Ok(Planned { only_for: Some(tx.facts.user_oid()), ..tx.plan_by_rows(scope, query, &params)? })
         };
         let (planned, cached) = tx.plan_to_keep_under(look, || tx.plan_locked(look, plan))?;
@@ -308,10 +312,10 @@ fn columns_of(query: &Query) -> Columns {
     shown.map(|entry| (entry.name.clone(), entry.expr.ty().type_oid)).collect()
 }
 
-/// Whether the last statement gives what the function is declared to return; casts its columns to that.
+/// Checks that the last statement returns the function's declared result type, and casts its columns to that type.
 ///
 /// # Errors
-/// `42P13` when it does not.
+/// `42P13` if the columns do not match.
 pub(crate) fn check_result(
     query: &mut Query,
     shape: &Shape,
@@ -328,7 +332,7 @@ pub(crate) fn check_result(
     let found: Vec<Oid> = columns.iter().map(|(_, oid)| *oid).collect();
     let Some(wanted) = shape.wanted(&found) else { return Ok(()) };
     let again = || AnalyzeContext { params: context.params.clone(), ..context };
-    // A lone `ROW(...)` is the result, or else the only field of the result.
+    // A single `ROW(...)` column is either the whole result or, failing that, the result's only field.
     if let (Shape::Row { type_oid, .. }, [types::RECORD]) = (shape, &found[..])
         && *type_oid != types::RECORD
     {
@@ -374,7 +378,7 @@ pub(crate) fn check_result(
     })
 }
 
-/// The error of a body that ends in nothing that gives rows.
+/// Returns the error for a body whose last statement does not return rows.
 pub(crate) fn no_rows(declared: &str) -> PgError {
     let detail = redoubt_version::Behavior::ExtendedMerge.choose(
         "Function's final statement must be SELECT or INSERT/UPDATE/DELETE/MERGE RETURNING.",
@@ -383,9 +387,9 @@ pub(crate) fn no_rows(declared: &str) -> PgError {
     mismatch(declared, detail)
 }
 
-/// Where a call has got to, for the context of errors.
+/// The current position of an SQL-language call, for error context.
 pub(crate) struct SqlFrame {
-    /// How many calls of PL/pgSQL are outside it.
+    /// The number of PL/pgSQL calls that enclose this call.
     pub depth: usize,
     name: Arc<str>,
     statement: usize,
@@ -397,7 +401,7 @@ impl SqlFrame {
     }
 }
 
-/// Runs the body. `each` takes the function's values.
+/// Runs the function's body, passing each result value to `each`.
 fn run(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
@@ -475,7 +479,8 @@ fn run_statement(
     let tx = env.tx;
     let callers = match function.row.is_volatile() {
         true => {
-            // It sees what the statements before it have done, its caller's so far among them.
+            // A VOLATILE function sees the effects of all earlier statements, including what its caller has done so
+            // far.
             tx.txn().advance_command()?;
             None
         }
@@ -494,7 +499,8 @@ fn run_statement(
         let message = format!("{tag} is not allowed in a non-volatile function");
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    // Statistics must not fail a call: what cannot be printed is counted under the function's name.
+    // Statistics must not make a call fail, so a statement that cannot be deparsed is recorded under the function's
+    // name.
     let mut printed = None;
     if statement.1.text.is_none() && (tx.host.counts_nested() || tx.is_audited()) {
         let text = redoubt_error::unless_transient(print_stored(&scope.env(), function, statement.1))?;
@@ -505,7 +511,7 @@ fn run_statement(
     let gives = is_last && !matches!(function.shape, Shape::Void);
     let mut running = scope.start(plan, args, Owner::Inner);
     running.begin_auto_explain(tx);
-    // A function with one value needs only the first row of a query that changes nothing.
+    // A function that returns a single value only needs the first row, unless the query modifies data.
     let limit = if gives && !function.row.proretset && !running.changes_rows() { 1 } else { ALL_ROWS };
     let mut meter = NestedMeter::new(tx, Some(plan));
     let mut take = |row: &[Datum]| if gives { each(shape.value(row, &columns)) } else { Ok(()) };
@@ -517,7 +523,7 @@ fn run_statement(
     Ok(())
 }
 
-/// A statement of a stored body as SQL, for `pg_stat_statements`.
+/// Deparses a statement of a stored body to SQL, for `pg_stat_statements`.
 fn print_stored(
     env: &StatementEnv<'_>,
     function: &SqlFunction,

@@ -1,4 +1,4 @@
-//! The options of `pgp_sym_encrypt`, and the numbers that OpenPGP has for algorithms.
+//! The options of `pgp_sym_encrypt`, and OpenPGP's algorithm IDs.
 
 use crate::pgcrypto::cipher::{Cipher, aes, blowfish, cast5, triple_des};
 use crate::pgcrypto::failure;
@@ -37,7 +37,7 @@ fn unknown_cipher() -> PgError {
     failure("Unsupported cipher algorithm")
 }
 
-/// The options that can be expected of a message, as `expect-NAME`, and what a notice calls them.
+/// The options that can be checked with `expect-NAME` when decrypting, as (option name, name used in notices).
 const EXPECTABLE: [(&str, &str); 8] = [
     ("cipher-algo", "cipher_algo"),
     ("s2k-mode", "s2k_mode"),
@@ -55,16 +55,16 @@ pub(super) struct Options {
     pub compression_level: u8,
     pub convert_crlf: bool,
     pub unicode: bool,
-    /// Whether the password encrypts a random key, and not the data.
+    /// Whether the password encrypts a random session key instead of encrypting the data directly.
     pub session_key: bool,
     pub s2k_cipher: Option<&'static Algorithm>,
     pub s2k_mode: u8,
     pub s2k_digest: u8,
-    /// How many bytes are hashed for a key.
+    /// The number of bytes that are hashed to derive a key.
     pub s2k_count: usize,
-    /// Whether the data go without their SHA-1.
+    /// Whether the data has no SHA-1 integrity check (`disable-mdc`).
     pub is_unprotected: bool,
-    /// By [`EXPECTABLE`].
+    /// The expected option values, in the order of [`EXPECTABLE`].
     expected: [Option<usize>; EXPECTABLE.len()],
 }
 
@@ -91,7 +91,8 @@ impl Options {
         Ok(options)
     }
 
-    /// Where a message that was made with `found` is not as these options expect.
+    /// Returns a notice text for each `expect-` option that differs from `found`, the options that the message was
+    /// encrypted with.
     pub(super) fn surprises(&self, found: &Options) -> impl Iterator<Item = String> {
         EXPECTABLE.iter().zip(self.expected).zip(found.expectable()).filter_map(
             |(((_, name), expected), got)| {

@@ -1,4 +1,4 @@
-//! OpenPGP keys of version 4, RSA and Elgamal, and the session keys that they encrypt.
+//! Version 4 OpenPGP keys (RSA and Elgamal), and the encryption of session keys with them.
 
 use super::options::Algorithm;
 use super::{corrupt, feedback, take, take_key, take_number, take_packet};
@@ -13,27 +13,27 @@ const SECRET_KEY: u8 = 5;
 const PUBLIC_KEY: u8 = 6;
 const SECRET_SUBKEY: u8 = 7;
 const PUBLIC_SUBKEY: u8 = 14;
-/// Signature, marker, trust, user id, user attribute, comment.
+/// Packet tags that are ignored in key data: signature, marker, trust, user ID, user attribute and comment.
 const IGNORED: [u8; 6] = [2, 10, 12, 13, 17, 61];
 const ELGAMAL: u8 = 16;
 const MIN_ELGAMAL_BITS: u32 = 1024;
-/// An exponentiation cannot be cancelled, and its time grows with the cube of this.
+/// The maximum size of a number in a key. Exponentiation cannot be cancelled, and its time is cubic in this size.
 const MAX_NUMBER_BITS: usize = 8192;
 
-/// The subkey for encryption.
+/// The encryption subkey of an OpenPGP key.
 pub(super) struct Key {
     pub id: [u8; 8],
     algorithm: u8,
-    /// n of RSA, p of Elgamal.
+    /// The modulus: n for RSA, p for Elgamal.
     modulus: BoxedMontyParams,
-    /// e of RSA; g and y of Elgamal.
+    /// The other public parameters: e for RSA, g and y for Elgamal.
     public: Vec<BoxedUint>,
-    /// The rest of a secret key's packet.
+    /// For a secret key, the part of its packet that follows the public parameters.
     secret: Option<Vec<u8>>,
 }
 
 impl Key {
-    /// From a transferable key, which must have exactly one.
+    /// Extracts the encryption subkey from a transferable key, which must contain exactly one.
     pub(super) fn of(mut data: &[u8]) -> PgResult<Key> {
         let (mut found, mut primary_keys) = (None, 0);
         while !data.is_empty() {
@@ -56,7 +56,7 @@ impl Key {
         found.ok_or_else(|| failure("No encryption key found"))
     }
 
-    /// Nothing for a key that only signs.
+    /// Parses a subkey packet. Returns `None` for a signing-only key.
     fn of_packet(body: &[u8], is_secret: bool) -> PgResult<Option<Key>> {
         let mut rest = body;
         let &[4, _, _, _, _, algorithm] = take(&mut rest, 6)? else {
@@ -77,7 +77,7 @@ impl Key {
         Ok(Some(Key { id, algorithm, modulus, public, secret: is_secret.then(|| rest.to_vec()) }))
     }
 
-    /// The body of the packet that tells a session key to this key's owner.
+    /// Encrypts a session key to this public key, and returns the body of the session key packet.
     pub(super) fn seal(&self, cipher: &Algorithm, key: &[u8]) -> PgResult<Vec<u8>> {
         if self.secret.is_some() {
             return Err(failure("Refusing to encrypt with secret key"));
@@ -109,7 +109,7 @@ impl Key {
         Ok(body)
     }
 
-    /// The cipher and the session key from such a body.
+    /// Decrypts the body of a session key packet, and returns the cipher algorithm and the session key.
     pub(super) fn open(
         &self,
         mut body: &[u8],
@@ -139,12 +139,12 @@ impl Key {
         Ok((Algorithm::numbered(*number)?, key.to_vec()))
     }
 
-    /// A number modulo this key's modulus. Arithmetic on it takes constant time.
+    /// Reduces a number modulo this key's modulus. Arithmetic on the result takes constant time.
     fn residue(&self, number: &BoxedUint) -> BoxedMontyForm {
         BoxedMontyForm::new(number.rem(self.modulus.modulus().as_nz_ref()), &self.modulus)
     }
 
-    /// d of RSA, x of Elgamal.
+    /// Returns the secret exponent: d for RSA, x for Elgamal.
     fn secret_exponent(&self, password: Option<&str>) -> PgResult<BoxedUint> {
         let mut rest = self.secret.as_deref().ok_or_else(|| failure("Cannot decrypt with public key"))?;
         let usage = take(&mut rest, 1)?[0];

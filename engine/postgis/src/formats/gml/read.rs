@@ -1,4 +1,4 @@
-//! Reading GML's simple features. Links may lead only to elements of the same text.
+//! Reads GML simple features. Links may only refer to elements in the same document.
 
 use crate::calls::{error, paced};
 use crate::formats::is_closed;
@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Env, interrupts, memory};
 use std::collections::HashMap;
 
-/// Links may make a text this many times as long.
+/// The maximum factor by which following links may expand a document.
 const MAX_GROWTH: usize = 16;
 
 pub(super) fn read(text: &str, srid: i32, env: &dyn Env) -> PgResult<Geometry> {
@@ -38,7 +38,7 @@ pub(super) fn read(text: &str, srid: i32, env: &dyn Env) -> PgResult<Geometry> {
     Ok(Geometry { srid: reader.srid, dims: if shape.is_empty() { Dims::XY } else { reader.dims }, shape })
 }
 
-/// What an element inherits.
+/// The state that an element inherits from its parent.
 #[derive(Clone, Copy, Default)]
 struct Scope {
     srid: i32,
@@ -48,16 +48,16 @@ struct Scope {
 
 struct Reader<'a> {
     env: &'a dyn Env,
-    /// That of the result: the first that is named.
+    /// The SRID of the result, which is the first one specified.
     srid: i32,
     dims: Dims,
-    /// By name and identifier; none where that is ambiguous.
+    /// Link targets by element name and ID. The value is `None` if several elements match.
     targets: HashMap<(&'a str, &'a str), Option<&'a Element>>,
     budget: usize,
 }
 
 impl<'a> Reader<'a> {
-    /// Follows an element's link and notes its reference system.
+    /// Follows an element's link, if it has one, and records its spatial reference system in the scope.
     fn enter(&mut self, element: &'a Element, mut scope: Scope) -> PgResult<(&'a Element, Scope)> {
         interrupts::check()?;
         scope.depth = deeper(scope.depth).map_err(|_| invalid())?;
@@ -226,7 +226,7 @@ fn positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
     }
 }
 
-/// One line of segments that each begin where the one before ends.
+/// Joins segments into one line. Each segment must start where the previous one ends.
 fn joined(segments: Vec<Shape>, dims: Dims) -> Option<Shape> {
     let mut path: Vec<Coord> = Vec::new();
     for segment in segments {

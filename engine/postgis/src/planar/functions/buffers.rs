@@ -29,7 +29,7 @@ pub fn define(x: &mut Definition) {
     );
 }
 
-/// `ST_Buffer`, with options such as `quad_segs=4 endcap=flat`.
+/// Implements `ST_Buffer`. `options` is a string such as `quad_segs=4 endcap=flat`.
 fn buffer(g: &Geometry, radius: f64, options: &str) -> PgResult<Geometry> {
     require(radius.is_finite(), "the width is infinite or NaN")?;
     let area = outline::buffer(&Parts::of(&g.shape)?, radius, style(options)?)?;

@@ -1,4 +1,4 @@
-//! Clustering. `geo`'s DBSCAN takes points only; this one takes any geometry.
+//! Clustering functions. `geo`'s DBSCAN only accepts points, whereas this one accepts any geometry.
 
 use super::{check_one_srid, require};
 use crate::calls::{Geometries, aggregate, argument, error, gather, guard, result_array};
@@ -48,7 +48,8 @@ impl Neighbourhood {
         Ok(Neighbourhood { tree: box_tree(&members), members, reach })
     }
 
-    /// The members whose boxes are within reach, itself among them.
+    /// Returns the members whose bounding boxes are within `max_distance` of this member's, including the member
+    /// itself.
     fn candidates(&self, member: usize) -> impl Iterator<Item = usize> {
         let own = Some(&self.members[member]).filter(|own| own.vertices > 0);
         let found = own.map(|own| self.tree.locate_in_envelope_intersecting(widened(own.window, self.reach)));
@@ -75,7 +76,7 @@ impl Neighbourhood {
         Ok(found >= wanted)
     }
 
-    /// DBSCAN: a label for each member, or none for noise.
+    /// Runs DBSCAN, and returns a cluster label for each member, or `None` for noise.
     fn labels(&self, least: usize) -> PgResult<Vec<Option<usize>>> {
         let all = 0..self.members.len();
         let is_core: Vec<bool> =
@@ -94,7 +95,7 @@ impl Neighbourhood {
     }
 }
 
-/// Numbers labels from 0 as they first appear.
+/// Returns a function that renumbers labels from 0, in order of first appearance.
 fn numbering() -> impl FnMut(usize) -> usize {
     let mut numbers = FxHashMap::default();
     move |label| {
@@ -154,7 +155,8 @@ fn by_means(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
     Ok(results.map(Datum::Int4).collect())
 }
 
-/// The centroid, or with Z the center of the box. Only a point has a weight of its own.
+/// Returns the point that represents a geometry in k-means: its centroid, or the center of its bounding box if it has
+/// Z. The weight is in M. It is 1, except for a point that has its own M.
 fn weighted_center(g: &Geometry) -> PgResult<Option<Coord>> {
     let centroid = Parts::of(&g.shape)?.into_geo().centroid();
     let Some((centroid, bounds)) = centroid.zip(g.shape.bounds()) else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! Cutting a geometry into pieces: by another, by a box, or by size.
+//! Functions that cut a geometry into pieces: by another geometry, by a box, or by vertex count.
 
 use super::linear::{Ordinate, clip_to_range};
 use super::overlays::overlay_at;
@@ -19,7 +19,8 @@ use redoubt_extensions::definition::Definition;
 use redoubt_functions::interrupts;
 use rstar::Envelope;
 
-/// Halving cannot part vertices that are equal, or nearly.
+/// The maximum depth of subdivision. A limit is needed because halving cannot separate vertices that are equal or
+/// nearly equal.
 const MAX_HALVINGS: usize = 50;
 
 pub fn define(x: &mut Definition) {
@@ -41,10 +42,10 @@ pub fn define(x: &mut Definition) {
     );
 }
 
-/// The parts within a box. None changes its dimension, and lines are not noded.
+/// Clips `parts` to a box. No part changes its dimension, and lines are not noded.
 pub fn clip(parts: &Parts, to: Window, grid: Option<f64>) -> PgResult<Parts> {
     let Some(own) = parts.window().filter(|own| own.intersects(&to)) else { return Ok(Parts::default()) };
-    // A box that is far larger would cost precision.
+    // Shrink the clip box first, because one that is much larger than the geometry would lose precision.
     let near = widened(own, own.perimeter_value() + grid.unwrap_or(0.0).max(0.0));
     let to = Window::from_corners(near.min_point(&to.lower()), near.min_point(&to.upper()));
     let across = |line: &LineString| clip_to_range(&path(line), Ordinate::X, [to.lower()[0], to.upper()[0]]);
@@ -65,7 +66,7 @@ fn clip_by_box(g: Geometry, BoxValue { bounds, .. }: BoxValue) -> PgResult<Geome
         return Ok(g);
     }
     let mut clipped = clip(&parts, to, None)?;
-    // What lies only on the box's outline is left out.
+    // Omit anything that lies only on the boundary of the box.
     let is_inner = |at: geo::Coord| [to.lower(), to.upper()].iter().all(|[x, y]| at.x != *x && at.y != *y);
     clipped.points.retain(|at| is_inner(*at));
     for LineString(line) in std::mem::take(&mut clipped.lines) {
@@ -78,7 +79,7 @@ fn clip_by_box(g: Geometry, BoxValue { bounds, .. }: BoxValue) -> PgResult<Geome
     result_from(&[&g], clipped.shape_or_empty(g.kind()))
 }
 
-/// Leaves the ring open.
+/// Rotates a ring so that it starts at its smallest vertex. The result is not closed.
 fn start_at_least(LineString(ring): &mut LineString) {
     ring.pop();
     let least = (0..ring.len()).min_by(|a, b| by_position(&ring[*a], &ring[*b]));
@@ -112,13 +113,14 @@ fn subdivide(g: &Geometry, most: i32, grid: Option<f64>) -> PgResult<Vec<Geometr
     })
 }
 
-/// Each polygon and line by itself, and the points together.
+/// Splits `Parts` into one item per polygon, one per line, and one for all points.
 fn singles(Parts { points, lines, polygons }: Parts) -> impl DoubleEndedIterator<Item = Parts> {
     let polygons = polygons.into_iter().map(|one| Parts::of_polygons(vec![one]));
     polygons.chain(lines.into_iter().map(|one| Parts::of_lines(vec![one]))).chain([Parts::of_points(points)])
 }
 
-/// Polygons are cut across their longer side at the most central vertex; lines and points are halved by count.
+/// Splits a piece in two. Polygons are cut across the longer side of their bounding box, at the most central vertex.
+/// Lines and points are divided by vertex count.
 fn halves(mut piece: Parts, whole: Window, grid: Option<f64>) -> PgResult<[Parts; 2]> {
     let (low, high) = (whole.lower(), whole.upper());
     let axis = usize::from(high[1] - low[1] >= high[0] - low[0]);
@@ -171,7 +173,8 @@ fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
     if by == Some(0) { Ok(g.with(pieces)) } else { result_from(&[g], pieces) }
 }
 
-/// Moves what lies left of an X to the right, or for a negative distance the reverse.
+/// Implements `ST_WrapX`: moves the parts to the left of the X coordinate `at` to the right by `by`. If `by` is
+/// negative, moves the parts on the right to the left instead.
 fn wrapped(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
     let Some(Bounds { min, max }) = g.shape.bounds().filter(|_| by != 0.0) else { return Ok(g) };
     if let Some(kind) = g.shape.kind_outside(&[]) {
@@ -218,7 +221,7 @@ fn split_area(area: Parts, blade: &Parts) -> PgResult<Vec<Shape>> {
     Ok(inside.flat_map(|face| face.members()).collect())
 }
 
-/// A point that is off the line by no more than rounding is on it.
+/// Splits a line at the given points. A point counts as being on the line if it is within rounding error of it.
 fn split_at_points(line: &[Coord], points: &[geo::Coord]) -> Vec<Shape> {
     let flat = [flat(line)];
     let (tree, slack) = (segment_tree(&flat), (magnitude(&flat) * f64::EPSILON).powi(2));

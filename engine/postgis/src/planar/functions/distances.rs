@@ -1,4 +1,4 @@
-//! Distances between two geometries, and the points that have them.
+//! SQL functions for the distances between two geometries, and for their closest and farthest points.
 
 use super::predicates::with_twin;
 use super::{PAIR, require};
@@ -112,12 +112,12 @@ fn define_3d(x: &mut Definition) {
     );
 }
 
-/// `ST_Distance`. None if either is empty, or a point that is not finite.
+/// Implements `ST_Distance`. Returns `None` if either operand is empty or is a point with non-finite coordinates.
 fn distance(a: Operand, b: Operand) -> PgResult<Option<f64>> {
     Ok(nearest(a, b)?.map(span).filter(|distance| distance.is_finite()))
 }
 
-/// `ST_3DDistance`.
+/// Implements `ST_3DDistance`.
 fn distance_3d(env: &dyn Env, a: &Geometry, b: &Geometry) -> PgResult<Option<f64>> {
     Ok(in_space(env, a, b, space::nearest_pair)?.map(space::span))
 }
@@ -163,7 +163,8 @@ fn line(srid: i32, ends: impl IntoIterator<Item = geo::Coord>) -> Geometry {
     flat_result(srid, Shape::LineString(ends.into_iter().map(Coord::from).collect()))
 }
 
-/// Into how many steps each segment is divided. None if either geometry is empty.
+/// Returns the number of parts that each segment is divided into for the densification `fraction`, or `None` if either
+/// geometry is empty.
 fn steps(a: Operand, b: Operand, fraction: f64, function: &str) -> PgResult<Option<usize>> {
     a.stored.check_same_srid(&b.stored, function)?;
     require(fraction > 0.0 && fraction <= 1.0, "the fraction must be above 0 and at most 1")?;
@@ -188,7 +189,8 @@ fn frechet(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
 
 type Search = fn(&Shape, &Shape) -> PgResult<Option<space::Pair>>;
 
-/// A geometry without Z lies at the height of the other's point.
+/// Runs a 3D search for a pair of points. A geometry without Z is assumed to be at the Z of the point found on the
+/// other geometry.
 fn in_space(env: &dyn Env, a: &Geometry, b: &Geometry, search: Search) -> PgResult<Option<space::Pair>> {
     a.check_same_srid(b, "ST_3DDistance")?;
     let (mut first, mut second) = (straightened(&a.shape)?, straightened(&b.shape)?);
@@ -196,7 +198,7 @@ fn in_space(env: &dyn Env, a: &Geometry, b: &Geometry, search: Search) -> PgResu
         return search(&first, &second);
     }
     notice(env, "a geometry without Z is taken to be at every height");
-    // M is interpolated but not measured, so it can carry the height.
+    // Move Z into M during the search, because M is interpolated but does not affect distances.
     for shape in [&mut first, &mut second] {
         shape.to_mut().edit_coords(|at| (at.z, at.m) = (0.0, at.z));
     }

@@ -1,4 +1,4 @@
-//! Hulls, rectangles and circles around a geometry, and the circle inside it.
+//! SQL functions for the hulls, rectangles and circles that enclose a geometry, and for its inscribed circle.
 
 use super::require;
 use super::triangles::mesh;
@@ -21,7 +21,8 @@ use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{Attribute, CallContext, Datum, TupleDesc, types};
 use std::f64::consts::TAU;
 
-/// `geo` takes quadratic time for the rectangle, and cannot be cancelled.
+/// The maximum number of convex hull vertices for the oriented envelope. `geo` takes quadratic time to compute it, and
+/// cannot be cancelled.
 const MAX_HULL_CORNERS: usize = 20_000;
 
 pub fn define(x: &mut Definition) {
@@ -92,7 +93,8 @@ fn oriented_envelope(g: &Geometry) -> PgResult<Geometry> {
     Ok(flat_result(g.srid, hull.shape_or_empty(Kind::Polygon)))
 }
 
-/// Its sides touch the circle, so that it covers the geometry.
+/// Approximates the minimum bounding circle by a polygon. The polygon's sides are tangent to the circle, so that it
+/// covers the geometry.
 fn polygon_around_circle(g: &Geometry, quadrant_segments: i32) -> PgResult<Shape> {
     let Some((center, radius)) = bounding_circle(&Parts::of(&g.shape)?)? else {
         return Ok(Shape::Point(None));
@@ -111,7 +113,8 @@ fn polygon_around_circle(g: &Geometry, quadrant_segments: i32) -> PgResult<Shape
     Ok(Shape::Polygon(vec![paced(0..sides).chain([0]).map(|index| corner(index).into()).collect()]))
 }
 
-/// Of points and lines, the largest empty circle with its center in their convex hull.
+/// Computes the maximum inscribed circle. For points and lines, this is the largest empty circle whose center is in
+/// their convex hull.
 fn inscribed_circle(ctx: &CallContext<'_>, g: &Geometry) -> PgResult<Datum> {
     let own = Indexed::new(Parts::of(&g.shape)?);
     let hull = (own.parts.polygons.is_empty() || own.parts.is_mixed())

@@ -1,4 +1,4 @@
-//! Removing, adding and snapping the vertices of lines and rings.
+//! SQL functions that remove, add and snap the vertices of lines and rings.
 
 use super::{PAIR, require};
 use crate::calls::error;
@@ -68,7 +68,7 @@ fn preserving(g: &Geometry, tolerance: f64) -> PgResult<Geometry> {
     }))
 }
 
-/// Drops the vertices whose effective areas are below the threshold. A shell stays a ring.
+/// Removes the vertices whose effective area is below `threshold`. A shell keeps enough vertices to remain a ring.
 fn by_area(g: &Geometry, threshold: f64, sets_m: bool) -> PgResult<Geometry> {
     Parts::of(&g.shape)?;
     let mut dims = g.dims;
@@ -103,7 +103,7 @@ fn polygon_hull(g: Geometry, fraction: f64, is_outer: bool) -> PgResult<Geometry
     )
 }
 
-/// Chaikin's corner cutting, in all four ordinates.
+/// Smooths a geometry with Chaikin's corner-cutting algorithm, in all four ordinates.
 fn smooth(g: &Geometry, rounds: i32, keep_ends: bool) -> PgResult<Geometry> {
     require(
         (1..=5).contains(&rounds),
@@ -169,7 +169,8 @@ fn snapped(at: Coord, targets: &RTree<Site>, tolerance: f64) -> Option<Coord> {
     Some(Coord { x, y, ..at }).filter(|target| distance_2d(at, *target) < tolerance)
 }
 
-/// Each target draws the nearest vertex. Those that draw none are added to their nearest segment.
+/// Snaps a path to `targets`. The nearest vertex moves to each target. Targets that no vertex moves to are inserted
+/// into their nearest segment.
 fn snap_path(original: &[Coord], targets: &RTree<Site>, tolerance: f64) -> PgResult<Vec<Coord>> {
     let (mut path, mut taken) = (original.to_vec(), FxHashSet::default());
     let mut moves: Vec<_> = (0..path.len())

@@ -1,4 +1,4 @@
-//! Linear referencing: places on a line by fraction of its length, or by measure.
+//! Linear referencing: locating positions on a line by fraction of its length, or by measure.
 
 use super::buffers::offset_curve;
 use super::measures::length_3d;
@@ -97,7 +97,7 @@ impl Ordinate {
         [at.x, at.y, at.z, at.m][self as usize]
     }
 
-    /// The point of a segment at which it has this value.
+    /// Returns the point on the segment from `from` to `to` at which this ordinate equals `value`.
     fn reaching(self, value: f64, from: Coord, to: Coord) -> Coord {
         let mut at = interpolate(from, to, (value - self.of(from)) / (self.of(to) - self.of(from)));
         *[&mut at.x, &mut at.y, &mut at.z, &mut at.m][self as usize] = value;
@@ -105,7 +105,7 @@ impl Ordinate {
     }
 }
 
-/// The stretches of a path on which an ordinate is within a range. Some may be single points.
+/// Returns the sections of a path in which an ordinate is within a range. Some of them may be single points.
 pub fn clip_to_range(path: &[Coord], ordinate: Ordinate, [low, high]: [f64; 2]) -> Vec<Vec<Coord>> {
     let is_inside = |at: Coord| (low..=high).contains(&ordinate.of(at));
     let mut pieces =
@@ -128,7 +128,7 @@ pub fn clip_to_range(path: &[Coord], ordinate: Ordinate, [low, high]: [f64; 2]) 
 
 type Length = fn(&[Coord]) -> f64;
 
-/// A path that is not empty, with a rising number at each vertex.
+/// A non-empty path with an increasing measure at each vertex.
 struct Ruler<'a> {
     path: &'a [Coord],
     marks: Vec<f64>,
@@ -206,7 +206,7 @@ fn substring(g: &Geometry, from: f64, to: f64) -> PgResult<Option<Geometry>> {
     Ok(if is_single { pieces.pop() } else { Some(Shape::collect(pieces)) }.map(|shape| g.with(shape)))
 }
 
-/// The first point of the line that is nearest to `at`, with the fraction of the length before it.
+/// Returns the first point on the line that is closest to `at`, and the fraction of the line's length that precedes it.
 fn locate(line: &Geometry, at: &Geometry, function: &str) -> PgResult<Option<(f64, Coord)>> {
     let path = line_of(line, &format!("{function} searches only a linestring"))?;
     let Some(target) = point_of(at, &format!("{function} searches only for a point"))? else {
@@ -228,7 +228,7 @@ fn locate(line: &Geometry, at: &Geometry, function: &str) -> PgResult<Option<(f6
 fn add_measure(mut g: Geometry, from: f64, to: f64) -> PgResult<Geometry> {
     let is_line = matches!(g.kind(), Kind::LineString | Kind::MultiLineString);
     require(is_line, "ST_AddMeasure takes only linestrings")?;
-    // A line of no length is measured by its vertices.
+    // For a line of zero length, interpolate the measures by vertex index instead.
     let has_length = g.shape.paths().any(|path| length_2d(path) > 0.0);
     let length: Length = if has_length { length_2d } else { |path| path.len().saturating_sub(1) as f64 };
     let (whole, mut before) = (total(g.shape.paths().map(length)), 0.0);
@@ -268,7 +268,7 @@ fn locate_between(g: &Geometry, ordinate: Ordinate, from: f64, to: f64) -> PgRes
         return Err(error(format!("a {} cannot be cut to a range of Z or M", kind.name())));
     }
     let stretches = |path: &[Coord]| clip_to_range(path, ordinate, [from.min(to), from.max(to)]);
-    // As the manual warns, joining the stretches of a ring that is not convex may make it invalid.
+    // As PostGIS's manual warns, joining the sections of a non-convex ring may produce an invalid ring.
     let ring = |path: &[Coord]| {
         let mut ring = stretches(path).concat();
         ring.push(*ring.first()?);
@@ -311,7 +311,7 @@ fn is_trajectory(env: &dyn Env, g: &Geometry) -> bool {
     complaint.map(|complaint| notice(env, complaint)).is_none()
 }
 
-/// The first time at which two trajectories are nearest, and their distance then.
+/// Returns the first time at which two trajectories are closest, and their distance at that time.
 fn closest_approach(a: &Geometry, b: &Geometry) -> PgResult<Option<(f64, f64)>> {
     fn timed(g: &Geometry) -> PgResult<Ruler<'_>> {
         require(g.dims.m, "Both input geometries must have a measure dimension")?;

@@ -94,7 +94,7 @@ pub fn length_3d(path: &[Coord]) -> f64 {
     total(path.windows(2).map(|ends| span([ends[0], ends[1]])))
 }
 
-/// Of the lines for dimension 1, of the rings for 2.
+/// Returns the total length of a shape's lines if `dimension_filter` is 1, or of its rings if it is 2.
 fn length(shape: &Shape, wanted: usize, straight: fn(&[Coord]) -> f64) -> f64 {
     match shape {
         Shape::Collection(Kind::GeometryCollection, members) => {
@@ -127,7 +127,7 @@ fn azimuth_between(a: &Geometry, b: &Geometry) -> PgResult<Option<f64>> {
     ends.map(|(from, to)| azimuth(from, to)).ok_or_else(|| error("an empty point has no direction"))
 }
 
-/// Clockwise from one azimuth to another.
+/// Returns the clockwise angle from one azimuth to another.
 fn angle(from: Option<f64>, to: Option<f64>) -> Option<f64> {
     Some((to? - from?).rem_euclid(TAU))
 }
@@ -141,7 +141,8 @@ fn point_on_surface(g: &Geometry) -> PgResult<Geometry> {
     if parts.polygons.is_empty() { result_from(&[g], found) } else { Ok(flat_result(g.srid, found)) }
 }
 
-/// Weiszfeld's iteration, with Vardi and Zhang's step away from an input point. M is the weight.
+/// Computes the geometric median with Weiszfeld's algorithm, using Vardi and Zhang's modification to step away from an
+/// input point. M is the weight.
 fn median(g: &Geometry, tolerance: Option<f64>, rounds: i32, must_converge: bool) -> PgResult<Geometry> {
     require(tolerance.is_none_or(|tolerance| tolerance >= 0.0), "the tolerance is negative")?;
     require(rounds >= 0, "max_iter is negative or NULL")?;

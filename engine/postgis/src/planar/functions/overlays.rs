@@ -1,4 +1,4 @@
-//! Overlays, and what is built from noded lines.
+//! SQL functions for overlays (intersection, union and differences), and for geometries built from noded lines.
 
 use super::{PAIR, check_one_srid, require};
 use crate::calls::{Geometries, aggregate, argument, gather};
@@ -132,7 +132,7 @@ fn define_for_lines(x: &mut Definition) {
     );
 }
 
-/// A grid size that is not positive stands for none.
+/// Computes an overlay, on a fixed-precision grid if `grid` is positive.
 pub fn overlay_at(a: &Parts, b: &Parts, operation: Operation, grid: Option<f64>) -> PgResult<Parts> {
     match grid {
         Some(size) if size > 0.0 => overlay_on_grid(a, b, operation, size),
@@ -161,8 +161,9 @@ fn binary(a: &Geometry, b: &Geometry, operation: Operation, grid: Option<f64>) -
     result_from(&[a, b], overlay_at(&first, &second, operation, grid)?.shape_or_empty(empty))
 }
 
-/// The members of a collection may overlap. Uniting lines bends them at their crossings, and an intersection would then miss
-/// what they only touch.
+/// Converts a geometry to an overlay operand, merging the members of a collection because they may overlap. For an
+/// intersection only polygons are merged: a union bends lines at their crossings, and the intersection would then miss
+/// geometries that only touch them.
 fn operand(g: &Geometry, operation: Operation) -> PgResult<Parts> {
     let parts = Parts::of(&g.shape)?;
     match operation {
@@ -194,7 +195,7 @@ fn union_all(all: Vec<Geometry>, grid: Option<f64>) -> PgResult<Option<Geometry>
     result_from(&Vec::from_iter(&all), narrowest(members, empty)).map(Some)
 }
 
-/// Polygons stay valid; points and lines are only rounded.
+/// Reduces a shape's precision to a grid. Polygons are kept valid; points and lines are only rounded.
 fn reduced(shape: &Shape, size: f64) -> PgResult<Shape> {
     if let Shape::Collection(Kind::GeometryCollection, members) = shape {
         let mut members: Vec<Shape> =
@@ -210,7 +211,7 @@ fn reduced(shape: &Shape, size: f64) -> PgResult<Shape> {
     Ok(parts.shape_or_empty(shape.kind()))
 }
 
-/// Cut only where lines end or branch.
+/// Nodes a set of lines. The results are split only where the lines end or branch.
 fn noded(parts: Parts) -> PgResult<Parts> {
     let ends = parts.lines.iter().flat_map(|line| [line.0.first(), line.0.last()]).flatten();
     let ends = FxHashSet::from_iter(ends.map(|at| key(*at)));
@@ -233,7 +234,7 @@ fn polygonize(all: &[Geometry]) -> PgResult<Option<Geometry>> {
     check_one_srid(all, "ST_Polygonize")?;
     let mut polygons = Vec::new();
     for face in faces(&Vec::from_iter(parts_of_all(all)?.paths().cloned()))? {
-        // Lines that are not noded enclose nothing.
+        // Skip faces whose lines are not noded, because they do not form a polygon.
         if are_simple(std::slice::from_ref(face.exterior()))? {
             polygons.push(face);
         }

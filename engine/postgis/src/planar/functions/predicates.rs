@@ -1,4 +1,5 @@
-//! Spatial relationships. Boxes, point location and a search for meeting segments decide most; the rest need a matrix.
+//! Spatial relationship predicates. Most cases are decided by bounding boxes, point location and a search for
+//! intersecting segments. The rest need the DE-9IM intersection matrix.
 
 use super::{PAIR, require};
 use crate::calls::error;
@@ -63,7 +64,7 @@ pub fn define(x: &mut Definition) {
     );
 }
 
-/// Also declares the function with an underscore before its name, which uses no index.
+/// Declares a function, and a variant with a leading underscore in its name that does not use an index.
 pub fn with_twin(x: &mut Definition, signature: &str, code: ScalarFn) {
     x.function(signature, code);
     x.function(&format!("_{signature}"), code);
@@ -105,7 +106,8 @@ fn includes(a: Operand, b: Operand, inclusion: Inclusion, function: &str) -> PgR
     })
 }
 
-/// The answer, if `outer` is an area and it needs no matrix.
+/// Returns the result of the inclusion test if `outer` is an area and the test can be decided without an intersection
+/// matrix.
 fn area_includes(outer: &Prepared, inner: Operand, inclusion: Inclusion) -> PgResult<Option<bool>> {
     let area = &outer.indexed;
     if outer.may_overlap || area.parts.polygons.is_empty() {
@@ -163,7 +165,9 @@ fn matches(matrix: &str, pattern: &str) -> PgResult<bool> {
     Ok(matrix.to_uppercase().chars().zip(pattern.chars()).all(fits))
 }
 
-/// Negative for left. 1 is one crossing, 2 several that end on that side, 3 several that begin there and come back.
+/// Implements `ST_LineCrossingDirection`. The sign gives the direction, negative for left. The magnitude is 1 for a
+/// single crossing, 2 for several crossings that end on that side, and 3 for several that first cross in that direction
+/// and end on the starting side.
 fn crossing_direction(a: &Geometry, b: &Geometry) -> PgResult<i32> {
     const ONLY_LINES: &str = "ST_LineCrossingDirection takes only linestrings";
     a.check_same_srid(b, "ST_LineCrossingDirection")?;

@@ -28,10 +28,10 @@ use std::hash::Hash;
 
 const DEFAULT_EXTENT: i32 = 4096;
 const DEFAULT_BUFFER: i32 = 256;
-/// The command that moves to one point.
+/// The encoded MVT `MoveTo` command for a single point.
 const MOVE_TO_POINT: u32 = 9;
 
-/// Protobuf's tags for a tile's layers and for their fields.
+/// The Protobuf tags of a tile's layers and of their fields.
 mod tag {
     pub const LAYER: u8 = 3 << 3 | 2;
     pub const NAME: u8 = 1 << 3 | 2;
@@ -64,7 +64,8 @@ pub fn define(x: &mut Definition) {
     }
 }
 
-/// In the tile's coordinates, where Y grows downwards. None if nothing of it is left.
+/// Transforms a geometry into tile coordinates, in which Y increases downwards. Returns `None` if nothing remains of
+/// it.
 fn in_tile(
     g: Geometry,
     bounds: Option<BoxValue>,
@@ -108,7 +109,7 @@ fn in_tile(
     Ok((!parts.is_empty()).then(|| flat_result(g.srid, parts.shape_or_empty(g.kind()))))
 }
 
-/// A feature has one type.
+/// Keeps only the parts of the highest dimension, because a feature has a single geometry type.
 fn highest(parts: Parts) -> Parts {
     let dimension = parts.dimension().unwrap_or(0);
     parts.only(dimension)
@@ -126,11 +127,12 @@ struct Layer {
     name: String,
     extent: usize,
     features: Vec<u8>,
-    /// The last one, whose buffers serve the next.
+    /// The most recent feature, kept so that its buffers can be reused for the next one.
     feature: tile::Feature,
     geometry_column: usize,
     id_column: Option<usize>,
-    /// The other columns, each with its key. One of type `jsonb` brings its own keys.
+    /// The property columns, as (column index, key index). A `jsonb` column has no key index, because it supplies its
+    /// own keys.
     properties: Vec<(usize, Option<u32>)>,
     keys: Numbered<String>,
     values: Numbered<TileValue>,
@@ -237,7 +239,8 @@ impl InternalState for Layer {
     }
 }
 
-/// Leaves a feature with nothing but this shape. For a point, setting up `geozero`'s writer would be most of the work.
+/// Resets `feature` so that it contains only `shape`. Points are encoded directly, because setting up `geozero`'s
+/// writer would dominate the cost.
 fn start_feature(feature: &mut tile::Feature, shape: &Shape) -> PgResult<()> {
     let fits = |at: &geo::Coord| at.x.abs() < f64::from(1 << 30) && at.y.abs() < f64::from(1 << 30);
     if let Shape::Point(Some(at)) = *shape
@@ -255,7 +258,7 @@ fn start_feature(feature: &mut tile::Feature, shape: &Shape) -> PgResult<()> {
     Ok(())
 }
 
-/// Distinct items, numbered and encoded as they come.
+/// A table of distinct items, each of which is numbered and encoded when it is first added.
 #[derive(Clone)]
 struct Numbered<T> {
     numbers: FxHashMap<T, u32>,

@@ -23,7 +23,8 @@ use spade::{ConstrainedDelaunayTriangulation, DelaunayTriangulation, InsertionEr
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 
 const MAX_SITES: usize = 2_000_000;
-/// Loading in bulk cannot be cancelled, and takes quadratic time for sites along a line or a curve.
+/// The maximum number of sites to bulk-load. Bulk loading cannot be cancelled, and takes quadratic time for sites along
+/// a line or a curve.
 const MAX_BULK_SITES: usize = 1000;
 
 pub fn define(x: &mut Definition) {
@@ -64,7 +65,7 @@ pub fn define(x: &mut Definition) {
     );
 }
 
-/// Each side once, from its lesser end.
+/// Returns the distinct sides of the triangles, each directed away from its smaller end point.
 fn edges(triangles: &[Triangle]) -> Vec<Line> {
     let mut seen = FxHashSet::default();
     let sides = triangles.iter().flat_map(Triangle::to_lines).filter(|side| seen.insert(edge_key(*side)));
@@ -81,8 +82,9 @@ fn edges(triangles: &[Triangle]) -> Vec<Line> {
         .collect()
 }
 
-/// Of distinct sites, and empty if they lie on one line. A sample is loaded in bulk, and then doubled again and again,
-/// each time with neighbours in a row (Amenta, Choi and Rote, 2003).
+/// Builds the Delaunay triangulation of distinct sites. It is empty if they are collinear. A sample is bulk-loaded, and
+/// the rest are inserted in rounds that double the size, with nearby sites inserted consecutively (Amenta, Choi and
+/// Rote, 2003).
 pub fn mesh(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
     check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
     claim_vertices(sites.len())?;
@@ -125,7 +127,7 @@ fn polygons(triangles: &[Triangle]) -> Shape {
         .collection(Kind::GeometryCollection)
 }
 
-/// The vertices, without those that are closer than `tolerance` to an earlier one.
+/// Returns the vertices, omitting those that are closer than `tolerance` to an earlier one.
 fn spaced_sites(parts: &Parts, tolerance: f64) -> PgResult<Vec<geo::Coord>> {
     if tolerance <= 0.0 {
         return Ok(sites(parts));
@@ -175,7 +177,8 @@ fn triangulate_area(g: &Geometry) -> PgResult<Vec<Triangle>> {
     Ok(all)
 }
 
-/// Four distant sites close the outer cells beyond the box that they are clipped to.
+/// Computes a Voronoi diagram. Four distant sites are added so that the outer cells are closed outside the box that
+/// they are clipped to.
 fn voronoi(g: &Geometry, tolerance: Option<f64>, extent: Option<Geometry>, kind: Kind) -> PgResult<Geometry> {
     let tolerance = tolerance
         .filter(|given| *given >= 0.0)

@@ -1,4 +1,4 @@
-//! `ST_IsValid`, `ST_IsSimple`, `ST_MakeValid` and their kin.
+//! `ST_IsValid`, `ST_IsSimple`, `ST_MakeValid` and related functions.
 
 use crate::calls::{error, notice, result_row};
 use crate::model::{Geometry, Kind, Shape};
@@ -62,7 +62,7 @@ pub fn define(x: &mut Definition) {
     }
 }
 
-/// With so many significant digits.
+/// Formats the ordinates of a location with `digits` significant digits.
 fn place(at: &Geometry, digits: usize) -> String {
     let text = |value: f64| {
         let decimals = (digits as f64 - 1.0 - value.abs().log10().floor()).clamp(1.0, 340.0) as usize;
@@ -71,7 +71,8 @@ fn place(at: &Geometry, digits: usize) -> String {
     Vec::from_iter(at.shape.coords().flat_map(|own| own.ordinates(at.dims)).map(text)).join(" ")
 }
 
-/// The place is a point with the geometry's Z, and without its SRID.
+/// Returns the reason why a geometry is invalid, and the location. The location is a point with the geometry's Z, but
+/// without its SRID.
 fn located_flaw(g: &Geometry, flags: i32) -> PgResult<Option<(&'static str, Geometry)>> {
     let Some((reason, at)) = flaw(&g.shape, flags)? else { return Ok(None) };
     let place = match g.shape.coords().all(|own| is_in_range(own.into())) {

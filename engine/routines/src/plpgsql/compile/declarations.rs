@@ -1,4 +1,4 @@
-//! Blocks, with what they declare and catch.
+//! Compiles blocks, including their declarations and exception handlers.
 
 use super::Compiler;
 use super::scope::Scope;
@@ -14,7 +14,8 @@ use redoubt_sql::tree::ObjectName;
 use redoubt_version::Behavior;
 
 impl Compiler<'_> {
-    /// Only when a function is made.
+    /// Reports a variable that shadows another one, if that check is enabled. This is only done when a function is
+    /// created.
     fn check_shadowing(&self, name: &redoubt_sql::tree::Ident) -> PgResult<()> {
         let is_taken =
             || self.scopes.iter().flat_map(|scope| &scope.names).any(|(known, _)| *known == name.name);
@@ -52,7 +53,7 @@ impl Compiler<'_> {
         Ok(Block { id, initial, body, handlers })
     }
 
-    /// The new variable and its default.
+    /// Compiles a declaration. Returns the new variable's slot and its default, or `None` for an alias.
     fn declaration(
         &mut self,
         declaration: &ast::Declaration,
@@ -89,7 +90,7 @@ impl Compiler<'_> {
                         }
                     }
                 }
-                // The default sees the variables before this one.
+                // Compile the default first, so that it only sees the variables declared before this one.
                 let default = default.as_ref().map(|default| self.value(default)).transpose()?;
                 let slot = self.add(name, ty, true);
                 self.variables[slot].constant = *constant;
@@ -106,7 +107,7 @@ impl Compiler<'_> {
         parameters: &[(redoubt_sql::tree::Ident, DeclaredType)],
         query: &ast::Fragment,
     ) -> PgResult<Slot> {
-        // The query sees the cursor's parameters; nobody else does.
+        // The cursor's parameters are only visible in its query.
         let id = self.new_id();
         self.scopes.push(Scope { id, label: Some(name.name.clone()), is_loop: false, names: Vec::new() });
         let mut slots = Vec::with_capacity(parameters.len());
@@ -158,7 +159,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// An array of arrays is the same type.
+    /// Returns the array type for an element type. If the element type is already an array, it is returned unchanged.
     fn array_of(&self, element: VariableType, variable: &str) -> PgResult<VariableType> {
         let (VariableType::Value(ty) | VariableType::Row(ty, _)) = element else {
             let message = format!("variable \"{variable}\" has pseudo-type record[]");
@@ -178,7 +179,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// `variable%TYPE`, `table.column%TYPE`.
+    /// Resolves `variable%TYPE` or `table.column%TYPE`.
     fn type_like(&self, name: &ObjectName) -> PgResult<VariableType> {
         let reference = VariableRef { parts: name.parts.clone() };
         if let Some((slot, taken)) = self.find_variable(&reference) {
@@ -210,7 +211,8 @@ impl Compiler<'_> {
         self.type_of_column(&relation.desc.attrs[at])
     }
 
-    /// PostgreSQL 15 takes a `%TYPE` of something missing for the name of a type, which it cannot parse.
+    /// Adjusts the error for a `%TYPE` that refers to a missing object. PostgreSQL 15 treats the reference as a type
+    /// name, and reports a syntax error.
     fn missing_type(&self, name: &ObjectName, error: PgError) -> PgError {
         let missing =
             [code::UNDEFINED_OBJECT, code::UNDEFINED_COLUMN, code::UNDEFINED_TABLE, code::UNDEFINED_SCHEMA];
@@ -253,7 +255,7 @@ impl Compiler<'_> {
     }
 }
 
-/// The codes of a condition: a name may have several.
+/// Returns the error codes that a condition matches. A condition name may have several.
 pub(super) fn conditions_named(condition: &ast::Condition) -> PgResult<Vec<Caught>> {
     let name = match condition {
         ast::Condition::Code(state) => return Ok(vec![Caught::Code(SqlState::new(state))]),

@@ -1,4 +1,4 @@
-//! Which variable and which loop a name means.
+//! Resolves names to variables, and labels to blocks and loops.
 
 use super::Compiler;
 use crate::plpgsql::program::*;
@@ -17,7 +17,8 @@ pub(super) struct Scope {
 }
 
 impl Compiler<'_> {
-    /// The variable that a name means, and how many of the name's parts it takes.
+    /// Resolves a possibly qualified name to a variable. Returns its slot and the number of name parts that were
+    /// consumed.
     pub(super) fn find_variable(&self, reference: &VariableRef) -> Option<(Slot, usize)> {
         let first = reference.parts[0].as_str();
         if let Some(number) = first.strip_prefix('$').filter(|number| *number != "0") {
@@ -27,7 +28,7 @@ impl Compiler<'_> {
         let in_scope = |scope: &Scope, name: &str| {
             scope.names.iter().rev().find(|(known, _)| **known == *name).map(|(_, slot)| *slot)
         };
-        // Before a dot, a label counts more than a variable that is not a row.
+        // In a qualified name, a label takes precedence over a variable that is not a row.
         let mut scalar = None;
         for scope in self.scopes.iter().rev() {
             if let Some(slot) = in_scope(scope, first) {
@@ -46,7 +47,7 @@ impl Compiler<'_> {
         scalar
     }
 
-    /// A target without subscripts.
+    /// Resolves an assignment target that has no subscripts.
     pub(super) fn target(&self, reference: &VariableRef) -> PgResult<Target> {
         self.target_with(reference, Vec::new())
     }
@@ -61,7 +62,7 @@ impl Compiler<'_> {
         Ok(Target { slot, path: fields.chain(rest).collect() })
     }
 
-    /// Targets of INTO and FOR: one row, or a list of others.
+    /// Resolves the targets of INTO or FOR: either one row variable, or a list of scalar targets.
     pub(super) fn targets(&self, references: &[VariableRef]) -> PgResult<Vec<Target>> {
         let targets: PgResult<Vec<Target>> = references.iter().map(|name| self.target(name)).collect();
         let targets = targets?;
@@ -79,7 +80,7 @@ impl Compiler<'_> {
         Ok(targets)
     }
 
-    /// A target of GET DIAGNOSTICS.
+    /// Resolves a target of GET DIAGNOSTICS, which should not be a row variable.
     pub(super) fn scalar_target(&self, reference: &VariableRef) -> PgResult<Target> {
         let target = self.target(reference)?;
         if self.is_row(&target) {
@@ -90,7 +91,8 @@ impl Compiler<'_> {
         Ok(target)
     }
 
-    /// Fails under `redoubt.strict`, or notes that the function is not to be reused under it.
+    /// Returns `error` if `redoubt.strict` disables `leniency`. Otherwise records that the function depends on it, so
+    /// that the compiled function is not reused in strict mode.
     pub(super) fn rely_on(&self, leniency: Leniency, refusal: PgError) -> PgResult<()> {
         self.leniency.set(Some(leniency));
         if self.scope.tx.refuses(leniency) { Err(refusal) } else { Ok(()) }
@@ -100,7 +102,7 @@ impl Compiler<'_> {
         target.path.is_empty() && self.variables[target.slot].ty.is_row()
     }
 
-    /// The block or loop that EXIT or CONTINUE is about.
+    /// Returns the ID of the block or loop that an EXIT or CONTINUE refers to.
     pub(super) fn exit_target(
         &self,
         label: Option<&Ident>,
@@ -116,7 +118,7 @@ impl Compiler<'_> {
             };
         };
         let named = |scope: &&Scope| scope.label.as_deref() == Some(label.as_str());
-        // The function's own name labels its parameters, not a block.
+        // Skip the outermost scope: the function's name is a label for its parameters, not for a block.
         match self.scopes[1..].iter().rev().find(named) {
             None => {
                 let name = label.as_str();

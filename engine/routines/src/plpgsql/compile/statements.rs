@@ -1,4 +1,4 @@
-//! Statements.
+//! Compiles PL/pgSQL statements.
 
 use super::Compiler;
 use super::declarations::conditions_named;
@@ -26,7 +26,8 @@ impl Compiler<'_> {
                 let mut path = Vec::with_capacity(target.path.len());
                 let mut parts = target.variable.parts.clone();
                 let mut steps = target.path.iter().peekable();
-                // Leading fields may be a block's name and a variable's.
+                // The leading fields of the path may be a block label and a variable name, so resolve them as part of
+                // the name.
                 while let Some(ast::Step::Field(field)) = steps.peek() {
                     parts.push(field.clone());
                     steps.next();
@@ -128,7 +129,8 @@ impl Compiler<'_> {
         branches.iter().map(branch).collect()
     }
 
-    /// `CASE x WHEN a, b` asks whether x is one of them; the value under test is a variable for that.
+    /// Compiles a CASE statement. `CASE x WHEN a, b` becomes a test of `x IN (a, b)`, with the value of `x` stored in a
+    /// hidden variable.
     fn case(
         &mut self,
         subject: Option<&Fragment>,
@@ -141,12 +143,12 @@ impl Compiler<'_> {
         };
         let value = self.value(subject)?;
         let name: Arc<str> = format!("__Case__Variable_{}__", self.variables.len() + 1).into();
-        // Its type is that of the value, which only running it tells.
+        // The variable has the type of the tested value, which is only known at run time.
         let slot = self.add(name.clone(), VariableType::Tested, true);
         let mut compared = Vec::with_capacity(branches.len());
         for branch in branches {
             let text = format!("\"{name}\" IN ({})", branch.condition.text);
-            // What is wrong is told where the written part has it.
+            // First compile the condition as written, so that errors have positions in the original text.
             self.value(&branch.condition)?;
             let condition = self.value(&Fragment { text, pos: branch.condition.pos })?;
             compared.push((condition, self.statements(&branch.body)?));
@@ -155,7 +157,7 @@ impl Compiler<'_> {
         Ok(Kind::Case { subject: Some((slot, value)), branches: compared, otherwise })
     }
 
-    /// A loop's body, which sees the loop's own variables.
+    /// Compiles a loop's body, in a scope that contains the loop's own variables.
     fn looped(
         &mut self,
         label: Option<&Ident>,
@@ -220,13 +222,13 @@ impl Compiler<'_> {
         }
     }
 
-    /// A variable that a loop declares for its body.
+    /// Declares a variable that is only visible in a loop's body.
     fn loop_variable(&mut self, name: Arc<str>, ty: VariableType) -> (Slot, Vec<(Arc<str>, Slot)>) {
         let slot = self.add(name.clone(), ty, false);
         (slot, vec![(name, slot)])
     }
 
-    /// A variable of type `refcursor`.
+    /// Resolves a variable that must be of type `refcursor`.
     fn cursor(&self, reference: &VariableRef) -> PgResult<Slot> {
         let Some((slot, _)) = self.find_variable(reference) else {
             let message = format!("\"{}\" is not a known variable", reference.dotted());
@@ -239,7 +241,7 @@ impl Compiler<'_> {
         Ok(slot)
     }
 
-    /// The values of a cursor's parameters, in their order.
+    /// Compiles the arguments of a cursor, in the declared order of its parameters.
     fn arguments(
         &self,
         slot: Slot,
@@ -272,7 +274,8 @@ impl Compiler<'_> {
         Ok(values)
     }
 
-    /// The argument for each parameter of the cursor `name`.
+    /// Matches positional and named arguments to the parameters of the cursor `name`, and returns them in declared
+    /// order.
     fn in_declared_order<'t>(
         &self,
         name: &str,
@@ -445,7 +448,7 @@ impl Compiler<'_> {
 
 const INT4: ColumnType = ColumnType { type_oid: types::INT4, typmod: -1, collation: 0 };
 
-/// Whether statements may end the transaction, themselves or in what they call.
+/// Whether any of the statements may end the transaction, either directly or through a CALL or DO.
 fn ends_transactions(statements: &[ast::Statement]) -> bool {
     let in_branches =
         |branches: &[ast::Branch]| branches.iter().any(|branch| ends_transactions(&branch.body));

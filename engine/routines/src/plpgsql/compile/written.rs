@@ -1,5 +1,5 @@
-//! A body as it was written. With `standard_conforming_strings` off the compiler reads a longer text, in which the
-//! constants with escapes are marked.
+//! Maps positions back to the original text of a body. With `standard_conforming_strings` off, the compiler reads a
+//! rewritten, longer text in which string constants with backslash escapes are marked as escape strings.
 
 use redoubt_error::{PgError, PgResult};
 use redoubt_sql::lexer::Backslashes;
@@ -11,16 +11,16 @@ pub(super) struct Written<'a> {
     marked: Vec<Marked>,
 }
 
-/// A constant that was marked.
+/// A string constant that was marked as an escape string.
 struct Marked {
-    /// Where its quote is in the two texts.
+    /// The offsets of the constant's opening quote in the original text and in the rewritten text.
     written_at: usize,
     read_at: usize,
     warning: PgError,
 }
 
 impl<'a> Written<'a> {
-    /// Also gives the text to compile.
+    /// Scans a body for escapes. Returns the position mapping, and the rewritten text to compile.
     pub fn read(text: &'a str, escape_everywhere: bool) -> PgResult<(Written<'a>, Cow<'a, str>)> {
         let mut marked = Vec::new();
         let read =
@@ -30,7 +30,7 @@ impl<'a> Written<'a> {
         Ok((Written { text, marked }, read))
     }
 
-    /// Moves a report's position from the compiled text to the written one.
+    /// Converts the position of an error or warning from the rewritten text to the original text.
     pub fn place(&self, report: PgError) -> PgError {
         if self.marked.is_empty() {
             return report;
@@ -39,13 +39,15 @@ impl<'a> Written<'a> {
         redoubt_analyze::without_position(report).at(position)
     }
 
-    /// The warnings about the constants in a part of the compiled text, with positions in the written one.
+    /// Returns the warnings for the constants in a range of the rewritten text. Their positions refer to the original
+    /// text.
     pub fn warnings(&self, from: usize, bytes: usize) -> impl Iterator<Item = PgError> {
         let within = self.marked.iter().filter(move |marked| (from..from + bytes).contains(&marked.read_at));
         within.map(|marked| marked.warning.clone())
     }
 
-    /// The same with positions in a piece of SQL, which they quote.
+    /// Returns the warnings for the constants in an SQL fragment. They quote the fragment, and their positions refer to
+    /// it.
     pub fn warnings_of(&self, piece: &Fragment) -> Vec<PgError> {
         let quoting = |warning: PgError| {
             let from = self.position(piece.pos);
@@ -56,7 +58,8 @@ impl<'a> Written<'a> {
         self.warnings(piece.pos, piece.text.len()).filter_map(quoting).collect()
     }
 
-    /// A place within a mark counts as that of its quote.
+    /// Converts an offset in the rewritten text to one in the original text. An offset inside an inserted marker maps
+    /// to the constant's quote.
     fn position(&self, read_at: usize) -> usize {
         let (before, after) =
             self.marked.split_at(self.marked.partition_point(|marked| marked.read_at <= read_at));

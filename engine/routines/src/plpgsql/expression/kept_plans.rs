@@ -1,4 +1,4 @@
-//! Where a session's PL/pgSQL functions keep the plans of their queries, so that those can be evicted.
+//! Tracks the cached query plans of a session's PL/pgSQL functions, so that they can be evicted.
 
 use super::{Kept, Ready};
 use parking_lot::Mutex;
@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 type Place = Mutex<Option<Ready>>;
 
-/// The places that have been given a plan since the last eviction.
+/// The plan slots that have been filled since the last eviction.
 #[derive(Default)]
 pub(crate) struct KeptPlans(RefCell<Vec<Weak<Place>>>);
 
@@ -18,7 +18,7 @@ impl KeptPlans {
         }
         let mut places = self.0.borrow_mut();
         if places.len() == places.capacity() {
-            // DO blocks and replaced functions are gone.
+            // Remove the slots of DO blocks and replaced functions, which no longer exist.
             places.retain(|place| place.strong_count() > 0);
             let live = places.len();
             places.reserve(live);
@@ -26,7 +26,7 @@ impl KeptPlans {
         places.push(Arc::downgrade(place));
     }
 
-    /// Each query is planned again when it runs next.
+    /// Evicts all evictable plans. Each query is replanned the next time it runs.
     pub fn evict(&self) {
         for place in self.0.take().iter().filter_map(Weak::upgrade) {
             if let Some(ready) = &mut *place.lock()

@@ -1,34 +1,34 @@
-//! How errors name a piece of SQL.
+//! Identifies an SQL fragment of a PL/pgSQL body in error messages.
 
 use redoubt_error::PgError;
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-/// What a piece of SQL is.
+/// The syntactic role of an SQL fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     /// An expression.
     Value,
-    /// An assignment; its value begins at this byte.
+    /// An assignment, with the byte offset at which its right-hand side starts.
     Assignment(usize),
-    /// An argument of a cursor. Errors quote the whole list, in which it begins at this byte.
+    /// A cursor argument, with its byte offset in the argument list. Errors quote the whole list.
     Argument(usize),
-    /// What stands behind PERFORM.
+    /// The text that follows PERFORM.
     Perform,
     /// A whole statement.
     Statement,
 }
 
-/// The text that an error is about.
+/// The SQL fragment that an error comes from.
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
-    /// As it was written.
+    /// The fragment's text, as it was written.
     pub text: Arc<str>,
     pub form: Form,
 }
 
 impl Origin {
-    /// What the context of an error calls it.
+    /// Returns the context line that describes the fragment in an error.
     pub fn described(&self) -> String {
         let what = match self.form {
             Form::Value | Form::Argument(_) => {
@@ -41,7 +41,8 @@ impl Origin {
         format!("{what} \"{}\"", self.text)
     }
 
-    /// An error of it: a position is one in its text, which the client has not sent.
+    /// Adds this fragment to an error. If the error has a position, the fragment becomes its internal query, because
+    /// the client did not send this text. Otherwise it is added as context.
     pub fn blame(&self, error: PgError) -> PgError {
         if error.fields().position.is_none() {
             return error.context(self.described());

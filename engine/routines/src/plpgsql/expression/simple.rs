@@ -1,4 +1,4 @@
-//! Expressions over variables alone, which are computed without an executor.
+//! Simple expressions, which only read variables and are evaluated without the executor.
 
 use super::{Expression, Input, Kept, Ready, Value};
 use crate::plpgsql::linked::is_self_contained;
@@ -17,33 +17,35 @@ use redoubt_statement::row_types::RowTypes;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
-/// An expression over variables alone.
+/// An analyzed expression that only reads variables.
 pub(super) struct Simple {
-    /// `None` if others were changing the catalogs: then it serves once.
+    /// The conditions under which the analysis remains valid. `None` if other sessions were changing the catalogs, in
+    /// which case it is used only once.
     made_under: Option<Circumstances>,
     row_types: RowTypes,
     expr: Expr,
-    /// The variables, as columns of the row that it is computed over.
+    /// The input variables, described as the columns of the row that the expression is evaluated on.
     row: TupleDesc,
     ty: ColumnType,
-    /// Whether it may look at anything but its variables.
+    /// Whether the result depends on nothing but the expression's variables.
     is_immutable: bool,
-    /// Functions that not everybody may call.
+    /// The called functions that need an EXECUTE privilege check, because not every role may call them.
     guarded: Vec<Oid>,
-    /// It needs no snapshot, privilege or lock, and can be kept.
+    /// Whether the expression needs no snapshot, privilege check or lock, and can be cached.
     is_self_contained: bool,
     program: Mutex<Option<(Arc<RowProgram>, Dependencies)>>,
-    /// Of `array_append(variable, element)`: the variable, and the element by itself.
+    /// If the expression is `array_append(variable, element)`, the variable's slot and the element as a separate
+    /// expression.
     appends: Option<(Slot, Box<Simple>)>,
 }
 
 impl Expression {
-    /// The value, if it can be computed without an executor; nothing otherwise.
+    /// Evaluates the expression if it is simple. Returns `None` if it needs the executor.
     pub fn simple_value(&self, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
         self.simple(machine)?.map(|simple| self.compute(&simple, self.number, machine)).transpose()
     }
 
-    /// If the expression appends an element to the array in the variable that it is assigned to: the element.
+    /// If the expression appends an element to the array variable in `slot`, evaluates and returns that element.
     pub fn appended_to(&self, slot: Slot, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
         let number = self.number + 1;
         if machine.is_ready(number)? {
@@ -59,7 +61,8 @@ impl Expression {
         simple.element_for(slot).map(|element| self.compute(element, number, machine)).transpose()
     }
 
-    /// Leaves the machine with a scope that is new enough to compute it in, or with none.
+    /// Returns the expression's simple form, if it has one, analyzing it again if necessary. Afterwards the machine has
+    /// either no scope or one that is recent enough to evaluate the expression in.
     fn simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<Simple>>> {
         let mut known = match &*self.ready.lock() {
             Some(Ready { plan: Kept::Query(..) | Kept::Evicted(_), shapes })
@@ -92,7 +95,7 @@ impl Expression {
             return self.simple(machine);
         }
         if simple.made_under.is_none() {
-            // In a newer scope the next analysis can be kept.
+            // Discard the scope, so that the next analysis runs in a newer one and can be cached.
             machine.forget_scope();
         }
         Ok(Some(simple))
@@ -119,7 +122,7 @@ impl Expression {
         computed.map_err(|error| self.blame_position(error))
     }
 
-    /// Analyzes the expression, and keeps it if it is nothing but that.
+    /// Analyzes the expression, and caches and returns it if it is simple.
     fn analyze_simple(
         &self,
         machine: &Machine<'_>,
@@ -192,7 +195,7 @@ impl Simple {
     }
 }
 
-/// Whether a query does nothing but compute one value (`exec_is_simple_query`).
+/// Whether a query only computes a single value, without reading tables (PostgreSQL's `exec_is_simple_query`).
 fn is_simple(query: &Query) -> bool {
     let [entry] = query.target_list.as_slice() else { return false };
     let plain = query.command == CommandType::Select
@@ -214,9 +217,10 @@ fn is_simple(query: &Query) -> bool {
     plain && !visit::any(&entry.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
 }
 
-/// Of `array_append(variable, element)` and `variable || element`: the variable's place among the inputs, and the element.
+/// If `expr` is `array_append(variable, element)` or `variable || element`, returns the variable's index among the
+/// inputs, and the element.
 fn appended(expr: &Expr) -> Option<(usize, &Expr)> {
-    /// `pg_proc.oid` of `array_append`.
+    /// The `pg_proc.oid` of `array_append`.
     const ARRAY_APPEND: Oid = 378;
     let Expr::Call(call) = expr else { return None };
     let [Expr::Var(array), element] = &call.args[..] else { return None };

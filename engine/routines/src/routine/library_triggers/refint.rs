@@ -1,4 +1,4 @@
-//! `refint`: references between tables that triggers keep. The other tables and their columns are given as SQL text.
+//! `refint`: referential integrity enforced by triggers. The other tables and their columns are given as SQL text.
 
 use super::Fired;
 use crate::routine::deeper;
@@ -12,7 +12,8 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-/// `check_primary_key(column, ..., table, column, ...)`: the row's key is in the table, or has a NULL.
+/// `check_primary_key(column, ..., table, column, ...)`: checks that the row's key exists in the referenced table,
+/// unless the key contains a NULL.
 pub(super) fn check_reference(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
     let arguments = fired.occasion.trigger.arguments();
     if arguments.len() < 3 || arguments.len().is_multiple_of(2) || fired.occasion.new.is_null() {
@@ -28,8 +29,9 @@ pub(super) fn check_reference(fired: &Fired<'_, '_>, row: RecordValue) -> PgResu
     Ok(Datum::Record(row.into()))
 }
 
-/// `check_foreign_key(tables, action, column, ..., table, column, ..., ...)`: when a key goes or changes, the rows that
-/// refer to it forbid that (`restrict`), follow it (`cascade`), or lose their reference (`setnull`).
+/// `check_foreign_key(tables, action, column, ..., table, column, ..., ...)`: handles the referencing rows when a key
+/// is deleted or updated. The action either rejects the change (`restrict`), applies it to those rows too (`cascade`),
+/// or sets their keys to NULL (`setnull`).
 pub(super) fn act_on_references(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
     let (arguments, name) = (fired.occasion.trigger.arguments(), &fired.occasion.trigger.tgname);
     let misfit = || fired.wrong("an old row, a number of tables, an action and their keys were expected");
@@ -72,8 +74,8 @@ pub(super) fn act_on_references(fired: &Fired<'_, '_>, row: RecordValue) -> PgRe
     Ok(Datum::Record(row.into()))
 }
 
-/// Whether `cascade` deletes the referencing rows, or else gives them the new key. In PostgreSQL 15 a trigger that first fired
-/// for a DELETE goes on deleting for the rest of the session, and its suite expects that.
+/// Whether `cascade` deletes the referencing rows rather than updating them to the new key. In PostgreSQL 15, a trigger
+/// that first fired for a DELETE keeps deleting for the rest of the session, and the regression suite expects that.
 fn cascade_deletes(fired: &Fired<'_, '_>) -> bool {
     let (trigger, is_delete) = (&fired.occasion.trigger, fired.occasion.new.is_null());
     let mut began_with_delete = fired.caller.routines.refint_began_with_delete.borrow_mut();
@@ -81,7 +83,7 @@ fn cascade_deletes(fired: &Fired<'_, '_>) -> bool {
     is_delete || began && !Behavior::RefintCascadesByEvent.is_on()
 }
 
-/// Some columns of a trigger's row.
+/// The types and values of the key columns of a trigger's row.
 #[derive(Clone)]
 struct Key {
     types: Vec<Oid>,
@@ -102,7 +104,7 @@ impl Key {
         Ok(key)
     }
 
-    /// Takes on the values of `new` as further parameters, and gives the SET list that puts them into `columns`.
+    /// Appends the values of `new` as additional parameters, and returns the SET list that assigns them to `columns`.
     fn assign(&mut self, columns: &[String], new: &Key) -> String {
         let numbered = columns.iter().zip(self.values.len() + 1..);
         self.types.extend_from_slice(&new.types);
@@ -114,7 +116,8 @@ impl Key {
         self.values.iter().any(Datum::is_null)
     }
 
-    /// Runs a command on the rows that have the key in `columns`, and counts them. A query stops at the first.
+    /// Runs `command` on the rows whose `columns` equal this key, and returns their number. A SELECT stops at the first
+    /// row.
     fn run(&self, fired: &Fired<'_, '_>, command: &str, columns: &[String]) -> PgResult<u64> {
         let tests = columns.iter().zip(1..).map(|(column, number)| format!("{column} = ${number} "));
         let (tx, text) = (fired.caller.tx, format!("{command} where {}", Vec::from_iter(tests).join("and ")));

@@ -1,4 +1,5 @@
-//! Bodies that may take the place of their calls. `engine/statement/src/inline.rs` decides whether they do.
+//! Provides the bodies of SQL functions that could be inlined into their callers. `engine/statement/src/inline.rs`
+//! decides whether they are.
 
 use super::{Action, BodyStatement, SQL_LANGUAGE, SqlFunction, check_result, in_body};
 use crate::routine::cache::CallShape;
@@ -11,10 +12,11 @@ use redoubt_functions::{Attribute, TupleDesc};
 use redoubt_sql::tree::DmlStatement;
 use redoubt_statement::env::StatementEnv;
 
-/// The analyzed body of a function, if it is one SELECT that needs no privileges or settings of its own.
+/// Returns a function's analyzed body, if it is a single SELECT and the function needs no privileges or settings of its
+/// own.
 ///
 /// # Errors
-/// Those of analyzing it.
+/// Any error from analyzing the body.
 pub fn body_to_inline(
     env: &StatementEnv<'_>,
     call: &Call,
@@ -57,7 +59,7 @@ pub fn body_to_inline(
         if call.returns_set && matches!(function.shape, Shape::AnyRow) {
             let defined = columns.iter().map(|ty| Attribute::new("", ty.type_oid).with_typmod(ty.typmod));
             let desc = TupleDesc::new(Vec::from_iter(defined));
-            // Columns that do not fit fail when the call is made.
+            // If the columns do not match, do not inline. The error is raised when the function is called.
             let converted = function.convert_result(&mut query, &function.shape, Some(&desc), context());
             return Ok(unless_transient(converted)?.ok().map(|_| query));
         }
