@@ -1,6 +1,6 @@
-//! Accumulators with states that can be computed in parts, spilled and merged.
+//! Accumulators that support partial aggregation: their states can be spilled and merged.
 //!
-//! Each holds one state per group. `update_batch` may be called without arrays, to make groups exist.
+//! Each accumulator has one state per group. `update_batch` may be called without arrays, just to create the groups.
 
 use crate::error::to_datafusion;
 use crate::repr::{Collector, Reader, Repr, widen};
@@ -15,7 +15,7 @@ use redoubt_functions::{CallContext, Datum, PlainEnv, builtin};
 use redoubt_functions::{compare, types};
 use std::sync::{Arc, LazyLock};
 
-/// Takes the states to emit out of the list.
+/// Removes and returns the states that `to` selects.
 pub(crate) fn emit<T>(states: &mut Vec<T>, to: EmitTo) -> Vec<T> {
     match to {
         EmitTo::All => std::mem::take(states),
@@ -26,13 +26,13 @@ pub(crate) fn emit<T>(states: &mut Vec<T>, to: EmitTo) -> Vec<T> {
     }
 }
 
-/// Whether a row counts.
+/// Whether a row passes the aggregate's FILTER clause, if there is one.
 #[inline]
 pub(crate) fn passes(filter: Option<&BooleanArray>, row: usize) -> bool {
     filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row))
 }
 
-/// Calls `add` with groups, counts and sums of the values that count.
+/// Calls `add(group, count, sum)` for the non-NULL values that pass the filter.
 fn add_integers(
     array: &ArrayRef,
     groups: &[usize],
@@ -55,9 +55,9 @@ fn add_integers(
     }
 }
 
-/// `count`.
+/// The accumulator for `count`.
 pub(crate) struct Counting {
-    /// Of values, as opposed to rows.
+    /// Whether it counts non-NULL values, as `count(x)` does, instead of rows.
     values: bool,
     counts: Vec<i64>,
 }
@@ -113,7 +113,8 @@ impl GroupsAccumulator for Counting {
     }
 }
 
-/// Every row as a group of its own, for when grouping does not pay.
+/// Returns one partial state per input row. DataFusion uses this when partial aggregation would not reduce the row
+/// count.
 pub(crate) fn each_row_alone(
     mut accumulator: impl GroupsAccumulator,
     values: &[ArrayRef],
@@ -125,9 +126,9 @@ pub(crate) fn each_row_alone(
     accumulator.state(EmitTo::All)
 }
 
-/// `sum` of integers: exact in 128 bits, which no number of rows can overflow.
+/// The accumulator for `sum` of integers. Sums are exact in 128 bits, which no number of rows can overflow.
 pub(crate) struct Summing {
-    /// int8, or numeric.
+    /// The result type: int8 or numeric.
     result: Repr,
     sums: Vec<Option<i128>>,
 }
@@ -142,7 +143,7 @@ impl Summing {
         *sum = Some(sum.unwrap_or(0) + value);
     }
 
-    /// A sum of int4 leaves the range of int8 after 2^32 rows at the earliest.
+    /// Converts a sum to the result type. A sum of int4 needs at least 2^32 rows to overflow int8.
     fn result(&self, sum: Option<i128>) -> PgResult<Datum> {
         let Some(sum) = sum else { return Ok(Datum::Null) };
         if self.result == Repr::Int8 {
@@ -157,7 +158,7 @@ pub(crate) fn bigint(sum: i128) -> PgResult<Datum> {
     i64::try_from(sum).map(Datum::Int8).map_err(too_large)
 }
 
-/// 128-bit sums as an array; its scale means nothing.
+/// Stores 128-bit sums in a decimal array. The array's scale is ignored.
 pub(crate) fn sums_array(sums: impl ExactSizeIterator<Item = Option<i128>>) -> ArrayRef {
     Arc::new(sums.collect::<Decimal128Array>())
 }
@@ -213,7 +214,7 @@ impl GroupsAccumulator for Summing {
     }
 }
 
-/// `avg` of integers: the quotient as numeric division gives it.
+/// The accumulator for `avg` of integers. The result is computed by numeric division.
 pub(crate) struct Average {
     groups: Vec<(i64, i128)>,
 }
@@ -230,7 +231,7 @@ impl Average {
     }
 }
 
-/// An average as PostgreSQL computes it: by numeric division.
+/// Computes an average by numeric division, as PostgreSQL does.
 pub(crate) fn quotient(sum: Numeric, count: i64) -> PgResult<Datum> {
     let divide = builtin("numeric_div").expect("numeric division is built in");
     let context = CallContext::new(&*PLAIN).with_types(&[types::NUMERIC, types::NUMERIC], types::NUMERIC);
@@ -296,7 +297,7 @@ impl GroupsAccumulator for Average {
     }
 }
 
-/// `min` and `max` of types whose values order themselves.
+/// The accumulator for `min` and `max` of types that can be compared without calling a comparison function.
 pub(crate) struct Extreme {
     repr: Repr,
     greatest: bool,
@@ -311,7 +312,7 @@ impl Extreme {
 
     fn take(&mut self, array: &ArrayRef, groups: &[usize], filter: Option<&BooleanArray>) -> PgResult<()> {
         if let Some(texts) = array.as_string_view_opt() {
-            // A text is only copied when it is better than what the group has.
+            // A string is copied only if it replaces the group's current minimum or maximum.
             for (row, &group) in groups.iter().enumerate() {
                 if texts.is_null(row) || !passes(filter, row) {
                     continue;
@@ -396,7 +397,7 @@ fn text_bytes(value: &Datum) -> usize {
     if let Datum::Text(text) = value { text.len() } else { 0 }
 }
 
-/// The value in a group's first row.
+/// An accumulator that returns the value in each group's first row.
 pub(crate) struct First {
     repr: Repr,
     values: Vec<Option<Datum>>,

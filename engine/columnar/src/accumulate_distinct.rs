@@ -1,4 +1,4 @@
-//! `count(DISTINCT x)` of integers and texts. All rows of a group have to come to one accumulator.
+//! `count(DISTINCT x)` of integers and strings. All rows of a group must go to the same accumulator.
 
 use crate::accumulate::passes;
 use crate::program_exec::schema_of_types;
@@ -14,9 +14,9 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct DistinctCounts {
     counts: Vec<i64>,
-    /// Group and value.
+    /// The (group, value) pairs counted so far.
     seen: HashSet<(usize, i64)>,
-    /// A number for each text.
+    /// Maps each distinct string to the ID that represents it in `seen`.
     texts: HashMap<Box<str>, i64>,
     text_bytes: usize,
 }
@@ -34,7 +34,7 @@ impl DistinctCounts {
         self.seen.allocation_size() + self.texts.allocation_size() + self.text_bytes
     }
 
-    /// Starts anew, and returns what it had counted: groups' numbers and values.
+    /// Resets the accumulator and returns the (group number, value) pairs that it had counted, for spilling.
     pub(crate) fn take_seen(&mut self) -> impl Iterator<Item = RecordBatch> + use<> {
         let empty = DistinctCounts { counts: vec![0; self.counts.len()], ..DistinctCounts::default() };
         let DistinctCounts { seen, texts: numbers, .. } = std::mem::replace(self, empty);
@@ -56,7 +56,7 @@ impl DistinctCounts {
         })
     }
 
-    /// Counts a value for each of these groups.
+    /// Adds one to the count of each listed group.
     pub(crate) fn count_once(&mut self, groups: &Int64Array) {
         groups.values().iter().for_each(|group| self.counts[*group as usize] += 1);
     }

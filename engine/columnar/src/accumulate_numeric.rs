@@ -1,9 +1,9 @@
-//! `sum` and `avg` of numerics, exact and in parts.
+//! Exact `sum` and `avg` of numerics, with partial aggregation.
 //!
-//! A number of usual size is added as a whole number of `10^-scale` in 128 bits.
-//! What has no such form (NaN, infinities, very large or long numbers, and a sum that would leave 128 bits) is
-//! added as a numeric beside it. Addition of numerics is exact and shows the larger of the scales, so neither the
-//! order nor the division into parts shows in the result.
+//! A number of ordinary size is added as a 128-bit integer in units of `10^-scale`. Values that have no such form (NaN,
+//! infinities, very large or long numbers, and a sum that would overflow 128 bits) are added to a separate numeric.
+//! Numeric addition is exact and keeps the larger scale, so the result depends neither on row order nor on how the rows
+//! are partitioned.
 
 use crate::accumulate::{bigint, each_row_alone, emit, passes, quotient, sum_at, sums_array};
 use crate::error::to_datafusion;
@@ -24,10 +24,10 @@ use std::sync::Arc;
 #[derive(Clone, Default)]
 pub(crate) struct Sum {
     pub count: i64,
-    /// In units of `10^-scale`.
+    /// The sum, in units of `10^-scale`.
     units: i128,
     scale: u32,
-    /// The sum of what was not added to the units.
+    /// The sum of the values that could not be added to `units`.
     rest: Option<Box<Numeric>>,
 }
 
@@ -49,7 +49,7 @@ impl Sum {
         part.rest.as_ref().map_or(Ok(()), |rest| self.add_rest(rest))
     }
 
-    /// A sum of integers.
+    /// Returns a sum of integers as a bigint, or NULL if there were no values.
     pub(crate) fn as_bigint(&self) -> PgResult<Datum> {
         if self.count == 0 { Ok(Datum::Null) } else { bigint(self.units) }
     }
@@ -73,7 +73,7 @@ impl Sum {
         self.add_rest(&numeric(decimal::datum_at(numbers, row)?)?)
     }
 
-    /// False when the sum would leave its range; then nothing has changed.
+    /// Adds a scaled integer. Returns false, leaving the sum unchanged, if it would overflow.
     #[inline]
     fn add_units(&mut self, units: i128, scale: u32) -> bool {
         // Zero is the same in every scale.
@@ -97,7 +97,7 @@ impl Sum {
         Ok(())
     }
 
-    /// The units as a numeric that shows their scale.
+    /// Converts `units` to a numeric with display scale `scale`.
     fn whole(&self) -> PgResult<Numeric> {
         numeric(decimal::datum((self.units, self.scale))?)
     }
@@ -125,7 +125,7 @@ fn numeric(datum: Datum) -> PgResult<Numeric> {
     }
 }
 
-/// The sums of all groups.
+/// The accumulator for `sum` and `avg` of numerics, with one sum per group.
 pub(crate) struct ExactSums {
     average: bool,
     sums: Vec<Sum>,
@@ -251,7 +251,7 @@ mod tests {
         collector.finish()
     }
 
-    /// In one part, and with every row a part of its own.
+    /// Checks the sum both when computed at once and when merged from one partial state per row.
     fn check(texts: &[&str], expect: &str) {
         let array = stored(texts);
         let groups = vec![0; texts.len()];

@@ -1,9 +1,9 @@
-//! PostgreSQL's aggregates as DataFusion's aggregate functions.
+//! PostgreSQL's aggregates as DataFusion aggregate functions.
 //!
-//! What an aggregate computes is not left to DataFusion, whose sums wrap and whose averages are floats.
-//! The common ones over integers, and minimum and maximum, have accumulators of their own here
-//! ([`crate::accumulate`]), which can be computed in parts and spilled; all others run the row executor's
-//! transition functions over the rows in order ([`crate::transition`]).
+//! DataFusion's built-in aggregates are not used, because its sums wrap around and its averages are floats. The common
+//! integer aggregates, `min` and `max` have dedicated accumulators ([`crate::accumulate`]), which support partial
+//! aggregation and spilling. All others run the row executor's transition functions over the rows in order
+//! ([`crate::transition`]).
 
 use crate::accumulate::{Average, Counting, Extreme, First, Summing};
 use crate::accumulate_distinct::DistinctCounts;
@@ -25,38 +25,38 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// What an aggregate function does.
+/// Selects the implementation of an aggregate call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Kind {
     /// `count(*)`.
     CountRows,
     /// `count(x)`.
     CountValues,
-    /// `count(DISTINCT x)` of integers and texts.
+    /// `count(DISTINCT x)` of integers and strings.
     CountDistinct,
-    /// `sum` of int2 or int4, an int8.
+    /// `sum` of int2 or int4, returning int8.
     SumInt8,
-    /// `sum` of int8, a numeric.
+    /// `sum` of int8, returning numeric.
     SumNumeric,
-    /// `avg` of an integer, a numeric.
+    /// `avg` of an integer type, returning numeric.
     Average,
     /// `sum` of numerics.
     SumExact,
     /// `avg` of numerics.
     AverageExact,
-    /// `min` of a type whose array order is its own.
+    /// `min` of a type that Arrow orders as PostgreSQL does.
     Min,
-    /// `max` of such a type.
+    /// `max` of a type that Arrow orders as PostgreSQL does.
     Max,
-    /// The value in the group's first row: a key, or a column that depends on the keys.
+    /// The value in the group's first row. Used for keys and for columns that are functionally dependent on the keys.
     First,
-    /// Any other call, by its node and number: the row executor's functions.
+    /// Any other call, identified by its plan node and its index there. It runs the row executor's functions.
     #[serde(skip)]
     Call(NodeId, usize),
 }
 
 impl Kind {
-    /// The way to compute a call.
+    /// Chooses the implementation for an aggregate call.
     pub(crate) fn of_call(call: &AggCall, proc_oid: Oid, arg: Option<Repr>, node: NodeId, at: usize) -> Kind {
         const COUNT_ROWS: Oid = 2803;
         const COUNT_VALUES: Oid = 2147;
@@ -76,29 +76,29 @@ impl Kind {
             }
             (2114, Some(Repr::Numeric)) if plain => Kind::SumExact,
             (2103, Some(Repr::Numeric)) if plain => Kind::AverageExact,
-            // DISTINCT makes no difference to the least and the greatest.
+            // DISTINCT does not affect `min` and `max`.
             (oid, Some(repr)) if MINIMA.contains(&oid) && has_order(repr) && !call.collated => Kind::Min,
             (oid, Some(repr)) if MAXIMA.contains(&oid) && has_order(repr) && !call.collated => Kind::Max,
             _ => Kind::Call(node, at),
         }
     }
 
-    /// Whether parts of a group may be computed apart and put together.
+    /// Whether the aggregate supports partial aggregation: states computed separately can be merged.
     pub(crate) fn has_parts(self) -> bool {
         !matches!(self, Kind::Call(..) | Kind::CountDistinct)
     }
 }
 
-/// `min` over int8, int4, int2, oid, date, timestamp, timestamptz, text.
+/// The OIDs of `min` for int8, int4, int2, oid, date, timestamp, timestamptz and text.
 const MINIMA: [Oid; 8] = [2131, 2132, 2133, 2134, 2138, 2142, 2143, 2145];
-/// `max` over the same.
+/// The OIDs of `max` for the same types.
 const MAXIMA: [Oid; 8] = [2115, 2116, 2117, 2118, 2122, 2126, 2127, 2129];
 
 fn has_order(repr: Repr) -> bool {
     repr.is_identity() && !matches!(repr, Repr::Bool | Repr::Uuid | Repr::Bytea)
 }
 
-/// An aggregate function with the layouts of its argument and result.
+/// An aggregate function, with the Arrow layouts of its arguments and result.
 pub(crate) struct PgAggregate {
     pub kind: Kind,
     pub args: Vec<Repr>,
@@ -112,19 +112,19 @@ impl PgAggregate {
         PgAggregate { kind, args, result, around, signature: Signature::variadic_any(Volatility::Immutable) }
     }
 
-    /// The columns of a part's state.
+    /// Returns the column types of a partial state.
     fn state(&self) -> Vec<DataType> {
         let (count, sum, value) = (DataType::Int64, Decimal128Type::DATA_TYPE, self.result.data_type());
         match self.kind {
             Kind::CountRows | Kind::CountValues | Kind::CountDistinct => vec![count],
             Kind::SumInt8 | Kind::SumNumeric => vec![sum],
             Kind::Average => vec![count, sum],
-            // Rows, a sum of units, their scale, and the sum of what has no units.
+            // The row count, the scaled-integer sum, its scale, and the sum of the values that are not scaled integers.
             Kind::SumExact | Kind::AverageExact => {
                 vec![count, sum, DataType::Int32, Repr::Encoded.data_type()]
             }
             Kind::Min | Kind::Max | Kind::Call(..) => vec![value],
-            // The value, and whether there is one: it may be NULL.
+            // The value, and a flag for whether it has been set, since the value itself may be NULL.
             Kind::First => vec![value, DataType::Boolean],
         }
     }
@@ -208,9 +208,9 @@ impl AggregateUDFImpl for PgAggregate {
     }
 }
 
-/// An aggregate without GROUP BY: one group.
+/// The accumulator for an aggregate without GROUP BY, which has a single group.
 struct OneGroup {
-    // DataFusion wants accumulators to be Sync, though none is ever shared; the row executor's states are not.
+    // DataFusion requires accumulators to be Sync, though it never shares one. The row executor's states are not Sync.
     groups: std::sync::Mutex<Box<dyn GroupsAccumulator>>,
     kind: Kind,
 }
@@ -245,7 +245,7 @@ impl Accumulator for OneGroup {
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
         let groups = self.groups()?;
-        // Without any row the group is not there yet.
+        // If there were no input rows, the group has not been created yet.
         groups.update_batch(&[], &[], None, 1)?;
         ScalarValue::try_from_array(&groups.evaluate(EmitTo::All)?, 0)
     }

@@ -1,9 +1,10 @@
-//! Counts and sums of a batch's integers by group. Adding row after row to one sum in memory waits for each addition.
+//! Per-group counts and sums of a batch of integers. Several partial sums are used, because successive additions to one
+//! memory location cannot overlap in the CPU.
 
-/// Consecutive rows add to different sums.
+/// The number of partial sums per group. Consecutive rows are added to different ones.
 const LANES: usize = 4;
 
-/// Calls `add` with groups, counts and sums, so that each row is in one call. There are `total` groups.
+/// Calls `add(group, count, sum)` so that each row is included in exactly one call. `total` is the number of groups.
 #[inline]
 pub(crate) fn add_all(
     groups: &[usize],
@@ -12,7 +13,7 @@ pub(crate) fn add_all(
     mut add: impl FnMut(usize, i64, i128),
 ) {
     if total == 1 && !groups.is_empty() {
-        // The halves of a batch's values add up without carries, several at a time.
+        // Summing the high and low 32 bits separately cannot overflow within a batch, and can be vectorised.
         let (high, low) = values.fold((0_i64, 0_i64), |(high, low), value| {
             (high.wrapping_add(value >> 32), low.wrapping_add(value & 0xffff_ffff))
         });

@@ -1,4 +1,5 @@
-//! The column cache: what scans have decoded, by table, stretch of blocks and column. The README has the rules.
+//! The column cache: decoded columns, keyed by table, row group (a range of blocks) and column. See the README for the
+//! rules.
 
 use crate::cache_file::{self, Filed};
 use crate::edition::{Edition, Sight};
@@ -11,39 +12,42 @@ use redoubt_buffer::BlockNo;
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant};
 
-/// Blocks of a stretch.
+/// The number of heap blocks in a row group.
 pub(crate) const STRETCH_BLOCKS: BlockNo = 128;
-/// A stretch whose columns take more than this is not cached.
+/// A row group whose columns are larger than this is not cached.
 pub(crate) const MAX_STRETCH_BYTES: usize = 32 << 20;
-/// A full cache gives up only what nobody has read for so long: a table that is larger keeps the part that it has.
+/// A full cache evicts only row groups that have not been read for this long, so a table larger than the cache keeps
+/// its cached part.
 const IDLE: Duration = Duration::from_secs(60);
-/// A table is renewed in idle time for so long after its last scan.
+/// For this long after a table's last scan, its cached columns are refreshed in idle time.
 const IN_USE: Duration = Duration::from_secs(3600);
-/// The file counts as full when it has less room than this.
+/// The cache file is considered full when it has less free space than this.
 const MIN_FILE_ROOM_BYTES: usize = 1 << 20;
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// One for the process. Tables are told apart by their handles, so two engines do not mix.
+/// The process-wide column cache. Tables are identified by their heap handles, so two engines never share entries.
 pub(crate) static CACHE: LazyLock<Mutex<Cache>> = LazyLock::new(Mutex::default);
 
-/// All that decides what is decoded of a row.
+/// The cache key of a column. It includes everything that determines the value decoded from a row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ColumnId {
-    /// From 0; beyond every row for a dropped column.
+    /// The 0-based attribute index. For a dropped column it is `usize::MAX`, past the end of every row.
     pub attribute: usize,
     pub repr: Repr,
-    /// The stored value of rows that are older than the column.
+    /// The encoded value to use for rows written before the column was added (`attmissingval`).
     pub missing: Arc<[u8]>,
 }
 
-/// Some columns of the rows of consecutive blocks, in batches. Each column is as old as the last scan that renewed it.
+/// The cached columns of a range of consecutive blocks, in batches. Each column reflects the last scan that refreshed
+/// it.
 #[derive(Clone, Default)]
 pub(crate) struct Stretch {
-    /// The one that was made last.
+    /// The most recently created version.
     pub latest: Arc<Edition>,
     pub editions: HashMap<ColumnId, Arc<Edition>>,
     pub columns: HashMap<ColumnId, Vec<Packed>>,
-    /// Those for which the memory had no room. In the cache a column is in one place.
+    /// The columns kept in the cache file because memory was full. In the cache, a column is in memory or in the file,
+    /// never both.
     pub filed: HashMap<ColumnId, Arc<Filed>>,
 }
 
@@ -52,15 +56,15 @@ impl Stretch {
         wanted.iter().map(|id| self.columns[id][batch].clone()).collect()
     }
 
-    /// The edition of columns that it has, if they are of one.
+    /// Returns the version of the requested columns, or `None` if their versions differ. The columns must be cached.
     pub(crate) fn edition_of(&self, wanted: &[ColumnId]) -> Option<&Arc<Edition>> {
         let mut editions = wanted.iter().map(|id| &self.editions[id]);
         let first = editions.next().unwrap_or(&self.latest);
         editions.all(|other| Arc::ptr_eq(other, first)).then_some(first)
     }
 
-    /// What a renewal starts from: the latest edition if no block has changed since, and the wanted columns that are
-    /// not of that one.
+    /// Returns the starting point for a refresh: the latest version if no block has changed since, and the requested
+    /// columns that are not in memory at that version.
     pub(crate) fn behind(&self, wanted: &[ColumnId], sight: &Sight) -> (Option<Arc<Edition>>, Vec<ColumnId>) {
         let current = (self.latest.changed(sight) == 0).then(|| self.latest.clone());
         let is_current = |id: &ColumnId| {
@@ -72,7 +76,7 @@ impl Stretch {
         (current, stale)
     }
 
-    /// Itself without these columns, and without those of which no block is left as it was.
+    /// Returns a copy without the `stale` columns, and without columns whose blocks have all changed.
     pub(crate) fn without(&self, stale: &[ColumnId], sight: &Sight) -> Stretch {
         let mut stretch = self.clone();
         stretch.editions.retain(|id, edition| !stale.contains(id) && edition.is_of_use(sight));
@@ -81,7 +85,7 @@ impl Stretch {
         stretch
     }
 
-    /// Says that these columns are of an edition.
+    /// Assigns a version to the refreshed columns and makes it the latest.
     pub(crate) fn publish(&mut self, renewed: &[ColumnId], edition: Arc<Edition>) {
         self.editions.extend(renewed.iter().map(|id| (id.clone(), edition.clone())));
         self.latest = edition;
@@ -97,7 +101,8 @@ impl Stretch {
             + self.filed.values().map(|filed| size_of::<ColumnId>() + filed.memory_bytes()).sum::<usize>()
     }
 
-    /// Itself with those of the wanted columns in memory that are in the file. A damaged one is left out.
+    /// Returns the row group with the requested columns loaded from the cache file into memory. Corrupt columns are
+    /// dropped.
     pub(crate) fn loaded(self: Arc<Self>, wanted: &[ColumnId]) -> Arc<Stretch> {
         if !wanted.iter().any(|id| self.filed.contains_key(id)) {
             return self;
@@ -112,7 +117,7 @@ impl Stretch {
         Arc::new(stretch)
     }
 
-    /// Itself with no column in memory, if the file has room.
+    /// Returns a copy with all columns moved to the cache file, or `None` if the file is full.
     fn in_file(&self) -> Option<Stretch> {
         let mut stretch = Stretch { columns: HashMap::new(), ..self.clone() };
         for (id, batches) in self.columns.iter().filter(|(id, _)| !self.filed.contains_key(*id)) {
@@ -122,7 +127,7 @@ impl Stretch {
     }
 }
 
-/// Where the cache can keep more.
+/// The cache tier that has free space for more columns.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Room {
     Memory,
@@ -130,12 +135,13 @@ pub(crate) enum Room {
     None,
 }
 
-/// What columns may take of the memory while the file has room. The rest is for finding those in the file.
+/// Returns the memory available for column data. While the cache file has free space, an eighth of the limit is
+/// reserved for the metadata of columns in the file.
 fn for_columns(limit_bytes: usize) -> usize {
     if cache_file::room_bytes() < MIN_FILE_ROOM_BYTES { limit_bytes } else { limit_bytes / 8 * 7 }
 }
 
-/// Replaces a stretch. The last one that finds room in memory may reach beyond the limit.
+/// Inserts or replaces a row group in the cache. The last one admitted to memory may exceed the limit.
 pub(crate) fn keep(heap: &Arc<Heap>, first: BlockNo, mut stretch: Stretch, limit_bytes: usize) {
     let held_bytes = CACHE.lock().remove(heap, first);
     let is_too_large = held_bytes + stretch.bytes() > for_columns(limit_bytes);
@@ -152,26 +158,26 @@ pub(crate) fn keep(heap: &Arc<Heap>, first: BlockNo, mut stretch: Stretch, limit
     }
 }
 
-/// What the cache has of a table.
+/// Column cache statistics for one table.
 #[derive(Clone, Copy, Debug)]
 pub struct CachedTable {
-    /// The table.
+    /// The table's ID.
     pub table: TableId,
-    /// Blocks of which it has any column.
+    /// The number of blocks for which any column is cached.
     pub blocks: u64,
-    /// Memory.
+    /// The memory used, in bytes.
     pub bytes: u64,
-    /// Space in the file.
+    /// The space used in the cache file, in bytes.
     pub file_bytes: u64,
-    /// Blocks that scans did not have to read.
+    /// The number of blocks that scans served from the cache.
     pub blocks_hit: u64,
-    /// Blocks that they had to.
+    /// The number of blocks that scans had to read from heap pages.
     pub blocks_read: u64,
 }
 
 #[derive(Default)]
 pub(crate) struct Cache {
-    /// By the address of the handle, which the weak reference keeps from being used again.
+    /// Keyed by the address of the heap handle. The entry's weak reference prevents that address from being reused.
     tables: HashMap<usize, Table>,
     bytes: usize,
     swept_at: Option<Instant>,
@@ -193,7 +199,8 @@ struct Entry {
 }
 
 impl Cache {
-    /// The stretch that begins with a block, and where there is room for more.
+    /// Looks up the row group that starts at block `first` and marks it as read. Also returns the tier that has free
+    /// space.
     pub(crate) fn get(
         &mut self,
         heap: &Arc<Heap>,
@@ -211,7 +218,7 @@ impl Cache {
         (found, self.room(limit_bytes))
     }
 
-    /// The same for who does not read it.
+    /// Like `get`, but does not mark the row group as read or evict anything.
     pub(crate) fn peek(
         &mut self,
         heap: &Arc<Heap>,
@@ -221,7 +228,8 @@ impl Cache {
         (self.table(heap).stretches.get(&first).map(|entry| entry.stretch.clone()), self.room(limit_bytes))
     }
 
-    /// Memory has room only with some to spare, or a stretch that is read from the file would be offered to it for ever.
+    /// Returns the tier that has free space. Memory qualifies only with a margin; otherwise every read of a row group
+    /// from the file would retry moving it to memory.
     fn room(&self, limit_bytes: usize) -> Room {
         if self.bytes >= limit_bytes {
             Room::None
@@ -239,14 +247,15 @@ impl Cache {
         table.blocks_read += blocks_read as u64;
     }
 
-    /// Returns the memory that is in use without the stretch.
+    /// Removes a row group and returns the memory still in use.
     fn remove(&mut self, heap: &Arc<Heap>, first: BlockNo) -> usize {
         let removed_bytes = self.table(heap).stretches.remove(&first).map_or(0, |old| old.bytes);
         self.set_bytes(self.bytes - removed_bytes);
         self.bytes
     }
 
-    /// What the cache gains is no longer the session's, and what the session frees for it never was.
+    /// Updates the cache's size and offsets the change in the session's memory accounting, since cached data is not
+    /// charged to sessions.
     fn set_bytes(&mut self, bytes: usize) {
         redoubt_functions::memory::adjust(std::mem::replace(&mut self.bytes, bytes) as i64 - bytes as i64);
     }
@@ -256,7 +265,7 @@ impl Cache {
         self.tables.entry(Arc::as_ptr(heap).addr()).or_insert_with(new)
     }
 
-    /// Forgets tables that are gone, and what is idle in the places that have no room.
+    /// Removes dropped tables, and evicts idle row groups from the tiers that are full.
     fn sweep(&mut self, room: Room) {
         let now = *self.swept_at.insert(Instant::now());
         self.tables.retain(|_, table| {
@@ -271,7 +280,7 @@ impl Cache {
     }
 }
 
-/// The tables that scans have looked for in the column cache.
+/// Returns statistics for each table that scans have looked up in the column cache.
 pub fn cached_tables() -> Vec<CachedTable> {
     let describe = |table: &Table| {
         Some(CachedTable {
@@ -290,7 +299,7 @@ pub fn cached_tables() -> Vec<CachedTable> {
     cache.tables.values().filter_map(describe).collect()
 }
 
-/// The tables that are worth renewing.
+/// Returns the tables scanned recently enough for their cached columns to be refreshed.
 pub fn tables_in_use() -> Vec<TableId> {
     let cache = CACHE.lock();
     let in_use =

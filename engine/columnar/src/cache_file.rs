@@ -1,4 +1,5 @@
-//! The column cache's second tier: packed columns in one temporary file, which has no name and ends with the process.
+//! The column cache's second tier: packed columns in one unlinked temporary file, which disappears when the process
+//! exits.
 
 use crate::packed::{Distances, Form, Packed};
 use crate::repr::Repr;
@@ -10,33 +11,34 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 const BLOCK_BYTES: usize = 8 << 10;
-/// Of the widest value, a view.
+/// The buffer alignment required by the widest value type, an Arrow view.
 const ALIGNMENT: usize = 16;
 
 static FILE: OnceLock<CacheFile> = OnceLock::new();
 
 struct CacheFile {
     directory: PathBuf,
-    /// Made for the first column.
+    /// Created when the first column is written.
     file: OnceLock<Option<TempFile>>,
     space: Mutex<Space>,
 }
 
 struct Space {
     free: Vec<u32>,
-    /// Blocks from here on have never been given out.
+    /// Blocks with this number or a higher one have never been allocated.
     end: u32,
     limit: u32,
 }
 
-/// Lets the column cache keep up to `limit_bytes` in a file in `directory`. Only a process's first call counts.
+/// Lets the column cache store up to `limit_bytes` in a file in `directory`. Only the first call in a process has any
+/// effect.
 pub fn cache_columns_in_file(directory: PathBuf, limit_bytes: u64) {
     let limit = u32::try_from(limit_bytes / BLOCK_BYTES as u64).unwrap_or(u32::MAX);
     let space = Mutex::new(Space { free: Vec::new(), end: 0, limit });
     FILE.get_or_init(|| CacheFile { directory, file: OnceLock::new(), space });
 }
 
-/// Bytes that are not in use.
+/// Returns the free space in the cache file, in bytes.
 pub(crate) fn room_bytes() -> usize {
     FILE.get().map_or(0, |file| file.space.lock().room() * BLOCK_BYTES)
 }
@@ -57,14 +59,15 @@ impl Space {
     }
 }
 
-/// The batches of one column of a stretch. Its blocks are free when it is dropped.
+/// One column of a row group, stored in the cache file. Its blocks are freed on drop.
 pub(crate) struct Filed {
     blocks: Vec<u32>,
     checksum: u32,
 }
 
 impl Filed {
-    /// Nothing if there is no room. After a failure, as on a full disk, the file grows no more.
+    /// Writes a column's batches to the file. Returns `None` if the file is full. After a write error, such as a full
+    /// disk, the file stops growing.
     pub(crate) fn write(batches: &[Packed]) -> Option<Filed> {
         let cache = FILE.get()?;
         let mut bytes = encode(batches);
@@ -84,7 +87,7 @@ impl Filed {
         None
     }
 
-    /// Nothing if it is damaged.
+    /// Reads the column back. Returns `None` if it is corrupt or unreadable.
     pub(crate) fn read(&self, repr: Repr) -> Option<Vec<Packed>> {
         let file = FILE.get()?.file.get()?.as_ref()?;
         let mut bytes = MutableBuffer::from_len_zeroed(self.bytes());
@@ -109,7 +112,7 @@ impl Drop for Filed {
     }
 }
 
-/// Numbers of 64 bits, and buffers as they lie in memory, each behind its length.
+/// Serialises columns as 64-bit integers and length-prefixed buffers in their in-memory layout.
 struct Writer(Vec<u8>);
 
 fn encode(batches: &[Packed]) -> Vec<u8> {
@@ -164,7 +167,7 @@ impl Writer {
     }
 }
 
-/// Its buffers are parts of the one that was read.
+/// Deserialises columns without copying: the buffers it returns are slices of `bytes`.
 struct Reader {
     bytes: Buffer,
     at: usize,

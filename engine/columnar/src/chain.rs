@@ -1,4 +1,5 @@
-//! One partition after the other. DataFusion's own way of bringing them together mixes their rows.
+//! A node that concatenates its input's partitions in order. DataFusion's `CoalescePartitionsExec` interleaves their
+//! rows.
 
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;

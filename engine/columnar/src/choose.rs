@@ -1,4 +1,4 @@
-//! Which parts of a plan DataFusion runs.
+//! Chooses the subtrees of a plan to offload to DataFusion.
 
 use crate::evaluate::Surroundings;
 use crate::repr::is_opaque;
@@ -22,21 +22,21 @@ use std::sync::Arc;
 /// The name that EXPLAIN shows.
 pub const NAME: &str = "DataFusion";
 
-/// What the planner's estimate of a subtree is multiplied by when DataFusion runs it: over cached columns, and over pages.
+/// The factors applied to a subtree's estimated cost when DataFusion runs it: with cached columns, and from heap pages.
 const CACHED_FACTOR: f64 = 0.05;
 const UNCACHED_FACTOR: f64 = 0.5;
-/// What the estimate of finding rows by an index is multiplied by to compare it with scans: it expects a disk, and
-/// the pages may well be in memory.
+/// The factor applied to the estimated cost of index lookups when comparing them with scans. The estimate assumes disk
+/// reads, but the pages are likely to be in memory.
 pub const INDEX_FACTOR: f64 = 0.025;
-/// About what the cache needs for each unit of a scan's cost.
+/// The approximate column cache space needed per unit of scan cost.
 const BYTES_PER_COST: f64 = 1000.0;
-/// What handing one row to the row executor costs.
+/// The cost of passing one row to the row executor.
 const ROW_COST: f64 = 0.02;
 
-/// Gives a whole plan to DataFusion.
+/// Offloads a whole plan to DataFusion.
 ///
 /// # Errors
-/// `0A000` naming what has no translation.
+/// `0A000`, naming the feature that cannot be translated.
 pub fn offload_all(plan: Plan) -> PgResult<Plan> {
     let plan = Arc::new(plan);
     let roots: Vec<_> = plan.ctes.iter().flatten().map(|cte| cte.root).chain([plan.root]).collect();
@@ -51,10 +51,10 @@ pub fn offload_all(plan: Plan) -> PgResult<Plan> {
     Ok(plan)
 }
 
-/// Gives those subtrees of a plan to DataFusion that it can run and that are worth it: their estimated cost is at least
-/// `min_cost`. What is expected not to fit in memory, and cannot be spilled, is left to the row executor. Says how much of
-/// the plan's cost that saves. Where the plan competes with one that `uses_indexes`, only subtrees that are fast for every
-/// row are taken.
+/// Offloads to DataFusion the subtrees of a plan that it can run and whose estimated cost is at least `min_cost`.
+/// Subtrees that are expected to exceed the memory limit and cannot spill stay with the row executor. Returns the new
+/// plan and the cost saved. If the competing plan `uses_indexes`, only subtrees that need no row-by-row processing are
+/// offloaded.
 pub fn offload_parts(plan: Plan, min_cost: f64, executor: &DataFusion, uses_indexes: bool) -> (Plan, f64) {
     let plan = Arc::new(plan);
     let mut chosen = Vec::new();
@@ -78,7 +78,8 @@ pub fn offload_parts(plan: Plan, min_cost: f64, executor: &DataFusion, uses_inde
     (plan, saved)
 }
 
-/// The roots of the statement and of its subqueries that run once, and whether each is read to its end.
+/// Returns the root nodes of the statement and of its subqueries that run only once, each with whether all its rows are
+/// read.
 fn run_once(plan: &Plan) -> impl Iterator<Item = (NodeId, bool)> {
     let subplans = plan
         .subplans
@@ -100,22 +101,22 @@ pub fn total_cost(plan: &Plan) -> f64 {
     run_once(plan).map(|(root, _)| plan.nodes[root.index()].estimate.total).sum()
 }
 
-/// Whether a plan runs no subquery again and again. One that does needs its indexes.
+/// Whether every subquery of a plan runs only once. A plan that reruns a subquery needs its indexes.
 pub fn runs_subqueries_once(plan: &Plan) -> bool {
     plan.subplans.iter().all(|subplan| is_kept(plan, subplan) && is_independent(plan, subplan.root))
 }
 
-/// The least that it costs to run correlated subqueries for row after row. Estimates leave that out.
+/// A lower bound on the cost of rerunning correlated subqueries for each outer row, which the planner's estimates omit.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rescans {
-    /// Of those that no index serves.
+    /// The cost of the subqueries that use no index.
     pub scans: f64,
-    /// Of the others, at [`INDEX_FACTOR`].
+    /// The cost of the subqueries that use an index, multiplied by [`INDEX_FACTOR`].
     pub look_ups: f64,
 }
 
 impl Rescans {
-    /// Those of a plan.
+    /// Estimates the rescan costs of a plan.
     pub fn of(plan: &Plan) -> Rescans {
         let is_rescanned = |(_, subplan): &(usize, &SubPlan)| {
             matches!(subplan.kind, SubPlanKind::Scalar | SubPlanKind::Exists) && !subplan.init
@@ -141,7 +142,7 @@ impl Rescans {
     }
 }
 
-/// Whether a node asks the subquery of this number, or delivers a value that it depends on.
+/// Whether a node calls the subplan with index `at`, or produces a value that the subplan depends on.
 fn has_outer_rows(node: &PlanNode, at: usize, subplan: &SubPlan) -> bool {
     let calls = |program: &Program| {
         program.steps.iter().any(|step| matches!(step, Step::SubPlan { id, .. } if id.index() == at))
@@ -151,7 +152,7 @@ fn has_outer_rows(node: &PlanNode, at: usize, subplan: &SubPlan) -> bool {
         || node.filter.as_ref().is_some_and(|filter| calls(&filter.program))
 }
 
-/// Notes for each node of a subtree which share of its rows is asked for.
+/// Records, for each node of a subtree, the fraction of its rows that will be fetched.
 fn note_fetched(plan: &Plan, id: NodeId, share: f64, fetched: &mut [f64]) {
     fetched[id.index()] = share;
     let node = &plan.nodes[id.index()];
@@ -167,13 +168,14 @@ fn note_fetched(plan: &Plan, id: NodeId, share: f64, fetched: &mut [f64]) {
     }
 }
 
-/// How much less a plan's index scans cost if their pages are in memory, as DataFusion's columns are taken to be.
+/// Returns how much cheaper a plan's index scans are if their pages are in memory, as is assumed for DataFusion's
+/// columns.
 pub fn saved_in_memory(plan: &Plan) -> f64 {
     run_once(plan).map(|(root, _)| saved_by_run(plan, root)).sum()
 }
 
 fn saved_by_run(plan: &Plan, id: NodeId) -> f64 {
-    /// What a descent and a fetched row cost then.
+    /// The cost of an index descent, and of fetching a row, when the pages are in memory.
     const SEARCH_COST: f64 = 0.5;
     const FETCH_COST: f64 = 0.2;
     let estimate = |id: &NodeId| plan.nodes[id.index()].estimate;
@@ -185,14 +187,14 @@ fn saved_by_run(plan: &Plan, id: NodeId) -> f64 {
             NodeKind::NestedLoop(join) if !join.params.is_empty() => {
                 saved_by_run(plan, join.outer) + estimate(&join.outer).rows * saved_by_run(plan, join.inner)
             }
-            // Its estimate includes its init plans, of which those that run once are also counted by themselves.
+            // This node's estimate includes its init plans. Those that run once are also counted separately.
             NodeKind::Result { child: None, .. } => init_plans(plan, id)
                 .map(|root| {
                     if is_independent(plan, root) { estimate(&root).total } else { saved_by_run(plan, root) }
                 })
                 .sum::<f64>(),
             _ => {
-                // A limit, a cache or a merge pays for only a part of its inputs.
+                // A limit, a cache or a merge join incurs only part of its inputs' cost.
                 let inputs = children(kind);
                 let paid =
                     (total / inputs.iter().map(|input| estimate(input).total).sum::<f64>().max(1.0)).min(1.0);
@@ -202,7 +204,7 @@ fn saved_by_run(plan: &Plan, id: NodeId) -> f64 {
     saved.min(total * (1.0 - CACHED_FACTOR)).max(0.0)
 }
 
-/// Whether a plan finds any rows by an index.
+/// Whether a plan contains an index, bitmap or TID scan.
 pub fn uses_indexes(plan: &Plan) -> bool {
     run_once(plan).any(|(root, _)| has_index(plan, root))
 }
@@ -213,7 +215,7 @@ fn has_index(plan: &Plan, node: NodeId) -> bool {
         || children(kind).into_iter().chain(init_plans(plan, node)).any(|child| has_index(plan, child))
 }
 
-/// The roots of the init plans that a node without input gets its row from, as for `min` and `max`.
+/// Returns the roots of the init plans from which a childless Result node computes its row, as for `min` and `max`.
 fn init_plans(plan: &Plan, node: NodeId) -> impl Iterator<Item = NodeId> {
     let node = &plan.nodes[node.index()];
     let is_bare = matches!(node.kind, NodeKind::Result { child: None, .. });
@@ -221,7 +223,7 @@ fn init_plans(plan: &Plan, node: NodeId) -> impl Iterator<Item = NodeId> {
     called.filter(move |subplan| is_bare && subplan.init).map(|subplan| subplan.root)
 }
 
-/// The plan again, when nobody else has it any more.
+/// Takes the plan back out of its `Arc`. No other reference may remain.
 fn unshared(plan: Arc<Plan>) -> Plan {
     Arc::try_unwrap(plan).expect("what examined the plan is gone")
 }
@@ -231,7 +233,7 @@ pub(crate) fn unsupported(what: &str) -> PgError {
         .hint("redoubt.executor = auto leaves to the row executor what DataFusion cannot run.")
 }
 
-/// What a subtree must cost and may need to be given away.
+/// The cost and memory thresholds for offloading a subtree.
 struct Limits {
     min_cost: f64,
     memory_bytes: f64,
@@ -246,14 +248,14 @@ impl Limits {
     }
 }
 
-/// What the row executor still does for a subtree.
+/// Returns the cost of the nodes in an offloaded subtree that the row executor still runs.
 fn supplied_cost(plan: &Plan, node: NodeId) -> f64 {
     let PlanNode { kind, estimate, .. } = &plan.nodes[node.index()];
     let own = if is_supplied(kind) { estimate.total + estimate.rows * ROW_COST } else { 0.0 };
     own + children(kind).into_iter().map(|child| supplied_cost(plan, child)).sum::<f64>()
 }
 
-/// Whether a subtree has rows supplied, or reads columns that no kernel works on.
+/// Whether a subtree takes rows from the row executor, or reads columns of a type that has no vectorised kernels.
 fn works_by_rows(plan: &Plan, node: NodeId) -> bool {
     let kind = &plan.nodes[node.index()].kind;
     if let NodeKind::SeqScan(SeqScan { scan, .. }) = kind
@@ -265,15 +267,16 @@ fn works_by_rows(plan: &Plan, node: NodeId) -> bool {
     is_supplied(kind) || children(kind).into_iter().any(|child| works_by_rows(plan, child))
 }
 
-/// The largest subtrees worth giving away, from the top. Unless a node is read whole, the row executor would compute only
-/// the rows that are asked for.
+/// Collects, top-down, the largest subtrees worth offloading. `is_whole` says whether all of the node's rows are read;
+/// if not, the row executor would compute only the rows that are fetched.
 fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chosen: &mut Vec<NodeId>) {
     let here = &plan.nodes[node.index()];
     if here.estimate.total < limits.min_cost {
         return;
     }
     let fits = held_bytes(plan, node) <= limits.memory_bytes;
-    // A hash join finds its input below this node.
+    // These nodes cannot be the root of an offloaded subtree: a hash join expects its input directly below its Hash
+    // node.
     let is_part = matches!(here.kind, NodeKind::Hash(_) | NodeKind::Material(_));
     if fits
         && (is_whole || only_copies(plan, node))
@@ -288,11 +291,11 @@ fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chose
         return;
     }
     let (children, is_whole) = match &here.kind {
-        // What is started again and again is no place to start another executor.
+        // Do not offload inputs that are rescanned: DataFusion would have to start anew each time.
         NodeKind::NestedLoop(join) => (vec![join.outer], is_whole),
         NodeKind::RecursiveUnion(union) => (vec![union.start], is_whole),
         NodeKind::Limit(limit) => (vec![limit.child], false),
-        // It wants one side after the other, and DataFusion would mix them.
+        // A hashed SetOp needs one input after the other, and DataFusion would interleave them.
         NodeKind::SetOp(operation) if operation.hashed => {
             (children(&plan.nodes[operation.child.index()].kind), true)
         }
@@ -301,8 +304,9 @@ fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chose
     children.into_iter().for_each(|child| choose(plan, child, is_whole, limits, chosen));
 }
 
-/// Whether a subtree leaves partitions out when it runs, which only the row executor does, or collects documents or
-/// arrays, which would be taken apart once more here, or makes a sort key for each text where one comparison would do.
+/// Whether the row executor is faster for a subtree. That is so if the subtree prunes partitions at run time, which
+/// only the row executor does; aggregates documents or arrays, which would be decoded an extra time here; or has a
+/// top-N sort under a collator, where a sort key would be built for each string although one comparison would do.
 fn is_better_by_rows(plan: &Plan, node: NodeId) -> bool {
     let nests = |call: &AggCall| {
         is_opaque(call.result_type)
@@ -316,7 +320,7 @@ fn is_better_by_rows(plan: &Plan, node: NodeId) -> bool {
     }
 }
 
-/// Whether a node takes in all of its input before its first row.
+/// Whether a node consumes all of its input before returning its first row.
 fn blocks(kind: &NodeKind) -> bool {
     match kind {
         NodeKind::Aggregate(groups) => matches!(groups.strategy, AggStrategy::Hashed | AggStrategy::Plain),
@@ -324,7 +328,8 @@ fn blocks(kind: &NodeKind) -> bool {
     }
 }
 
-/// Whether a subtree aggregates, joins, filters or keeps its first rows; a mere scan is no faster for going through Arrow.
+/// Whether a subtree aggregates, joins, filters or does a top-N sort. A plain scan gains nothing from going through
+/// Arrow.
 fn pays(plan: &Plan, node: NodeId) -> bool {
     let kind = &plan.nodes[node.index()].kind;
     matches!(
@@ -339,14 +344,14 @@ fn pays(plan: &Plan, node: NodeId) -> bool {
         || children(kind).into_iter().any(|child| pays(plan, child))
 }
 
-/// About how much memory a subtree holds at once that cannot be spilled: the tables of its nested loops, a partition of
-/// each window, and groups whose states grow.
+/// Estimates the memory that a subtree needs at once and cannot spill: the inner sides of nested loops, one partition
+/// of each window, and aggregate states that grow.
 fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
-    /// Per row that is held, beside its columns.
+    /// The overhead per buffered row, in addition to its columns.
     const ROW_BYTES: f64 = 32.0;
-    /// The largest partition of a window against their mean.
+    /// The assumed ratio of a window's largest partition to its mean partition size.
     const SKEW: f64 = 8.0;
-    /// Per group and call.
+    /// The assumed size of an aggregate state, per group and call.
     const STATE_BYTES: f64 = 240.0;
     let table = |inner: NodeId| {
         let estimate = plan.nodes[inner.index()].estimate;
@@ -371,14 +376,15 @@ fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
     own + children(kind).into_iter().map(|child| held_bytes(plan, child)).sum::<f64>()
 }
 
-/// Whether a subtree can be translated: it is, without tables and with the values known so far.
+/// Checks whether a subtree can be translated, by a trial translation without open tables and with the values known at
+/// plan time.
 fn translatable(plan: &Arc<Plan>, node: NodeId) -> Result<(), Refusal> {
     let env = PlainEnv::default();
     let around = Arc::new(Surroundings::new(plan, &plan.frame, env));
     let mut translator = Translator::new(&around, None, None, 1);
     match translator.translate(node) {
         Ok(_) => Ok(()),
-        // A LIMIT that is wrong is reported when it is computed.
+        // An invalid LIMIT is reported when it is evaluated at run time.
         Err(_) if translator.error.is_some() => Ok(()),
         Err(refusal) => Err(refusal),
     }

@@ -1,11 +1,12 @@
-//! `numeric` in Arrow: binary views, whose 16 bytes hold a number of usual size by themselves.
+//! The Arrow layout of `numeric`: binary views, whose 16 bytes store a number of ordinary size inline.
 //!
 //! ```text
 //!  0  u32  12, the view's length       5  u8   scale
 //!  4  u8   0                           8  i64  the number in units of 10^-scale
 //! ```
 //!
-//! Any other number is a view of its stored form, which never begins with 0. A number with a given scale has one form only.
+//! Any other number is a view of its heap encoding, which never begins with 0. A number with a given scale has exactly
+//! one representation.
 
 use arrow::array::{Array, BinaryViewArray, BinaryViewBuilder};
 use arrow::buffer::NullBuffer;
@@ -13,10 +14,10 @@ use redoubt_access::value::{Values, encode, numeric_units, put_numeric_units};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
-/// A whole number of `10^-scale`, and that scale.
+/// A number as an integer in units of `10^-scale`, and that scale.
 pub(crate) type Units = (i128, u32);
 
-/// The most decimals of a number in a view.
+/// The largest scale of a number stored inline in a view.
 pub(crate) const MAX_SCALE: u32 = 18;
 const MARK: u64 = 12;
 const SCALE_SHIFT: u32 = 40;
@@ -31,13 +32,13 @@ pub(crate) fn units_of(view: u128) -> i64 {
     (view >> 64) as i64
 }
 
-/// Nothing if the view is of a stored form.
+/// Returns the scale of an inline number, or `None` if the view refers to a heap encoding.
 #[inline]
 pub(crate) fn scale_of(view: u128) -> Option<u32> {
     (view as u64 & ((1 << SCALE_SHIFT) - 1) == MARK).then_some((view as u64 >> SCALE_SHIFT) as u32)
 }
 
-/// The scale that all numbers of an array have, if they are all in their views.
+/// Returns the scale shared by all numbers in an array, if they are all inline and have the same scale.
 pub(crate) fn common_scale(array: &BinaryViewArray) -> Option<u32> {
     let views = array.views();
     let Some(nulls) = array.nulls().filter(|nulls| nulls.null_count() > 0) else {
@@ -57,7 +58,7 @@ pub(crate) fn array(
     BinaryViewArray::new(units.map(|units| view(units, scale)).collect(), Vec::new(), nulls)
 }
 
-/// Nothing for NaN, infinities and very large or long numbers.
+/// Returns the number in a row as a scaled integer, or `None` for NaN, infinities and very large or long numbers.
 #[inline]
 pub(crate) fn units_at(array: &BinaryViewArray, row: usize) -> Option<Units> {
     let view = array.views()[row];
@@ -75,7 +76,7 @@ pub(crate) fn datum((units, scale): Units) -> PgResult<Datum> {
     Values::new(&stored).read()
 }
 
-/// The number in a row that is not NULL.
+/// Returns the number in a row, which must not be NULL.
 pub(crate) fn datum_at(array: &BinaryViewArray, row: usize) -> PgResult<Datum> {
     let view = array.views()[row];
     scale_of(view)
@@ -102,10 +103,11 @@ pub(crate) fn push_stored(to: &mut BinaryViewBuilder, stored: &[u8]) {
     }
 }
 
-/// What numeric division by a count gives: at least 16 significant digits, counted in fours. Nothing for large numbers.
+/// Divides by a count as numeric division does, with at least 16 significant digits, counted in groups of four. Returns
+/// `None` for large numbers.
 pub(crate) fn quotient((dividend, own_scale): Units, divisor: i64) -> Option<Units> {
     let (size, divisor) = (u64::try_from(dividend.unsigned_abs()).ok()?, u64::try_from(divisor).ok()?);
-    // The weight and the value of the first group of four digits; groups are counted from the point.
+    // Returns the weight and value of the leading group of four digits. Groups are aligned at the decimal point.
     let lead = |number: u64, scale: u32| {
         let padded = number.checked_mul(10_u64.pow(scale.next_multiple_of(4) - scale))?;
         let Some(digits) = padded.checked_ilog10() else { return Some((0, 0)) };

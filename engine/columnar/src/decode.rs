@@ -1,4 +1,4 @@
-//! From blocks of rows to arrays. Row versions are judged by the row executor's scan.
+//! Decodes heap blocks into Arrow arrays. The row executor's heap scan decides visibility.
 
 use crate::cache::ColumnId;
 use crate::repr::{Collector, Repr};
@@ -14,20 +14,21 @@ use redoubt_txn::Snapshot;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Batches end when their rows have this many bytes, with long values.
+/// A batch ends when its rows reach this size, including TOASTed values.
 const MAX_BATCH_BYTES: usize = 8 << 20;
-/// Long values that are not read count too, as so many times their stored size: a cached batch may get their column later.
+/// TOASTed values that are not read count as this multiple of their stored size, because their column may be added to a
+/// cached batch later.
 const ASSUMED_COMPRESSION: usize = 8;
 
 impl ColumnId {
-    /// Those of a table's columns that have a layout.
+    /// Returns the IDs of a table's columns that have an Arrow layout.
     pub(crate) fn all(desc: &TupleDesc, env: &dyn Env) -> PgResult<Vec<ColumnId>> {
         let attributes = (0..desc.attrs.len()).filter(|attribute| !desc.attrs[*attribute].dropped);
         let bases = base_types(attributes.clone().map(|attribute| desc.attrs[attribute].type_oid), env)?;
         Ok(attributes.filter_map(|attribute| ColumnId::of(desc, attribute, &bases)).collect())
     }
 
-    /// Nothing if the column's type has no layout.
+    /// Returns the ID of a column, or `None` if its type has no Arrow layout.
     pub(crate) fn of(desc: &TupleDesc, attribute: usize, bases: &BaseTypes) -> Option<ColumnId> {
         let (attr, mut missing) = (&desc.attrs[attribute], Vec::new());
         encode(attr.missing.as_ref().filter(|_| !attr.dropped).unwrap_or(&Datum::Null), &mut missing).ok()?;
@@ -63,7 +64,7 @@ impl Decoder {
         }
     }
 
-    /// Batches are of these blocks from now on, which storage may filter.
+    /// Starts decoding the given blocks. With `pushdown`, storage nodes may filter their rows.
     pub(crate) fn start(&mut self, blocks: Vec<BlockNo>, pushdown: Option<&Pushdown>) {
         if std::mem::replace(&mut self.is_filtered, pushdown.is_some()) != pushdown.is_some() {
             self.scan.rewind();
@@ -73,7 +74,8 @@ impl Decoder {
         self.met.clear();
     }
 
-    /// For each block since the start, what [`HeapScan::enter`] has said.
+    /// Returns the result of [`HeapScan::enter`] for each block visited since `start`: its number of visible rows, and
+    /// whether later snapshots see the same rows.
     pub(crate) fn met(&self) -> &[(usize, bool)] {
         &self.met
     }
@@ -92,7 +94,8 @@ impl Decoder {
         Ok(true)
     }
 
-    /// Columns, in the order of their attributes, of the next rows; of `known_rows` where they have to match cached ones.
+    /// Decodes the next batch of `columns`, which must be in attribute order. `known_rows` fixes the batch length when
+    /// it must match cached columns.
     pub(crate) fn batch(
         &mut self,
         columns: &[ColumnId],
@@ -135,7 +138,8 @@ impl Decoder {
     }
 }
 
-/// Returns how many bytes it has read, and about how many the row's other columns have.
+/// Appends the columns of a row that has TOASTed values. Returns the bytes read, and the approximate size of the row's
+/// other columns.
 fn collect_with_long_values(
     heap: &Heap,
     row: PartialTuple<'_>,

@@ -1,7 +1,8 @@
-//! One query over several readers, by `datafusion-distributed`. `docs/decisions/0036-queries-over-readers.md` has the rules.
+//! Runs one query across several readers, using `datafusion-distributed`. See
+//! `docs/decisions/0036-queries-over-readers.md`.
 //!
-//! `stages` cuts a translated plan where rows cross between instances. The library sends each stage's tasks and carries
-//! their rows, over the connections of `peers`, in the form of `codec`.
+//! `stages` splits a translated plan where rows cross between instances. The library sends each stage's tasks and
+//! transfers their rows, over the connections in `peers`, serialised by `codec`.
 
 mod codec;
 mod coordinator;
@@ -20,31 +21,31 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-/// What an instance knows of its cluster's readers, itself among them if it is one. They are named by their runs.
+/// An instance's view of its cluster's readers, including itself if it is one. Readers are identified by their run IDs.
 pub trait Readers: Send + Sync {
-    /// Those that are alive and not far behind, always in the same order.
+    /// Returns the readers that are alive and not lagging far behind, always in the same order.
     fn current(&self) -> Vec<u64>;
 
-    /// Whether one has been heard of lately.
+    /// Whether a message has recently been received from the reader.
     fn is_alive(&self, reader: u64) -> bool;
 
-    /// A socket whose other end goes to the reader's [`Peers::serve`], or is closed.
+    /// Returns a socket whose other end is passed to the reader's [`Peers::serve`], or else closed.
     ///
     /// # Errors
-    /// Those of making and passing it.
+    /// Fails if the socket cannot be created or passed on.
     fn connect(&self, reader: u64) -> io::Result<UnixStream>;
 
-    /// Waits some seconds at most until snapshots of this instance see a position.
+    /// Waits, for a few seconds at most, until this instance's snapshots include `lsn`.
     fn catch_up(&self, lsn: Lsn);
 }
 
-/// How a session's queries may be divided.
+/// A session's settings for distributing queries across readers.
 #[derive(Clone)]
 pub struct Sharing {
-    /// The instance's connections.
+    /// This instance's connections to the readers.
     pub peers: Arc<Peers>,
-    /// The most readers for one query.
+    /// The maximum number of readers for one query.
     pub max_readers: usize,
-    /// A smaller table is read whole by each reader that needs it.
+    /// A table with fewer blocks is not split: each reader that needs it reads all of it.
     pub min_blocks: u32,
 }

@@ -1,14 +1,14 @@
-//! Our errors on their way through DataFusion, and DataFusion's on their way to the client.
+//! Converts PostgreSQL errors to pass through DataFusion, and DataFusion's errors for the client.
 
 use arrow::error::ArrowError;
 use datafusion_common::DataFusionError;
 use redoubt_error::{PgError, SqlState, code};
 use serde::{Deserialize, Serialize};
 
-/// What a [`SentError`] follows in the text of an error that has come from a reader.
+/// The marker that precedes a [`SentError`] in the text of an error received from a reader.
 const SENT: &str = "redoubt error: ";
 
-/// What crosses between instances of an error.
+/// The fields of an error that are sent between instances.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SentError {
     code: [char; 5],
@@ -36,13 +36,13 @@ impl SentError {
     }
 }
 
-/// A task's error in a form that gRPC carries, and in which [`from_datafusion`] finds it again.
+/// Encodes a task's error so that gRPC can carry it and [`from_datafusion`] can recover it.
 pub(crate) fn for_coordinator(error: &DataFusionError) -> DataFusionError {
     let sent = serde_json::to_string(&SentError::of(&from_datafusion(error))).expect("errors are JSON");
     DataFusionError::Execution(format!("{SENT}{sent}"))
 }
 
-/// An error that is not ours, unless a reader has sent it.
+/// Converts a library error to an internal error, unless its text contains an error sent by a reader.
 fn foreign(library: &str, error: &dyn std::fmt::Display) -> PgError {
     let text = error.to_string();
     let sent = text
@@ -51,12 +51,12 @@ fn foreign(library: &str, error: &dyn std::fmt::Display) -> PgError {
     sent.map_or_else(|| PgError::internal(format!("{library}: {text}")), SentError::into_error)
 }
 
-/// Wraps an error so that [`from_datafusion`] finds it again.
+/// Wraps an error so that [`from_datafusion`] can recover it.
 pub(crate) fn to_datafusion(error: PgError) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
 
-/// The error to report. Ours comes back as it was, SQLSTATE and all.
+/// Converts a DataFusion error for reporting. A wrapped `PgError` is returned unchanged, including its SQLSTATE.
 pub(crate) fn from_datafusion(error: &DataFusionError) -> PgError {
     match error {
         DataFusionError::External(inner) => match inner.downcast_ref::<PgError>() {

@@ -1,9 +1,8 @@
-//! The row executor's compiled expressions, run over a batch of rows at once.
+//! Evaluates the row executor's compiled expressions over a batch of rows at once.
 //!
-//! A [`Program`] is a list of steps with forward jumps. Here each step is taken for all the rows that are
-//! at it: a jump sets rows aside until the step they jump to, so that AND, OR, CASE and COALESCE look at
-//! exactly the rows that the row executor would have them look at, and fail for no other. What a step
-//! computes is in `steps`.
+//! A [`Program`] is a list of steps with forward jumps. Each step is executed for all rows that have reached it. A jump
+//! suspends rows until its target step, so AND, OR, CASE and COALESCE evaluate their operands for exactly the same rows
+//! as the row executor, and raise errors for no others. The steps themselves are computed in `steps`.
 
 use crate::flow::{Flow, Rows};
 use crate::packed::{Form, Packed};
@@ -24,28 +23,29 @@ use redoubt_plan::{Plan, Slot};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 
-/// What expressions are computed with, shared by everything that works on one statement.
+/// The context for evaluating expressions, shared by all tasks of one statement.
 pub(crate) struct Surroundings {
-    /// Absent on a reader that runs a part of another instance's statement.
+    /// `None` on a reader that runs part of another instance's statement.
     pub plan: Option<Arc<Plan>>,
     pub code: Code,
-    /// Constants, parameters and outer values: the frame when the subtree was started.
+    /// A copy of the frame from when the subtree started, with its constants, parameters and outer values.
     pub frame: Vec<Datum>,
-    /// The session's settings and times.
+    /// The session's settings and timestamps.
     pub env: PlainEnv,
-    /// The first array that each `= ANY` has met for a whole batch, and its hashes.
+    /// For each `= ANY`, the first array that was constant for a whole batch, and its hash set.
     pub sets: Vec<OnceLock<(Datum, Option<ElementSet>)>>,
-    /// What subqueries have answered, before the subtree starts.
+    /// The subqueries' results, set before the subtree starts.
     pub answers: Vec<OnceLock<PgResult<Answer>>>,
-    /// What the session has answered by then.
+    /// The values obtained from the session before the subtree starts.
     pub of_session: OnceLock<SessionValues>,
 }
 
-/// What steps refer to in their plan.
+/// The parts of the plan that program steps refer to.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Code {
     pub call_sites: Vec<CallSite>,
-    /// By subquery: what is compared with its rows, as a program and the slots that this writes. Empty for other kinds.
+    /// For each subquery, the program that computes the left-hand side of its comparison, and the slots that program
+    /// writes. Empty for subqueries without a comparison.
     pub look_ups: Vec<(Program, Vec<Slot>)>,
     array_caches: u32,
     has_policies: bool,
@@ -80,14 +80,14 @@ impl Surroundings {
 /// The values of a slot for some rows.
 #[derive(Clone, Debug)]
 pub(crate) enum Column {
-    /// One value for all.
+    /// The same value for all rows.
     Same(Datum),
-    /// One for each.
+    /// One value per row.
     Each(Repr, ArrayRef),
 }
 
 impl Column {
-    /// Nothing for a constant NULL.
+    /// Returns the layout, or `None` for a constant NULL.
     pub(crate) fn repr(&self) -> Option<Repr> {
         match self {
             Column::Same(datum) => Repr::of_datum(datum),
@@ -107,19 +107,20 @@ impl Column {
     }
 }
 
-/// What one step has written.
+/// The values that one step wrote to a slot.
 #[derive(Clone)]
 enum Written {
-    /// Values for the rows that were at the step.
+    /// Values for only the rows that executed the step.
     Dense(Column),
-    /// Values for all rows of the batch, of which only theirs count.
+    /// Values for all rows of the batch. Only those of the rows that executed the step are meaningful.
     Whole(Packed),
 }
 
-/// A batch while programs run over it.
+/// The slot values of a batch while programs are evaluated over it.
 pub(crate) struct Batch<'s> {
     around: &'s Surroundings,
-    /// By slot: what was written for which rows, in order. Writes are put together only when somebody reads across them.
+    /// For each slot, the writes made to it, in order, with the rows they apply to. They are merged only when a read
+    /// spans several.
     slots: Vec<Vec<(Rows, Written)>>,
     rows: usize,
 }
@@ -142,17 +143,17 @@ impl<'s> Batch<'s> {
         self.write(slot, &Rows::All, Written::Dense(Column::Same(value)));
     }
 
-    /// A slot's values for some rows; NULL where nothing was written.
+    /// Returns a slot's values for the given rows, with NULL for rows that were not written.
     pub(crate) fn get(&self, slot: Slot, rows: &Rows) -> PgResult<Column> {
         self.read(slot, rows).map(|written| written.of(rows))
     }
 
-    /// The same as an array of the given layout.
+    /// Like `get`, but returns an array of the given layout.
     pub(crate) fn array(&self, slot: Slot, repr: Repr, rows: &Rows) -> PgResult<ArrayRef> {
         self.get(slot, rows)?.into_array(repr, rows.len(self.rows))
     }
 
-    /// Which of the rows have this value in a boolean slot.
+    /// Returns a mask of the rows whose boolean slot equals `value`.
     pub(crate) fn is(&self, slot: Slot, rows: &Rows, value: bool) -> PgResult<BooleanBuffer> {
         match self.get(slot, rows)? {
             Column::Same(datum) => Ok(self.alike(rows, matches!(datum, Datum::Bool(held) if held == value))),
@@ -178,7 +179,7 @@ impl<'s> Batch<'s> {
         (if value { BooleanBuffer::new_set } else { BooleanBuffer::new_unset })(rows.len(self.rows))
     }
 
-    /// Runs a program for the given rows; answers with those for which no conjunct failed.
+    /// Runs a program for the given rows, and returns the rows for which no conjunct failed.
     pub(crate) fn run(&mut self, program: &Program, rows: Rows) -> PgResult<Rows> {
         let mut flow = Flow::new(rows, self.rows);
         for (at, step) in program.steps.iter().enumerate() {
@@ -200,7 +201,7 @@ impl<'s> Batch<'s> {
             Step::JumpUnless { condition, to } => flow.jump(to, &!&self.is(condition, rows, true)?),
             Step::JumpIfNotNull { value, to } => flow.jump(to, &self.has_value(value, rows)?),
             Step::And { arg, out, first, end } | Step::Or { arg, out, first, end } => {
-                // FALSE decides an AND, TRUE an OR.
+                // FALSE short-circuits an AND, and TRUE an OR.
                 let deciding = matches!(step, Step::Or { .. });
                 let decided = self.is(arg, rows, deciding)?;
                 if first {
@@ -239,10 +240,11 @@ impl<'s> Batch<'s> {
         Ok(())
     }
 
-    /// Computes a step over one packed column and constants from the column's dictionary, or a comparison from its bounds.
-    /// These have values of other rows too, so an error only means that it cannot be done this way.
+    /// Computes a step whose operands are one packed column and constants, using only the column's dictionary or, for a
+    /// comparison, its bounds. Those include values of other rows, so an error only means that this shortcut cannot be
+    /// used.
     fn compute_packed(&self, step: &Step, operands: &[Written], rows: &Rows) -> Option<Written> {
-        // The time that a function takes would tell of the rows that a policy hides.
+        // A function's run time could leak information about rows hidden by row-level security.
         if self.around.code.has_policies && !steps::only_compares(&self.around.code, step) {
             return None;
         }
@@ -300,7 +302,7 @@ impl<'s> Batch<'s> {
         }
     }
 
-    /// For each of the rows, the last value that was written for it.
+    /// Returns, for each of the rows, the last value written for it.
     fn merge(&self, writes: &[(Rows, Written)], rows: &Rows) -> PgResult<Column> {
         let columns: Vec<Column> = writes.iter().map(|(rows, written)| written.clone().of(rows)).collect();
         let has_values =
@@ -328,7 +330,7 @@ impl<'s> Batch<'s> {
 }
 
 impl Written {
-    /// The values of the rows that it was written, or read, for.
+    /// Returns the values for `rows`, which must be the rows they were written or read for.
     fn of(self, rows: &Rows) -> Column {
         match self {
             Written::Dense(column) => column,
@@ -350,7 +352,7 @@ mod tests {
         Ok(Datum::Null)
     }
 
-    /// What a function is called with, for the first four rows of a cached column.
+    /// Checks the arguments that a function is called with for the first four rows of a cached column.
     fn check(has_policies: bool, expect: &[&str]) {
         let site = CallSite {
             arg_types: [types::TEXT].into(),

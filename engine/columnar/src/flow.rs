@@ -1,20 +1,20 @@
-//! Which rows of a batch are where in a program.
+//! Control flow over a batch: tracks which rows are at which step of a program.
 
 use arrow::array::{ArrayRef, BooleanArray, UInt32Array};
 use arrow::buffer::{BooleanBuffer, ScalarBuffer};
 use arrow::compute::take;
 
-/// Which rows of a batch are meant.
+/// A selection of rows from a batch.
 #[derive(Clone, Debug)]
 pub(crate) enum Rows {
-    /// All of them.
+    /// All rows of the batch.
     All,
-    /// These, ascending.
+    /// The rows with these indices, in ascending order.
     Some(ScalarBuffer<u32>),
 }
 
 impl Rows {
-    /// These of so many rows.
+    /// Creates a selection from row indices in a batch of `total` rows.
     pub(crate) fn of(rows: Vec<u32>, total: usize) -> Rows {
         if rows.len() == total { Rows::All } else { Rows::Some(rows.into()) }
     }
@@ -41,12 +41,12 @@ impl Rows {
         all.chain(some.iter().map(|row| *row as usize))
     }
 
-    /// Whether it is a copy of the other.
+    /// Whether both selections share the same index buffer.
     pub(crate) fn is_same(&self, other: &Rows) -> bool {
         matches!((self, other), (Rows::Some(one), Rows::Some(other)) if one.ptr_eq(other))
     }
 
-    /// Those whose bits are set; there is one bit for each.
+    /// Returns the selected rows whose bits are set. `bits` has one bit per selected row.
     pub(crate) fn those(&self, bits: &BooleanBuffer) -> Rows {
         let count = bits.count_set_bits();
         if count == bits.len() {
@@ -68,7 +68,7 @@ impl Rows {
         Rows::Some(places.into())
     }
 
-    /// Their values.
+    /// Returns the values of the selected rows from `array`.
     pub(crate) fn of_array(&self, array: &ArrayRef) -> ArrayRef {
         match self {
             Rows::All => array.clone(),
@@ -78,7 +78,7 @@ impl Rows {
         }
     }
 
-    /// For each row of the batch, whether it is among them.
+    /// Returns a mask with one entry per row of the batch, true for the selected rows.
     pub(crate) fn flags(&self, total: usize) -> BooleanArray {
         let mut flags = vec![false; total];
         self.iter(total).for_each(|row| flags[row] = true);
@@ -86,41 +86,41 @@ impl Rows {
     }
 }
 
-/// Where the rows of a batch are in a program.
+/// Tracks the program step that each row of a batch has reached.
 pub(crate) struct Flow {
     pub active: Rows,
-    /// Rows of the batch.
+    /// The number of rows in the batch.
     total: usize,
-    /// Rows that have jumped, by the step that they go on at.
+    /// The rows that have jumped, each list with the step at which it resumes.
     waiting: Vec<(u32, Vec<u32>)>,
 }
 
 impl Flow {
-    /// These rows at the first step.
+    /// Starts the `active` rows at the first step.
     pub(crate) fn new(active: Rows, total: usize) -> Flow {
         Flow { active, total, waiting: Vec::new() }
     }
 
-    /// The rows that have come to the end.
+    /// Returns the rows that reached the end of the program.
     pub(crate) fn finish(self) -> Rows {
         assert!(self.waiting.is_empty(), "jumps end within the program or right behind it");
         self.active
     }
 
-    /// Those of the active rows whose bits are set go on at a later step.
+    /// Makes the active rows whose bits are set jump to the later step `to`.
     pub(crate) fn jump(&mut self, to: u32, jumping: &BooleanBuffer) {
         self.wait(to, self.active.those(jumping));
         self.active = self.active.those(&!jumping);
     }
 
-    /// Sets rows aside until a step.
+    /// Suspends rows until step `to`.
     fn wait(&mut self, to: u32, rows: Rows) {
         if !rows.is_empty(self.total) {
             self.waiting.push((to, rows.iter(self.total).map(|row| row as u32).collect()));
         }
     }
 
-    /// Takes up the rows that go on here.
+    /// Resumes the rows that jumped to step `at`.
     pub(crate) fn arrive(&mut self, at: u32) {
         if self.waiting.iter().all(|(to, _)| *to != at) {
             return;
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn rows_wait_until_their_step() {
         let mut flow = Flow::new(Rows::All, 5);
-        // Rows 1 and 3 jump to step 4, row 0 to step 2; 2 and 4 go on.
+        // Rows 1 and 3 jump to step 4 and row 0 to step 2. Rows 2 and 4 continue.
         flow.active = Rows::Some(vec![2, 4].into());
         flow.wait(4, Rows::Some(vec![1, 3].into()));
         flow.wait(2, Rows::Some(vec![0].into()));

@@ -1,6 +1,6 @@
-//! A table's scan as a node, with its filter and projection: columns are unpacked for the rows that pass.
+//! The table scan node, including its filter and projection. Columns are unpacked only for rows that pass the filter.
 //!
-//! Each partition reads runs of the table's stretches (`crate::shares`), under the statement's snapshot.
+//! Each partition reads ranges of the table's row groups (`crate::work_stealing`) under the statement's snapshot.
 
 use crate::cache::{ColumnId, STRETCH_BLOCKS};
 use crate::error::to_datafusion;
@@ -30,38 +30,39 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-/// How long a scan, with what consumes its batches, keeps a thread from other queries and from other instances' messages.
+/// How long a scan and its consumers may occupy a thread before yielding to other queries and to messages from other
+/// instances.
 const TURN: Duration = Duration::from_micros(500);
 
-/// A table open for reading, and as of when.
+/// An open table and the snapshot to read it with.
 #[derive(Clone)]
 pub(crate) struct Source {
     pub heap: Arc<Heap>,
     pub snapshot: Snapshot,
-    /// The size of the column cache; zero to do without.
+    /// The size of the column cache. Zero bypasses the cache.
     pub cache_bytes: usize,
     pub pushdown: Option<Pushdown>,
-    /// Behind the snapshot, so that it is let go after it.
+    /// Declared after `snapshot`, so that it is dropped after it.
     pub hold: Hold,
 }
 
-/// Counts who holds the statement's snapshot. DataFusion's tasks end on their own threads, some time after they
-/// were told to; the session must not go on before the last of them has let go.
+/// Counts the users of the statement's snapshot. DataFusion's tasks end on their own threads, some time after being
+/// cancelled, and the session must not continue until the last one has released the snapshot.
 #[derive(Default)]
 pub(crate) struct Holders {
     count: Mutex<usize>,
     gone: Condvar,
-    /// What the scans have used that the session's thread has not taken over.
+    /// The scans' resource usage that has not yet been added to the session thread's counters.
     used: Mutex<Usage>,
 }
 
 impl Holders {
-    /// Counts the scans' work so far as the calling thread's.
+    /// Adds the scans' resource usage so far to the calling thread's counters.
     pub(crate) fn take_over_usage(&self) {
         std::mem::take(&mut *self.used.lock()).note();
     }
 
-    /// Waits until nobody holds the snapshot.
+    /// Waits until all users have released the snapshot.
     pub(crate) fn wait(&self) {
         let mut count = self.count.lock();
         while *count > 0 {
@@ -70,7 +71,7 @@ impl Holders {
     }
 }
 
-/// One holder.
+/// Registers one user of the statement's snapshot until it is dropped.
 pub(crate) struct Hold(Arc<Holders>);
 
 impl Hold {
@@ -93,7 +94,7 @@ impl Drop for Hold {
     }
 }
 
-/// Which part of a table an instance reads.
+/// The part of a table that one task of a distributed query reads.
 #[derive(Clone, Copy)]
 pub(crate) struct Share {
     pub task: usize,
@@ -104,12 +105,12 @@ impl Share {
     pub(crate) const ALL: Share = Share { task: 0, tasks: 1 };
 }
 
-/// A scan of a whole table, or of a share.
+/// A scan of a whole table, or of one task's share of it.
 #[derive(Clone)]
 pub(crate) struct HeapScanExec {
-    /// Absent while it is only asked whether a plan can run here.
+    /// `None` during a trial translation, which only checks whether the plan can be offloaded.
     pub source: Option<Source>,
-    /// In the order of the attributes.
+    /// The columns to read, in attribute order.
     pub columns: Arc<[ColumnId]>,
     pub slots: Vec<Slot>,
     pub runner: Runner,
@@ -117,7 +118,7 @@ pub(crate) struct HeapScanExec {
     pub share: Share,
     shares: Shares,
     in_order: bool,
-    /// How long the table was when the statement came to it; all partitions divide the same length.
+    /// The table's length in blocks when the scan was created, so that all partitions split the same length.
     pub blocks: u32,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
@@ -154,7 +155,7 @@ impl HeapScanExec {
         }
     }
 
-    /// The same scan for so many tasks. Each learns its share when it gets the plan.
+    /// Returns a copy of the scan split among `tasks` tasks. Each task determines its share when it receives the plan.
     pub(crate) fn divided(&self, tasks: usize) -> Self {
         HeapScanExec { share: Share { task: 0, tasks }, ..self.clone() }
     }
@@ -235,7 +236,7 @@ impl ExecutionPlan for HeapScanExec {
     }
 }
 
-/// Gives the thread up after each [`TURN`]. DataFusion's own budget is 128 batches, however long they take.
+/// Makes the stream yield after each [`TIME_SLICE`]. DataFusion's own budget is 128 batches, however long they take.
 fn in_turns(mut batches: Batches) -> impl Stream<Item = Result<RecordBatch>> {
     let mut begun = None;
     stream::poll_fn(move |context| {
@@ -248,14 +249,14 @@ fn in_turns(mut batches: Batches) -> impl Stream<Item = Result<RecordBatch>> {
     })
 }
 
-/// The batches of one partition.
+/// An iterator over the batches of one scan partition.
 struct Batches {
     stretches: Option<Stretches>,
     run: Run,
     scan: HeapScanExec,
     metrics: BaselineMetrics,
     done: bool,
-    /// Let go after the scan.
+    /// Declared after `scan`, so that it is dropped after it.
     hold: Hold,
 }
 
@@ -284,7 +285,7 @@ impl Batches {
     }
 }
 
-/// Fails if the session was asked to stop, or if the subtree that this task works for has ended.
+/// Fails if the session has a pending interrupt, or if the subtree that this task belongs to has ended.
 pub(crate) fn check_pending(backend: &Backend) -> PgResult<()> {
     crate::tasks::check_session(backend)?;
     redoubt_functions::interrupts::check()

@@ -1,4 +1,5 @@
-//! Arithmetic and casts of integers over whole arrays. Where a row overflows or divides by zero, the function judges.
+//! Vectorised integer arithmetic and casts. If any row overflows or divides by zero, the caller falls back to the
+//! scalar function.
 
 use crate::evaluate::Column;
 use crate::repr::{Repr, widen};
@@ -48,7 +49,7 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
     }
 }
 
-/// In 32 bits, of which a vector register has twice as many.
+/// Adds a constant in 32-bit arithmetic, which fits twice as many values in a vector register as 64-bit arithmetic.
 fn plus<T: ArrowPrimitiveType<Native: Into<i32>>>(array: &PrimitiveArray<T>, more: i32) -> Option<Column> {
     let values = array.values().iter().map(|value| (*value).into());
     let (least, greatest) = (i32::MIN.saturating_sub(more), i32::MAX.saturating_sub(more));
@@ -85,7 +86,7 @@ fn each_pair<T: ArrowPrimitiveType>(
     Some(Arc::new(PrimitiveArray::<T>::new(results?.into(), NullBuffer::union(left.nulls(), right.nulls()))))
 }
 
-/// Without a branch for each.
+/// Collects the results, or returns `None` if any is missing, without branching per element.
 #[inline]
 fn all<T: Copy + Default>(results: impl Iterator<Item = Option<T>>, len: usize) -> Option<Vec<T>> {
     let (mut values, mut are_all) = (vec![T::default(); len], true);

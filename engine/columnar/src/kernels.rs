@@ -1,5 +1,5 @@
-//! Operators over whole arrays, where Arrow's kernels and PostgreSQL agree, or where a loop of our own is
-//! much faster than a call per row. Everything else is computed by the row executor's function.
+//! Vectorised operators, for cases where Arrow's kernels agree with PostgreSQL or a custom loop is much faster than one
+//! call per row. Everything else is computed by the row executor's functions.
 
 use crate::evaluate::Column;
 use crate::repr::{Repr, repeat, widen};
@@ -15,7 +15,7 @@ use redoubt_plan::program::{Comparison, FastOp};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// An operand as Arrow's kernels want it: an array, or one value for all rows.
+/// An operand in the form that Arrow's kernels take: an array, or one value for all rows.
 struct Operand {
     array: ArrayRef,
     same: bool,
@@ -58,13 +58,13 @@ pub(crate) fn apply(op: FastOp, left: &Column, right: &Column, rows: usize) -> P
     }
 }
 
-/// Calls that are computed here; `None` for all others, and when a row needs the function's own judgement (an overflow, a
-/// zero divisor).
+/// Evaluates a function call with a kernel. Returns `None` if there is no kernel, or if a row needs the scalar function
+/// to handle it (overflow, division by zero).
 pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<Option<Column>> {
     Ok(match (proc_oid, operands) {
         _ if operands.iter().all(|operand| matches!(operand, Column::Same(_))) => None,
         (216..=219, _) => float_arithmetic(proc_oid, operands, rows),
-        // A date against midnight, which is what adding an interval to a date gives.
+        // A date compared with a timestamp at midnight, which is what adding an interval to a date returns.
         (2338..=2343, [dates, Column::Same(Datum::Timestamp(time_us))]) if time_us % DAY_US == 0 => {
             let date = Column::Same(Datum::Date((time_us / DAY_US) as i32));
             comparison_of(proc_oid)
@@ -81,7 +81,7 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<
     })
 }
 
-/// `x op ANY (constants)` and `ALL` for a short list without NULL, as one comparison after another.
+/// Evaluates `x op ANY (constants)` or `ALL` for a short list without NULLs, as one comparison per element.
 pub(crate) fn any(proc_oid: Oid, is_any: bool, operands: &[Column], rows: usize) -> PgResult<Option<Column>> {
     const MAX_ELEMENTS: usize = 12;
     let (Some(op), [values @ Column::Each(_, array), Column::Same(Datum::Array(list))]) =
@@ -89,7 +89,7 @@ pub(crate) fn any(proc_oid: Oid, is_any: bool, operands: &[Column], rows: usize)
     else {
         return Ok(None);
     };
-    // The order of texts depends on the database's locale.
+    // String ordering depends on the database's locale.
     let is_collated = matches!(op, FastOp::Text(how) if !matches!(how, Comparison::Eq | Comparison::Ne));
     if is_collated || list.elems.len() > MAX_ELEMENTS || list.elems.iter().any(Datum::is_null) {
         return Ok(None);
@@ -113,7 +113,8 @@ pub(crate) fn is_null(column: &Column, negated: bool) -> Column {
     }
 }
 
-/// The comparisons of `char(n)`, of `numeric`, of enums, and of a date with a timestamp.
+/// Returns the comparison that a function performs, for those on `char(n)`, `numeric`, enums, and a date with a
+/// timestamp.
 pub(crate) fn comparison_of(proc_oid: Oid) -> Option<Comparison> {
     Some(match proc_oid {
         1048 | 1718 | 2340 | 3508 => Comparison::Eq,
@@ -179,7 +180,7 @@ fn operand(column: &Column, repr: Repr) -> PgResult<Operand> {
     })
 }
 
-/// An operand as 64-bit integers, if it is one of the integer types.
+/// Widens an operand to 64-bit integers. Returns `None` if it is not of an integer type.
 fn integers(column: &Column) -> PgResult<Option<Operand>> {
     let repr = match column.repr() {
         Some(repr @ (Repr::Int2 | Repr::Int4 | Repr::Int8)) => repr,
@@ -192,7 +193,7 @@ fn integers(column: &Column) -> PgResult<Option<Operand>> {
     Ok(Some(operand))
 }
 
-/// A comparison of two operands of one layout that Arrow orders as PostgreSQL does.
+/// Compares two operands with Arrow's kernels if both have layout `repr`, which Arrow must order as PostgreSQL does.
 fn natively(
     op: FastOp,
     comparison: Comparison,
@@ -242,7 +243,7 @@ fn doubles(column: &Column) -> Option<Doubles<'_>> {
     }
 }
 
-/// Floats compare as PostgreSQL's do: Arrow would tell the zeros apart.
+/// Compares floats with PostgreSQL's semantics. Arrow would distinguish -0 from +0.
 fn floats(comparison: Comparison, left: &Column, right: &Column, rows: usize) -> Option<ArrayRef> {
     let (left, right) = (doubles(left)?, doubles(right)?);
     let holds = |left: f64, right: f64| holds(comparison, compare::cmp_float(left, right));
@@ -250,7 +251,7 @@ fn floats(comparison: Comparison, left: &Column, right: &Column, rows: usize) ->
     Some(Arc::new(values))
 }
 
-/// The row executor's own code, a row at a time.
+/// Applies an operator one row at a time, using the row executor's code.
 fn by_rows(op: FastOp, left: &Column, right: &Column, rows: usize) -> PgResult<Column> {
     let repr = match op {
         FastOp::Int4Add | FastOp::Int4Sub | FastOp::Int4Mul => Repr::Int4,

@@ -1,6 +1,8 @@
-//! What a hash join tells the scan on its probing side: which integer keys its table may have.
+//! A runtime filter that a hash join passes to the scan on its probe side: the integer keys that its build side may
+//! contain.
 //!
-//! The scan then drops other rows before it unpacks the rest of their columns. Until the table is built it drops none.
+//! The scan drops non-matching rows before unpacking their other columns. It drops none until the build side is
+//! complete.
 
 use crate::repr::widen;
 use arrow::array::{Array, ArrayRef};
@@ -9,18 +11,19 @@ use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// Keys share bits if they span more values than these, or than so many for each key, within the most.
+/// The bitmap is limited to `BITS_PER_KEY` bits per key, clamped to `MIN_BITS..=MAX_BITS`. If the key range is wider,
+/// keys share bits.
 const MIN_BITS: u64 = 1 << 24;
 const BITS_PER_KEY: u64 = 64;
 const MAX_BITS: u64 = 1 << 26;
-/// A larger table makes no filter.
+/// No filter is built for a build side with more keys than this.
 const MAX_KEYS: usize = 1 << 21;
-/// After so many rows a filter that passes more than three quarters is given up.
+/// After this many rows, a filter that passes more than three quarters of them is disabled.
 const TRIAL_ROWS: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct KeyFilter {
-    /// What its two ends find each other by in another process.
+    /// Identifies the filter, so that its producer and consumer can be linked after deserialisation in another process.
     pub number: u64,
     keys: Mutex<Vec<i64>>,
     bits: OnceLock<Bits>,
@@ -32,11 +35,11 @@ pub(crate) struct KeyFilter {
 struct Bits {
     least: i64,
     span: u64,
-    /// A power of two of them.
+    /// The bitmap. Its length is a power of two.
     words: Vec<u64>,
 }
 
-/// For `#[serde(with)]`: an empty filter of the same number.
+/// For `#[serde(with)]`: serialises only a filter's number, and deserialises to an empty filter with that number.
 pub(crate) mod by_number {
     use super::KeyFilter;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -64,9 +67,10 @@ impl KeyFilter {
         }
     }
 
-    /// All keys have been added.
+    /// Builds the bitmap after all keys have been added.
     pub(crate) fn finish(&self) {
-        // A second run of the join may add keys meanwhile. The first that ends has all of them, and decides.
+        // A second run of the join may be adding keys concurrently. The first run to finish has added all of them, and
+        // builds the bitmap.
         let mut all = self.keys.lock();
         if all.len() > MAX_KEYS {
             return;
@@ -89,7 +93,7 @@ impl KeyFilter {
         self.bits.get().is_some() && (asked < TRIAL_ROWS || self.passed.load(Relaxed) < asked / 4 * 3)
     }
 
-    /// Which keys may have a match.
+    /// Returns a mask of the keys that may have a match.
     pub(crate) fn passes(&self, keys: &ArrayRef) -> BooleanBuffer {
         let (Some(bits), keys) = (self.bits.get(), widen(keys)) else {
             return BooleanBuffer::new_set(keys.len());

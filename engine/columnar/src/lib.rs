@@ -1,8 +1,8 @@
 //! DataFusion as a second executor, for aggregates and joins over many rows.
 //!
-//! This is the only crate that knows DataFusion and Arrow. The planner's plan stays what says what a
-//! statement computes; [`offload_parts`] and [`offload_all`] put a node above the parts that run here, and
-//! [`DataFusion`] runs them when the row executor comes to that node. See `README.md`.
+//! This is the only crate that depends on DataFusion and Arrow. The planner's plan still defines what a statement
+//! computes. [`offload_subtrees`] and [`offload_all`] insert a node above the subtrees that run here, and
+//! [`DataFusion`] runs them when the row executor reaches that node. See `README.md`.
 
 mod accumulate;
 mod accumulate_distinct;

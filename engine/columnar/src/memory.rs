@@ -1,4 +1,5 @@
-//! A subtree's memory: nobody spills while there is plenty, and then those do that hold more than their share.
+//! The memory pool of an offloaded subtree. No operator spills while plenty of memory is free; after that, those that
+//! exceed their fair share do.
 
 use datafusion_common::{Result, resources_err};
 use datafusion_execution::memory_pool::{
@@ -23,12 +24,13 @@ pub(crate) fn limit_of(pool: &dyn MemoryPool) -> usize {
     bytes
 }
 
-/// What is given out by shares only, so that everybody has room to spill.
+/// This last part of the memory is allocated only by fair shares, so that every operator has enough to spill.
 const KEPT_BYTES: usize = 56 << 20;
-/// What of that is left to those that cannot spill, or a quarter of a small limit.
+/// The part of `FAIR_SHARE_BYTES` reserved for operators that cannot spill. At most a quarter of the limit is reserved.
 const UNSHARED_BYTES: usize = 8 << 20;
 
-/// The merge above the threads' sorts holds a batch of each. It cannot spill, and they may have taken all memory.
+/// Returns the bytes to charge for a request. The merge above the per-thread sorts is exempt: it needs one batch from
+/// each and cannot spill, and the sorts may have taken all memory.
 fn counted(reservation: &MemoryReservation, bytes: usize) -> usize {
     if reservation.consumer().name().starts_with("SortPreservingMergeExec") { 0 } else { bytes }
 }

@@ -1,8 +1,8 @@
-//! Arithmetic and comparisons of `numeric` columns.
+//! Vectorised arithmetic and comparisons for `numeric`.
 //!
-//! Sums, differences and products of whole numbers of `10^-scale` are exact, with the scales that PostgreSQL gives them. A
-//! batch of one scale is computed in 64 bits, any other in 128. Quotients choose their scale by the operands' digits, and
-//! are left to the function library.
+//! Sums, differences and products of scaled integers are exact, and get the scales that PostgreSQL gives them. A batch
+//! with a single scale is computed in 64 bits, any other in 128. The scale of a quotient depends on the operands'
+//! digits, so division uses the scalar function.
 
 use crate::decimal::{self, Units};
 use crate::evaluate::Column;
@@ -36,7 +36,7 @@ impl<'a> Operand<'a> {
         if let Operand::Each(array) = self { array.nulls() } else { None }
     }
 
-    /// `None` for what has no units.
+    /// Returns a row's value, or `None` if it cannot be represented as a scaled integer.
     #[inline]
     fn get(self, row: usize) -> Option<Units> {
         match self {
@@ -45,7 +45,7 @@ impl<'a> Operand<'a> {
         }
     }
 
-    /// The scale of all its numbers, if they have one and fit 64 bits.
+    /// Returns the scale shared by all of the operand's values, if there is one and they fit in 64 bits.
     fn common_scale(self) -> Option<u32> {
         match self {
             Operand::Same((units, scale)) => i64::try_from(units).ok().map(|_| scale),
@@ -54,11 +54,11 @@ impl<'a> Operand<'a> {
     }
 }
 
-/// `None` if a call has no kernel here, or a row needs the function's own judgement (NaN, infinities, very large or long
-/// numbers).
+/// Evaluates a function call with a kernel. Returns `None` if there is no kernel, or if a row needs the scalar function
+/// (NaN, infinities, very large or long numbers).
 pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Column> {
     let (left, right) = match (proc_oid, operands) {
-        // Casts of integers.
+        // Casts from integers.
         (1740 | 1781 | 1782, [Column::Each(repr, array)]) if repr.is_integer() => {
             let numbers = decimal::array(widen(array).values().iter().copied(), 0, array.nulls().cloned());
             return Some(Column::Each(Repr::Numeric, Arc::new(numbers)));
@@ -116,7 +116,7 @@ fn in_64_bits(
     })
 }
 
-/// Nothing if any result does not fit a view.
+/// Applies `compute` to each pair of values. Returns `None` if any result cannot be stored inline in a view.
 fn each_pair(
     left: Operand<'_>,
     right: Operand<'_>,
@@ -149,7 +149,7 @@ fn each_pair(
     fits.then(|| Arc::new(numbers) as ArrayRef)
 }
 
-/// Both as units of the finer scale, and that scale.
+/// Rescales both numbers to the larger scale, and returns them with that scale.
 #[inline]
 pub(crate) fn aligned(left: Units, right: Units) -> Option<(i128, i128, u32)> {
     let scale = left.1.max(right.1);
@@ -188,7 +188,7 @@ mod tests {
         Column::Each(Repr::Numeric, collector.finish())
     }
 
-    /// Every function over every pair, each operand once as a column and once as a constant.
+    /// Tests every function on every pair of values, with each operand once as a column and once as a constant.
     #[test]
     fn kernels_do_what_the_functions_do() {
         let texts = [
@@ -215,7 +215,7 @@ mod tests {
                     [Column::Same(left.clone()), column(&right)],
                     [column(&left), Column::Same(right.clone())],
                 ] {
-                    // A product that leaves 128 bits is the library's.
+                    // A product that overflows 128 bits is left to the scalar function.
                     let Some(Column::Each(repr, array)) = call(oid, &operands, 1) else { continue };
                     let got = Reader::new(repr, &array).get(0).unwrap();
                     assert_eq!(format!("{got:?}"), format!("{expect:?}"), "{name} of {left:?} and {right:?}");

@@ -1,4 +1,4 @@
-//! A column of a batch as the cache keeps it. It is unpacked for the rows that somebody still wants.
+//! The compressed form in which the cache stores one column of a batch. It is unpacked only for the selected rows.
 
 use crate::decimal;
 use crate::flow::Rows;
@@ -23,12 +23,12 @@ pub(crate) struct Packed {
 #[derive(Clone, Debug)]
 pub(crate) enum Form {
     Plain(ArrayRef),
-    /// Up to 256 values, of which NULL may be one, and each row's.
+    /// Up to 256 distinct values, one of which may be NULL, and each row's index into them.
     Dictionary {
         values: ArrayRef,
         keys: ScalarBuffer<u8>,
     },
-    /// Integers, or numerics of one scale, by their distances from the least.
+    /// Integers, or numerics with a common scale, stored as offsets from their minimum.
     Distances {
         least: i64,
         greatest: i64,
@@ -50,7 +50,7 @@ impl Packed {
         Packed { repr, form: Form::Plain(array) }
     }
 
-    /// The smallest form that an array has.
+    /// Packs an array in the most compact encoding that applies.
     pub(crate) fn new(repr: Repr, mut array: ArrayRef) -> Packed {
         let form = match repr {
             Repr::Text => dictionary(array.as_string_view())
@@ -90,7 +90,7 @@ impl Packed {
         size_of::<Packed>() + contents
     }
 
-    /// The least and the greatest value, if they are known and no value is NULL.
+    /// Returns the minimum and maximum, if they are known and no value is NULL.
     pub(crate) fn bounds(&self) -> Option<ArrayRef> {
         let Form::Distances { least, greatest, scale, nulls: None, .. } = self.form else { return None };
         Some(self.numbers([least, greatest].into_iter(), scale, None))
@@ -164,7 +164,7 @@ fn dictionary<T: ByteViewType>(array: &GenericByteViewArray<T>) -> Option<Form> 
     Some(Form::Dictionary { values: Arc::new(values.as_byte_view::<T>().gc()), keys })
 }
 
-/// An array's different values and each row's place among them, if they are few.
+/// Returns an array's distinct values and each row's index among them, or `None` if there are more than 256.
 fn distinct<V: Hash + Eq>(
     array: &dyn Array,
     all: impl Iterator<Item = V>,

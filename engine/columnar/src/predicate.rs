@@ -1,4 +1,4 @@
-//! A join condition as DataFusion asks for it: an expression over a batch of candidate pairs.
+//! A join condition in the form that DataFusion requires: an expression over a batch of candidate row pairs.
 
 use crate::error::to_datafusion;
 use crate::evaluate::Surroundings;
@@ -18,10 +18,10 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// True for the pairs that pass a program.
+/// An expression that is true for the row pairs that pass a program.
 pub(crate) struct Predicate {
     pub around: Arc<Surroundings>,
-    /// Who may cancel: while no pair passes, no other node sees a batch.
+    /// The backend to check for interrupts. While no pair passes, no other node gets a batch at which to check.
     pub backend: Option<Arc<Backend>>,
     pub program: Program,
     /// The slots of the batch's columns.
@@ -40,7 +40,7 @@ impl fmt::Display for Predicate {
     }
 }
 
-// Every predicate is its own: DataFusion must not take two for one.
+// Predicates compare by identity, so that DataFusion never treats two as the same.
 impl PartialEq for Predicate {
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)

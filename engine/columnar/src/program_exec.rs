@@ -1,5 +1,5 @@
-//! A node that runs the plan's own programs over its input's batches: filters, projections, and the
-//! arguments and keys that joins, sorts and aggregates work on.
+//! A node that runs the plan's compiled programs over its input batches: filters, projections, and the keys and
+//! arguments of joins, sorts and aggregates.
 
 use crate::error::to_datafusion;
 use crate::evaluate::{Batch, Column, Surroundings};
@@ -35,42 +35,42 @@ use std::sync::Arc;
 /// DataFusion's nested loop is three times slower with outer batches of less than about 750 rows.
 const MIN_SLICE_ROWS: usize = 1024;
 
-/// What is done with each batch, in order.
+/// An operation applied to each batch. A node applies its operations in order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Work {
-    /// A condition without columns. Unless it holds, the input is not started.
+    /// A one-time filter that reads no columns. If it is not true, the input is never started.
     Once(Program),
-    /// Batches go on in slices, and other tasks run between them. That is how a reader hears of a cancel.
+    /// Splits batches into slices and yields between them, so that a reader can receive a cancel request.
     Slice,
-    /// Only rows that pass go on.
+    /// Keeps only the rows that pass the program.
     Filter(Program),
-    /// Rows are dropped whose key a join above does not have.
+    /// Drops rows whose key is not on the build side of a join above.
     Probe(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<KeyFilter>),
-    /// Notes the keys of a join's table; in one partition.
+    /// Adds the keys of a join's build side to its filter. Runs in a single partition.
     Collect(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<KeyFilter>),
-    /// Gives a slot one value.
+    /// Sets a slot to a constant.
     Set(Slot, #[serde(with = "crate::distributed::stored")] Datum),
-    /// Computes slots.
+    /// Runs a program that computes slots.
     Compute(Program),
-    /// Computes an aggregate call's arguments for the rows that its FILTER passes.
+    /// Computes an aggregate call's arguments for the rows that pass its FILTER.
     Arguments { filter: Option<Value>, program: Program, args: Vec<(Slot, Repr)> },
 }
 
 /// A column of the result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Output {
-    /// A slot.
+    /// The value of a slot.
     Slot(Slot, Repr),
-    /// An integer slot of any width in 64 bits, to join by.
+    /// An integer slot of any width, widened to 64 bits for use as a join key.
     Wide(Slot),
-    /// A slot's bytes by which it sorts and compares (`redoubt_functions::key`).
+    /// The normalised sort and comparison key of a slot (`redoubt_functions::key`).
     Key { slot: Slot, order: ValueOrder, descending: bool, nulls_first: bool, keep_null: bool },
-    /// The arguments of the n-th aggregate call, and with a FILTER whether the row counts.
+    /// The arguments of the n-th aggregate call and, if it has a FILTER, whether the row passes it.
     Arguments(usize),
 }
 
 impl Output {
-    /// Bytes that are the same for equal values.
+    /// Returns a key column whose bytes are identical for equal values.
     pub(crate) fn equality_key(slot: Slot, type_oid: Oid, keep_null: bool) -> Output {
         Output::Key {
             slot,
@@ -82,7 +82,7 @@ impl Output {
     }
 }
 
-/// The node.
+/// A node that applies a list of [`BatchOp`]s to each input batch and returns the `outputs` columns.
 pub(crate) struct ProgramExec {
     around: Arc<Surroundings>,
     backend: Option<Arc<Backend>>,
@@ -123,15 +123,15 @@ impl ProgramExec {
         }
     }
 
-    /// Whether its [`Work::Once`] holds, if it has one.
+    /// Evaluates the node's [`BatchOp::Once`] condition. Returns true if there is none.
     fn is_open(&self) -> PgResult<bool> {
         let Some(Work::Once(condition)) = self.work.first() else { return Ok(true) };
         Ok(!Batch::new(&self.around, 1).run(condition, Rows::All)?.is_empty(1))
     }
 }
 
-/// The Arrow schema of a row of these columns. Columns are found by their places, names are for DataFusion's
-/// messages.
+/// Returns an Arrow schema with these column types. Columns are referenced by position; their names only appear in
+/// DataFusion's messages.
 pub(crate) fn schema_of_types(types: impl IntoIterator<Item = DataType>) -> SchemaRef {
     let fields: Vec<Field> =
         types.into_iter().enumerate().map(|(at, ty)| Field::new(format!("c{at}"), ty, true)).collect();
@@ -229,7 +229,7 @@ impl ExecutionPlan for ProgramExec {
                 self.input.execute(partition, context)?.map_ok(slices).try_flatten().boxed()
             }
             Ok(true) => self.input.execute(partition, context)?.boxed(),
-            // Only who asks for a row meets the error.
+            // The error is raised only when a row is requested.
             closed => futures_util::stream::iter(closed.err().map(|error| Err(to_datafusion(error)))).boxed(),
         };
         let runner = Runner {
@@ -264,7 +264,7 @@ impl ExecutionPlan for ProgramExec {
     }
 }
 
-/// For [`Work::Slice`].
+/// Implements [`BatchOp::Slice`]: splits a batch into slices, yielding before each.
 fn slices(batch: RecordBatch) -> impl Stream<Item = Result<RecordBatch>> {
     let count = (batch.num_rows() / MIN_SLICE_ROWS).max(1);
     futures_util::stream::iter(0..count).then(move |at| {
@@ -277,7 +277,7 @@ fn slices(batch: RecordBatch) -> impl Stream<Item = Result<RecordBatch>> {
     })
 }
 
-/// What a partition's stream needs of the node.
+/// The parts of the node that a partition's stream needs to process batches.
 #[derive(Clone)]
 pub(crate) struct Runner {
     pub around: Arc<Surroundings>,
@@ -334,7 +334,7 @@ impl Runner {
     }
 }
 
-/// A batch with the input's columns in their slots.
+/// Creates a batch with the input's columns loaded into their slots.
 pub(crate) fn load<'s>(
     around: &'s Surroundings,
     columns: &[Option<(Slot, Repr)>],
@@ -349,7 +349,7 @@ pub(crate) fn load<'s>(
     batch
 }
 
-/// The arguments of an aggregate call, and with a FILTER whether each row passes it.
+/// Computes the arguments of an aggregate call and, if it has a FILTER, whether each row passes it.
 fn run_arguments(
     batch: &mut Batch<'_>,
     filter: Option<&Value>,

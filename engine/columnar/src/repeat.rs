@@ -1,4 +1,4 @@
-//! INTERSECT ALL and EXCEPT ALL: each group as often as its counts say.
+//! INTERSECT ALL and EXCEPT ALL: repeats each group as many times as its counts require.
 
 use crate::run::BATCH_ROWS;
 use arrow::array::{AsArray, RecordBatch, UInt32Array};
@@ -14,7 +14,8 @@ use futures_util::{TryStreamExt, stream};
 use std::sync::Arc;
 use std::{fmt, iter};
 
-/// The last two columns of its input count a group's rows: all of them, and those of the right side.
+/// A node that repeats each input group. The last two input columns are the group's total row count and its row count
+/// from the right side.
 #[derive(Debug)]
 pub(crate) struct RepeatExec {
     pub input: Arc<dyn ExecutionPlan>,

@@ -1,9 +1,9 @@
-//! How values lie in Arrow arrays.
+//! The layout of PostgreSQL values in Arrow arrays.
 //!
-//! Types stay in the plan: an array's Arrow type only says how its values are laid out. What Arrow and
-//! PostgreSQL agree on lies as Arrow has it; a date or timestamp is the number that PostgreSQL stores,
-//! a `numeric` is in `decimal`, and everything else (`interval`, ...) is the heap's own bytes, taken apart by those who
-//! compute with it.
+//! SQL types are tracked by the plan; an array's Arrow type describes only its physical layout. Types on which Arrow
+//! and PostgreSQL agree use Arrow's layout. A date or timestamp is the integer that PostgreSQL stores, and `numeric` is
+//! described in `decimal`. Everything else (`interval`, ...) uses the heap encoding, and is decoded whenever it is
+//! used.
 
 use crate::decimal;
 use crate::user_types::{enum_member, enum_number};
@@ -14,7 +14,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, TypeInfo, builtin_type, types};
 use std::sync::Arc;
 
-/// The layout of a column.
+/// The physical layout of a column in Arrow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Repr {
     Bool,
@@ -32,12 +32,12 @@ pub(crate) enum Repr {
     Bytea,
     Numeric,
     Enum,
-    /// Any other value in its stored form, tag included.
+    /// Any other value, in its heap encoding including the tag.
     Encoded,
 }
 
 impl Repr {
-    /// The layout of a type's values; `None` for types that are left to the row executor.
+    /// Returns the layout for a type, or `None` if only the row executor supports the type.
     pub(crate) fn of_type(type_oid: Oid) -> Option<Repr> {
         Some(match type_oid {
             types::BOOL => Repr::Bool,
@@ -62,7 +62,7 @@ impl Repr {
         })
     }
 
-    /// The layout of a value; `None` for NULL, which fits all of them.
+    /// Returns the layout for a value, or `None` for NULL, which fits every layout.
     pub(crate) fn of_datum(datum: &Datum) -> Option<Repr> {
         Some(match datum {
             Datum::Null => return None,
@@ -106,14 +106,14 @@ impl Repr {
         matches!(self, Repr::Int2 | Repr::Int4 | Repr::Int8)
     }
 
-    /// Whether equal values are always the same bytes, so that Arrow groups and joins as PostgreSQL does,
-    /// and Arrow's order is PostgreSQL's. Not so for floats (zeros, NaN) and stored forms.
+    /// Whether equal values always have equal bytes and Arrow's order is PostgreSQL's, so that Arrow can group, join
+    /// and sort by itself. False for floats (zeros, NaN), `numeric` and heap encodings.
     pub(crate) fn is_identity(self) -> bool {
         !matches!(self, Repr::Float4 | Repr::Float8 | Repr::Numeric | Repr::Encoded)
     }
 }
 
-/// Whether a type has a layout, but no kernel that works on it: every call takes each row's value apart.
+/// Whether a type has a layout but no vectorised kernels, so that every call has to decode each row's value.
 pub(crate) fn is_opaque(type_oid: Oid) -> bool {
     use types::*;
     let is_array = |info: &TypeInfo| {
@@ -126,7 +126,7 @@ pub(crate) fn is_opaque(type_oid: Oid) -> bool {
         })
 }
 
-/// Collects values into an array.
+/// Builds an Arrow array from datums.
 pub(crate) enum Collector {
     Bool(BooleanBuilder),
     Int2(Int16Builder),
@@ -167,7 +167,7 @@ impl Collector {
     /// Appends a value.
     ///
     /// # Errors
-    /// `XX000` when it is not of the column's kind.
+    /// `XX000` if the value does not match the column's layout.
     pub(crate) fn push(&mut self, datum: &Datum) -> PgResult<()> {
         match (&mut *self, datum) {
             (_, Datum::Null) => self.push_null(),
@@ -218,10 +218,10 @@ impl Collector {
         }
     }
 
-    /// Appends the next stored value of a row, without making a datum of what has parts.
+    /// Appends the next encoded value of a row, without building a datum for variable-length values.
     ///
     /// # Errors
-    /// `XX001` when the bytes are damaged.
+    /// `XX001` if the bytes are corrupt.
     #[inline]
     pub(crate) fn push_stored(&mut self, values: &mut Values<'_>) -> PgResult<()> {
         match self {
@@ -253,7 +253,7 @@ impl Collector {
     }
 }
 
-/// Reads values out of an array.
+/// Reads datums from an Arrow array.
 pub(crate) enum Reader<'a> {
     Bool(&'a BooleanArray),
     Int2(&'a Int16Array),
@@ -299,10 +299,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The value in a row.
+    /// Returns the value in a row.
     ///
     /// # Errors
-    /// `XX001` when a stored form is damaged.
+    /// `XX001` if a heap-encoded value is corrupt.
     #[inline]
     pub(crate) fn get(&self, row: usize) -> PgResult<Datum> {
         macro_rules! read {
@@ -339,7 +339,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// An array of one value, repeated.
+/// Returns an array that repeats one value `rows` times.
 pub(crate) fn repeat(repr: Repr, datum: &Datum, rows: usize) -> PgResult<ArrayRef> {
     if datum.is_null() {
         return Ok(new_null_array(&repr.data_type(), rows));
@@ -354,7 +354,7 @@ pub(crate) fn repeat(repr: Repr, datum: &Datum, rows: usize) -> PgResult<ArrayRe
         .map_err(|error| PgError::internal(error.to_string()))
 }
 
-/// An array of signed integers in 64 bits.
+/// Widens an array of signed integers to 64 bits.
 pub(crate) fn widen(array: &ArrayRef) -> Int64Array {
     match array.data_type() {
         DataType::Int16 => array.as_primitive::<Int16Type>().unary(i64::from),

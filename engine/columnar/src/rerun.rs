@@ -1,5 +1,6 @@
-//! A nested loop whose table does not fit in memory runs that input again, into a file. Nodes keep state from a run:
-//! their channels, the rows that have found a match, the stretches that have been read.
+//! Makes an input rerunnable. A nested loop whose inner side does not fit in memory runs that input again, into a file.
+//! Nodes retain state from a run, which has to be reset: their channels, the rows that have matched, and the row groups
+//! already read.
 
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -11,7 +12,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Runs an input of one partition: first itself, and from then on copies without its state.
+/// Runs a single-partition input: the original plan the first time, and afterwards copies with their state reset.
 #[derive(Debug)]
 pub(crate) struct RerunExec {
     input: Arc<dyn ExecutionPlan>,

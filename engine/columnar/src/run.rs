@@ -1,9 +1,8 @@
-//! Running a translated subtree, and handing its rows to the row executor.
+//! Runs a translated subtree and passes its rows to the row executor.
 //!
-//! DataFusion's tasks run on a pool of threads of this crate's own, one per core, so that a heavy statement
-//! takes none of the threads that sessions run on. The session's thread waits for batches; it looks at its
-//! interrupts meanwhile, and what runs on the pool looks at them with every batch. Dropping the rows ends the
-//! tasks.
+//! DataFusion's tasks run on this crate's own thread pool, with one thread per core, so that a heavy statement does not
+//! occupy the threads that sessions run on. The session's thread checks for interrupts while it waits for batches, and
+//! the tasks check at every batch. Dropping the row source ends the tasks.
 
 use crate::distributed::{Sharing, Team};
 use crate::error::from_datafusion;
@@ -46,30 +45,30 @@ use tokio::task::JoinHandle;
 
 /// Rows per batch.
 pub(crate) const BATCH_ROWS: usize = 8192;
-/// Batches that may wait for the session; then the plan waits.
+/// The number of result batches that can be queued for the session before the plan blocks.
 const WAITING_BATCHES: usize = 2;
-/// How often a waiting session looks at its interrupts.
+/// How often a session that is waiting for a batch checks for interrupts.
 const LOOK_AROUND: Duration = Duration::from_millis(20);
-/// Functions nest as deeply here as on a session's thread.
+/// The stack size of pool threads. Functions can recurse as deeply here as on a session's thread.
 const STACK_BYTES: usize = 16 << 20;
 
-/// The executor as a session uses it.
+/// The DataFusion executor, configured for one session.
 #[derive(Clone)]
 pub struct DataFusion {
-    /// The most memory that a statement's sorts, hash tables and groups may take, in bytes; what can be
-    /// spilled goes to disk beyond it.
+    /// The memory limit for a statement's sorts, hash tables and groups, in bytes. Beyond it, operators that can spill
+    /// write to disk.
     pub memory_bytes: usize,
     /// The size of the column cache.
     pub cache_bytes: usize,
-    /// Where it spills to.
+    /// Provides the temporary files to spill to.
     pub work: Work,
-    /// It must run what it is given: a lack of memory is the statement's error, and not the row executor's to cope with.
+    /// Whether falling back to the row executor is forbidden. If so, running out of memory fails the statement.
     pub forced: bool,
-    /// In a cluster with readers.
+    /// The settings for distributed queries, if the cluster has readers.
     pub sharing: Option<Sharing>,
 }
 
-/// The pool's threads, one per core, at most 16.
+/// Returns the size of the thread pool: one thread per core, at most 16.
 pub(crate) fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from).clamp(1, 16)
 }
@@ -82,7 +81,7 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
         return Ok(runtime);
     }
     tasks::install_tracer();
-    // Tokio panics when the system refuses its first thread. The next statement tries again.
+    // Tokio panics if the system cannot create its first thread. The next statement tries again.
     let made = std::panic::catch_unwind(|| {
         Builder::new_multi_thread()
             .worker_threads(threads())
@@ -90,7 +89,8 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
             .thread_stack_size(STACK_BYTES)
             .on_thread_start(tasks::prepare_thread)
             .enable_all()
-            // A task computes for long between two yields, and other instances' messages must not wait for many.
+            // Tasks run for a long time between yields, so poll for I/O often to avoid delaying other instances'
+            // messages.
             .event_interval(2)
             .build()
             .map_err(|error| error.to_string())
@@ -101,7 +101,7 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
     })
 }
 
-/// The memory and the temporary files of a subtree, or of a reader's task.
+/// Creates the memory pool and temporary files for a subtree, or for a reader's task.
 pub(crate) fn environment(memory_bytes: usize, work: Work) -> PgResult<Arc<RuntimeEnv>> {
     let disk =
         DiskManagerBuilder::default().with_mode(DiskManagerMode::Custom(Arc::new(SpillFiles::new(work))));
@@ -114,10 +114,10 @@ pub(crate) fn environment(memory_bytes: usize, work: Work) -> PgResult<Arc<Runti
 
 pub(crate) fn configure(config: SessionConfig, memory_bytes: usize) -> SessionConfig {
     let mut config = config.with_batch_size(BATCH_ROWS).with_target_partitions(threads());
-    // Threads that repartition rows deadlock if a batch goes to another open file than the one that is being read.
+    // Repartitioning threads deadlock if a batch is spilled to an open file other than the one being read.
     config.options_mut().execution.max_spill_file_size_bytes =
         ConfigNonZeroUsize::try_new(1).expect("not zero");
-    // An array of four bytes a key is still smaller than most tables, and looked up faster.
+    // An array with four bytes per key is still smaller than most hash tables, and faster to look up.
     config.options_mut().execution.perfect_hash_join_small_build_threshold =
         (memory_bytes >> 10).min(1 << 18);
     config
@@ -157,7 +157,7 @@ impl DataFusion {
                 hold: Hold::new(&holders),
             })
         };
-        // A plan shows where rows have to come together only if it has several partitions.
+        // A plan shows where rows must be merged only if it has several partitions.
         let partitions = threads().max(1 + usize::from(team.is_some()));
         let mut translator = Translator::new(around, Some(backend.clone()), Some(&open), partitions);
         translator.team = team;
@@ -205,7 +205,7 @@ impl DataFusion {
         })
     }
 
-    /// Runs those of the subqueries that have no answer yet. Returns their measurements.
+    /// Runs the subqueries that have no result yet, and returns their node statistics.
     fn answer(
         &self,
         plan: &Arc<Plan>,
@@ -216,7 +216,7 @@ impl DataFusion {
         let mut measured = Vec::new();
         for id in subqueries.iter().filter(|id| around.answers[id.index()].get().is_none()) {
             let subplan = &plan.subplans[id.index()];
-            // All that a subquery has supplied is the one row of a SELECT without FROM.
+            // The only input that a subquery takes from the row executor is the single row of a SELECT without FROM.
             let mut rows = self.start(plan, subplan.root, ctx, &around.frame, &mut |_, take| take(&[]))?;
             let reading =
                 Reading { rows: &mut *rows, frame: around.frame.clone(), memory_bytes: self.memory_bytes };
@@ -236,7 +236,8 @@ impl DataFusion {
     }
 }
 
-/// Whether an error is about rows, the names that they ask the session for, or the room for them. Any other ends the statement in any case.
+/// Whether an error depends on the rows processed: their values, names that they look up in the session, or the memory
+/// that they need. Any other error always ends the statement.
 fn is_about_rows(error: &PgError) -> bool {
     matches!(
         error.class(),
@@ -277,14 +278,15 @@ impl Offload for DataFusion {
         Ok(Box::new(running))
     }
 
-    /// What does not fit in memory here goes to files there. Its size was an estimate. Whether a subquery is
-    /// supported can depend on its rows.
+    /// Allows fallback to the row executor after two errors. One is out of memory: sizes were only estimated, and the
+    /// row executor can spill. The other is an unsupported subquery, which can depend on its rows.
     fn may_run_by_rows(&self, error: &PgError) -> bool {
         !self.forced && [code::OUT_OF_MEMORY, code::FEATURE_NOT_SUPPORTED].contains(&error.code())
     }
 }
 
-/// Runs a plan to its end. It is started here, too, because nodes start tasks where they are started.
+/// Starts a plan and runs it to completion. It is started here because nodes spawn their tasks on the runtime that
+/// starts them.
 async fn run(
     prepared: impl Future<Output = Result<(Arc<dyn ExecutionPlan>, Arc<TaskContext>), DataFusionError>>,
     sender: mpsc::Sender<Result<RecordBatch, DataFusionError>>,
@@ -293,7 +295,7 @@ async fn run(
     let (mut stream, _exec) = match started {
         Ok(started) => started,
         Err(error) => {
-            // Nobody listens when the statement has ended already.
+            // The receiver is gone if the statement has already ended.
             let _told = sender.send(Err(error)).await;
             return;
         }
@@ -306,26 +308,26 @@ async fn run(
     }
 }
 
-/// A subtree that runs.
+/// An offloaded subtree that is running.
 struct Running {
     columns: Vec<Option<(Slot, Repr)>>,
-    /// What each node of the plan has become, for measurements.
+    /// The DataFusion node for each plan node, for collecting statistics.
     nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
     of_subqueries: Vec<(NodeId, NodeStats)>,
     pushdowns: HashMap<NodeId, Pushdown>,
-    /// If it is divided among readers.
+    /// The readers that run the subtree, if it is distributed.
     team: Option<Team>,
     backend: Arc<Backend>,
     interrupts: Arc<tasks::SubtreeInterrupts>,
     batches: mpsc::Receiver<Result<RecordBatch, DataFusionError>>,
-    /// Until it has ended.
+    /// The task that runs the plan. `None` once it has ended.
     task: Option<JoinHandle<()>>,
     holders: Arc<Holders>,
     batch: Option<RecordBatch>,
     row: usize,
-    /// An error that came while nobody asked for a row.
+    /// An error that occurred before a row was requested. The next fetch reports it.
     failure: Option<PgError>,
-    /// As [`Translator::computes_ahead`].
+    /// See [`Translator::evaluates_eagerly`].
     computes_ahead: bool,
 }
 
@@ -333,20 +335,20 @@ impl Drop for Running {
     fn drop(&mut self) {
         self.interrupts.end();
         self.task.iter().for_each(JoinHandle::abort);
-        // What has been sent, and the plan itself, hold the snapshot too.
+        // Queued batches and the plan itself also hold the snapshot.
         self.batches.close();
         self.nodes.clear();
         redoubt_buffer::blocking(|| self.holders.wait());
     }
 }
 
-/// The error of a query whose readers have failed it.
+/// Returns the error for a distributed query that failed because of its readers.
 fn lost(cause: &str) -> PgError {
     PgError::new(code::T_R_SERIALIZATION_FAILURE, "could not finish the query on the readers").detail(cause)
 }
 
 impl Running {
-    /// Waits for the first row of a divided subtree. Returns the error if the readers fail it before.
+    /// Waits for the first row of a distributed subtree. Returns the error if the readers fail before producing it.
     fn lost_before_rows(&mut self) -> Option<PgError> {
         self.team.as_ref()?;
         self.failure = self.has_row().err();
@@ -364,7 +366,7 @@ impl Running {
         Ok(true)
     }
 
-    /// Waits for the next batch; nothing at the end.
+    /// Waits for the next batch. Returns `None` at the end.
     fn next_batch(&mut self) -> PgResult<Option<RecordBatch>> {
         loop {
             self.backend.check_for_interrupts()?;
@@ -378,10 +380,11 @@ impl Running {
                 Err(_) => return Err(lost("A reader has stopped or does not answer.")),
                 Ok(Some(Ok(batch))) => return Ok(Some(batch)),
                 Ok(Some(Err(error))) => {
-                    // Our own interrupt says what it was: a cancel, a timeout, the end of the connection.
+                    // Prefer the session's own interrupt, which gives the cause: a cancel, a timeout or a closed
+                    // connection.
                     self.backend.check_for_interrupts()?;
                     let error = from_datafusion(&error);
-                    // Errors of values, of a statement's limits and of features would be the same without readers.
+                    // Errors about values, statement limits and unsupported features would also occur without readers.
                     let is_own = matches!(
                         error.class(),
                         ErrorClass::FeatureNotSupported
@@ -398,7 +401,7 @@ impl Running {
         }
     }
 
-    /// The channel is closed: the plan has come to its end, or its task has panicked.
+    /// Joins the task after its channel has closed, which means that the plan has finished or the task has panicked.
     fn end(&mut self) -> PgResult<Option<RecordBatch>> {
         let (Some(task), handle) = (self.task.take(), runtime()?.handle()) else { return Ok(None) };
         match redoubt_buffer::blocking(|| handle.block_on(task)) {
@@ -444,7 +447,7 @@ impl OffloadedRows for Running {
     }
 }
 
-/// Milliseconds that a node and what is below it have computed, on all threads together.
+/// Returns the compute time of a node and its descendants in milliseconds, summed over all threads.
 fn compute_ms(exec: &Arc<dyn ExecutionPlan>) -> f64 {
     let own: usize = exec.metrics().map_or(0, |metrics| {
         let times = metrics.iter().filter_map(|metric| match metric.value() {

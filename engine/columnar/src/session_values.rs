@@ -1,6 +1,6 @@
-//! What only the session knows: the results of calls like `current_setting('a.b')`, and the labels of enums.
+//! Values that only the session can provide: the results of calls like `current_setting('a.b')`, and enum labels.
 //!
-//! It is asked before the subtree starts. An error about a value counts only when a row comes to that value.
+//! They are fetched before the subtree starts. An error for a value is raised only if a row uses that value.
 
 use crate::evaluate::Surroundings;
 use hashbrown::HashMap;
@@ -11,18 +11,18 @@ use redoubt_plan::program::SiteId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a subtree needs.
+/// The session values that a subtree needs.
 #[derive(Default)]
 pub(crate) struct Questions {
-    /// Calls of strict functions, with the constants and parameters that are their arguments.
+    /// Calls of strict functions, each with the slots of its arguments, which are constants or parameters.
     pub calls: Vec<(ScalarFn, SiteId, Vec<Slot>)>,
-    /// Types that are cast to or from text.
+    /// The enum types that are cast to or from text.
     pub enums: BTreeSet<Oid>,
 }
 
 #[derive(Default)]
 pub(crate) struct SessionValues {
-    /// By call site.
+    /// The results of the calls, keyed by call site.
     results: HashMap<u32, PgResult<Datum>>,
     enums: HashMap<Oid, Labels>,
 }
@@ -30,7 +30,7 @@ pub(crate) struct SessionValues {
 struct Labels {
     type_name: String,
     of_member: HashMap<Oid, Arc<str>>,
-    /// One that is not committed cannot be used.
+    /// The enum values by label. An uncommitted label maps to an error, since it cannot be used yet.
     members: HashMap<Arc<str>, PgResult<Datum>>,
 }
 
@@ -60,7 +60,7 @@ impl Questions {
     }
 }
 
-/// Keeps an error about a value or a name for later. Any other ends the statement.
+/// Defers an error about a value or a name by returning it in the inner result. Any other error ends the statement.
 fn put_off(result: PgResult<Datum>) -> PgResult<PgResult<Datum>> {
     match result {
         Err(error)
@@ -78,7 +78,7 @@ fn put_off(result: PgResult<Datum>) -> PgResult<PgResult<Datum>> {
 }
 
 impl Surroundings {
-    /// The result of a call, if the session has made it.
+    /// Returns the result of a call, if the session evaluated it in advance.
     pub(crate) fn session_result(&self, site: SiteId) -> Option<PgResult<Datum>> {
         self.of_session.get()?.results.get(&site.0).cloned()
     }
@@ -87,7 +87,7 @@ impl Surroundings {
         self.labels(type_oid).is_some()
     }
 
-    /// A cast by way of a value's text.
+    /// Casts a value through its text form.
     pub(crate) fn via_text(&self, value: &Datum, from: Oid, (to, typmod): (Oid, i32)) -> PgResult<Datum> {
         let text = match (value, self.labels(from)) {
             (Datum::Null, _) => return Ok(Datum::Null),

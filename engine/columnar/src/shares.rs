@@ -1,32 +1,33 @@
-//! Which partition of a scan reads which stretches. Each begins with an equal run of them, and when it is through takes
-//! half of the longest run that is left: the rows that pass may lie close together, and a core may have other work.
+//! Assigns a scan's row groups to its partitions, with work stealing. Each partition starts with an equal range. When
+//! it finishes, it takes half of the longest remaining range, since the matching rows may be clustered and a core may
+//! be busy with other work.
 
 use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// For each partition, from when the first of them starts: the stretches that it has not begun.
+/// The range of row groups that each partition has not yet started. Initialised when the first partition starts.
 #[derive(Clone, Default)]
 pub(crate) struct Shares {
     runs: Arc<Mutex<Vec<Range<u32>>>>,
     started: Arc<Mutex<Vec<usize>>>,
 }
 
-/// One partition's run.
+/// One partition's handle to its range of row groups.
 #[derive(Clone)]
 pub(crate) struct Run {
     shares: Shares,
     partition: usize,
 }
 
-/// One of so many equal parts.
+/// Splits a range into `parts` equal pieces and returns the one with index `part`.
 pub(crate) fn part_of(all: &Range<u32>, part: usize, parts: usize) -> Range<u32> {
     let bound = |at: usize| all.start + (all.len() * at / parts) as u32;
     bound(part)..bound(part + 1)
 }
 
 impl Shares {
-    /// Nothing if the partition has had its run.
+    /// Returns a partition's range, or `None` if that partition has already been started.
     pub(crate) fn run(&self, all: &Range<u32>, partition: usize, partitions: usize) -> Option<Run> {
         let (mut runs, mut started) = (self.runs.lock(), self.started.lock());
         if started.contains(&partition) {
@@ -41,7 +42,8 @@ impl Shares {
 }
 
 impl Run {
-    /// What is left of the run, or a new one; nothing at the end.
+    /// Returns the rest of this partition's range or, if it is empty, a range stolen from another. Returns `None` at
+    /// the end.
     pub(crate) fn rest(&self) -> Option<Range<u32>> {
         let mut runs = self.shares.runs.lock();
         if runs[self.partition].is_empty() {
@@ -53,7 +55,7 @@ impl Run {
         Some(runs[self.partition].clone()).filter(|run| !run.is_empty())
     }
 
-    /// Claims the next stretch of the run, unless there is none.
+    /// Reserves the next row group of the range. Returns false if there is none.
     pub(crate) fn begin_stretch(&self) -> bool {
         self.shares.runs.lock()[self.partition].next().is_some()
     }
@@ -63,7 +65,7 @@ impl Run {
 mod tests {
     use super::*;
 
-    /// `turns` says which partition reads a stretch next. One that has ended gets none again.
+    /// `turns` lists the order in which partitions read a row group. A partition that has ended gets no more.
     fn check(all: Range<u32>, partitions: usize, turns: &str, expect: &str) {
         let shares = Shares::default();
         let runs: Vec<Run> = (0..partitions).map(|at| shares.run(&all, at, partitions).unwrap()).collect();

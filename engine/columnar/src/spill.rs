@@ -1,5 +1,6 @@
-//! DataFusion's temporary files are the row executor's: without names, counted against `temp_file_limit`, encrypted if the
-//! cluster is. All files of a subtree are lists of blocks in one of those, so that any number can be open.
+//! Backs DataFusion's spill files with the row executor's temporary files, which are unlinked, count against
+//! `temp_file_limit`, and are encrypted if the cluster is. All spill files of a subtree are block lists within one
+//! temporary file, so any number can be open.
 
 use crate::error::to_datafusion;
 use bytes::Bytes;
@@ -15,25 +16,25 @@ use std::sync::Arc;
 
 const BLOCK_BYTES: usize = 32 << 10;
 
-/// Makes a subtree's files.
+/// Creates the spill files of a subtree.
 pub(crate) struct SpillFiles(Arc<Store>);
 
-/// The blocks of all files. Its size is the most that they have had together.
+/// The temporary file that stores the blocks of all spill files. Its size is their peak combined size.
 struct Store {
     work: Work,
-    /// With its number of blocks, from the first of them on.
+    /// The file and its number of blocks. It is created when the first block is allocated.
     file: RwLock<Option<(TempFile, u64)>>,
     free: Mutex<Vec<u64>>,
 }
 
-/// One file, which may be read while it grows.
+/// One spill file, which may be read while it is still being written.
 #[derive(Clone)]
 struct Spill(Arc<Mutex<Blocks>>);
 
 struct Blocks {
     store: Arc<Store>,
     numbers: Vec<u64>,
-    /// What follows them, until the file is finished.
+    /// The bytes after the last written block, buffered until the block is full or the file is finished.
     tail: Vec<u8>,
     bytes: usize,
 }
@@ -75,7 +76,7 @@ impl io::Write for Spill {
         self.0.lock().append(bytes).map_err(io::Error::other)
     }
 
-    /// Readers see the tail.
+    /// Does nothing, since readers can see the buffered tail.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -111,7 +112,7 @@ impl Store {
 }
 
 impl Blocks {
-    /// Takes what fits into a block; returns how much that is.
+    /// Appends as many bytes as fit in the current block, and returns their number.
     fn append(&mut self, bytes: &[u8]) -> PgResult<usize> {
         if self.tail.len() == BLOCK_BYTES {
             self.write_tail()?;

@@ -1,7 +1,7 @@
-//! Hash joins, groups and sorts within the subtree's memory.
+//! Hash joins, aggregations and sorts that stay within the subtree's memory limit.
 //!
-//! DataFusion's join does not spill, and its groups and sorts fail when another node has taken the memory that they need
-//! to merge. So these nodes decide what goes to files, and give DataFusion only what fits.
+//! DataFusion's hash join does not spill, and its aggregations and sorts fail when another node has taken the memory
+//! that they need for merging. So these nodes decide what to spill, and pass DataFusion only data that fits in memory.
 
 mod buckets;
 mod groups;
@@ -39,18 +39,19 @@ use std::sync::Arc;
 
 type Exec = Arc<dyn ExecutionPlan>;
 
-/// What an input collects before it writes to buckets, if there is plenty of memory.
+/// How much of an input is buffered before it is written to buckets, if memory is plentiful.
 const MAX_BUFFER_BYTES: usize = 2 << 20;
 
 pub(crate) struct SpillingExec {
-    /// Says what is computed, and is never run. As a child it is rewritten and sent like any other.
+    /// The node that describes the operation. It is never run, but is exposed as a child so that it is rewritten and
+    /// serialised like any other.
     node: Exec,
     join: join::Starts,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl SpillingExec {
-    /// Takes a hash join, a sort without a limit, or final groups.
+    /// Wraps a hash join, a sort without a limit, or a final aggregation.
     pub(crate) fn over(node: Exec) -> Exec {
         Arc::new(SpillingExec {
             node,
@@ -60,7 +61,7 @@ impl SpillingExec {
     }
 }
 
-/// One run of a node.
+/// The context of one execution of a spilling node.
 #[derive(Clone)]
 struct Run {
     node: Exec,
@@ -77,7 +78,7 @@ impl Run {
         limit_of(&**self.context.memory_pool())
     }
 
-    /// Reserves for groups or for rows to sort. A partition gets a little even if the memory is used up.
+    /// Tries to reserve memory for groups or for rows to sort. A small request is granted even if memory is exhausted.
     fn reserves(&self, memory: &MemoryReservation, bytes: usize) -> bool {
         if bytes <= self.limit_bytes() / 16 / self.partitions() {
             memory.resize(bytes);
@@ -85,12 +86,13 @@ impl Run {
         memory.try_resize(bytes).is_ok()
     }
 
-    /// A table of this size may always stay in memory.
+    /// Returns the size up to which a hash table may always stay in memory.
     fn small_bytes(&self) -> usize {
         self.limit_bytes() / 32
     }
 
-    /// Reserves for a table that stays in memory. Large ones leave half of it to joins that spill, groups and sorts.
+    /// Tries to reserve memory for a hash table that stays in memory. Large tables must leave half of the limit for
+    /// spilling joins, aggregations and sorts.
     fn holds(&self, memory: &MemoryReservation, bytes: usize) -> bool {
         let of_others = self.context.memory_pool().reserved().saturating_sub(memory.size());
         (bytes <= self.small_bytes() || of_others + bytes <= self.limit_bytes() / 2)
@@ -101,12 +103,13 @@ impl Run {
         (self.limit_bytes() / 16 / self.partitions()).min(MAX_BUFFER_BYTES)
     }
 
-    /// A timer whose time EXPLAIN counts as the node's.
+    /// Returns a timer whose time EXPLAIN attributes to the node.
     fn time(&self) -> Time {
         MetricBuilder::new(&self.metrics).elapsed_compute(0)
     }
 
-    /// Starts all partitions of a node over [`leaf`] inputs. Its memory is reserved already.
+    /// Starts all partitions of a DataFusion node whose inputs come from [`stream_source`]. Its memory must already be
+    /// reserved.
     fn in_library(&self, node: &dyn ExecutionPlan) -> Result<Vec<Batches>> {
         let memory_pool = Arc::new(UnboundedMemoryPool::default());
         let env = Arc::new(RuntimeEnv { memory_pool, ..(*self.context.runtime_env()).clone() });
@@ -125,7 +128,7 @@ impl Run {
     }
 }
 
-/// Keeps memory reserved until the last batch has been taken.
+/// Keeps memory reserved until the last batch has been consumed.
 pub(crate) fn holding(batches: Batches, memory: Arc<MemoryReservation>) -> Batches {
     batches
         .inspect(move |_| {
@@ -134,7 +137,7 @@ pub(crate) fn holding(batches: Batches, memory: Arc<MemoryReservation>) -> Batch
         .boxed()
 }
 
-/// A node of inputs that run already.
+/// Creates a leaf node from streams that are already running.
 fn leaf(schema: SchemaRef, partitions: Vec<Batches>) -> Result<Exec> {
     let started = |batches| Arc::new(Started(schema.clone(), Mutex::new(Some(batches)))) as _;
     let partitions = partitions.into_iter().map(started).collect();
@@ -212,7 +215,7 @@ impl ExecutionPlan for SpillingExec {
         };
         let metrics = BaselineMetrics::new(&self.metrics, partition);
         let batches = batches.map(move |batch| {
-            // These nodes can return many batches without reading one.
+            // These nodes can return many batches without reading any, so they check for interrupts themselves.
             redoubt_functions::interrupts::check().map_err(to_datafusion)?;
             batch.inspect(|batch| metrics.record_output(batch.num_rows()))
         });

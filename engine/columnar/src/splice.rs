@@ -1,4 +1,4 @@
-//! Renewing cached columns: the rows of changed blocks are decoded, and put between those that stay.
+//! Refreshes cached columns by decoding the rows of changed blocks and splicing them between the unchanged rows.
 
 use crate::cache::{ColumnId, MAX_STRETCH_BYTES, Stretch};
 use crate::decode::Decoder;
@@ -13,8 +13,8 @@ use redoubt_buffer::BlockNo;
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
 
-/// The stretch with the wanted columns, which it has, as the scan sees them, and how many blocks were not read for that.
-/// Nothing if the new rows are too large.
+/// Refreshes the requested columns, which must be cached, to match the scan's view. Returns the new row group and the
+/// number of blocks that did not have to be read, or `None` if the new rows are too large.
 pub(crate) fn splice(
     held: &Stretch,
     wanted: &[ColumnId],
@@ -55,7 +55,7 @@ pub(crate) fn other_rows() -> PgError {
     PgError::internal("the column cache has other rows than the table")
 }
 
-/// The batches of each column.
+/// Decodes all remaining rows and returns the batches of each column, or `None` if they are too large to cache.
 fn decode_all(decoder: &mut Decoder, columns: &[ColumnId]) -> PgResult<Option<Vec<Vec<ArrayRef>>>> {
     let (mut all, mut bytes) = (vec![Vec::new(); columns.len()], 0);
     while bytes <= MAX_STRETCH_BYTES {
@@ -66,14 +66,14 @@ fn decode_all(decoder: &mut Decoder, columns: &[ColumnId]) -> PgResult<Option<Ve
     Ok(None)
 }
 
-/// Batches stay as short as long rows have made them.
+/// Creates a version from `blocks`, keeping the old version's batch length, which wide rows may have shortened.
 fn in_batches(blocks: Vec<Block>, old: &Edition) -> Edition {
     let most = if let [first, _, ..] = old.batch_rows[..] { first } else { BATCH_ROWS };
     let rows: usize = blocks.iter().map(|block| block.rows).sum();
     Edition::new(blocks, (0..rows).step_by(most).map(|done| most.min(rows - done)).collect())
 }
 
-/// For each new row: 0 and its place among the old rows, or 1 and its place among those that were decoded.
+/// Returns the source of each new row: (0, index among the old rows) or (1, index among the newly decoded rows).
 fn picks(old: &Edition, new: &Edition, stay: &[bool]) -> Vec<(usize, usize)> {
     let (mut picks, mut next) = (Vec::with_capacity(new.batch_rows.iter().sum()), [0, 0]);
     for (at, block) in new.blocks.iter().enumerate() {

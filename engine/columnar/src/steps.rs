@@ -1,5 +1,5 @@
-//! What the steps of a program compute from their operands: by a kernel that a test holds against the row executor's
-//! function, or by that function, row by row.
+//! Computes the steps of a program from their operands, either with a kernel that is tested against the row executor's
+//! function, or with that function, row by row.
 
 use crate::evaluate::{Code, Column, Surroundings};
 use crate::kernels;
@@ -12,7 +12,8 @@ use redoubt_plan::program::{ArrayOp, Comparison, FastOp, Program, SiteId, Step};
 use redoubt_plan::{Slot, SlotSet};
 use std::sync::Arc;
 
-/// The slots that a step reads, and the one that it writes. None for a step without a translation.
+/// Returns the slots that a step reads and the slot that it writes. Returns no slots for a step that cannot be
+/// translated.
 pub(crate) fn slots(code: &Code, step: &Step) -> (Vec<Slot>, Option<Slot>) {
     let run = |first: Slot, count: u16| (0..usize::from(count)).map(|at| first.plus(at)).collect();
     match *step {
@@ -44,7 +45,7 @@ pub(crate) fn slots(code: &Code, step: &Step) -> (Vec<Slot>, Option<Slot>) {
     }
 }
 
-/// Adds the slots that a program reads.
+/// Adds the slots that a program reads to `reads`.
 pub(crate) fn add_reads(code: &Code, program: &Program, reads: &mut SlotSet) {
     for step in &program.steps {
         reads.extend(slots(code, step).0);
@@ -54,7 +55,8 @@ pub(crate) fn add_reads(code: &Code, program: &Program, reads: &mut SlotSet) {
     }
 }
 
-/// Whether a step is `<`, `<=`, `>` or `>=`: what holds for two values against a constant then holds for all between them.
+/// Whether a step is `<`, `<=`, `>` or `>=`. If such a comparison with a constant gives the same result for two values,
+/// it does so for all values between them.
 pub(crate) fn is_inequality(code: &Code, step: &Step) -> bool {
     let comparison = match *step {
         Step::Fast { op: FastOp::Int(how) | FastOp::Date(how) | FastOp::Timestamp(how), .. } => Some(how),
@@ -64,7 +66,7 @@ pub(crate) fn is_inequality(code: &Code, step: &Step) -> bool {
     !matches!(comparison, None | Some(Comparison::Eq | Comparison::Ne))
 }
 
-/// Whether a step does no more than compare or add values.
+/// Whether a step only compares values or does simple arithmetic.
 pub(crate) fn only_compares(code: &Code, step: &Step) -> bool {
     let site = match step {
         Step::Call { site, .. } => site,
@@ -75,7 +77,7 @@ pub(crate) fn only_compares(code: &Code, step: &Step) -> bool {
     FastOp::of_function(proc_oid).is_some() || kernels::comparison_of(proc_oid).is_some()
 }
 
-/// A step's result for operands of `rows` rows each.
+/// Computes a step's result for operands of `rows` rows each.
 pub(crate) fn compute(
     around: &Surroundings,
     step: &Step,
@@ -148,7 +150,7 @@ pub(crate) fn compute(
     }
 }
 
-/// `op ANY|ALL (array)`.
+/// Computes `op ANY|ALL (array)`.
 fn against_elements(
     around: &Surroundings,
     op: &ArrayOp,
@@ -174,7 +176,7 @@ fn against_elements(
     by_rows(Repr::Bool, operands, rows, |pair| compare_with_elements(op, &context, &pair[0], &pair[1], set))
 }
 
-/// Computes a row at a time; once, if all operands are constants.
+/// Evaluates `compute` for each row, or just once if all operands are constants.
 pub(crate) fn by_rows(
     repr: Repr,
     operands: &[Column],
@@ -225,7 +227,7 @@ fn layout(type_oid: Oid) -> PgResult<Repr> {
     Repr::of_type(type_oid).ok_or_else(|| not_here("a result of this type"))
 }
 
-/// For steps that translation has let pass by mistake: an error, not a wrong answer.
+/// Returns the error for a step that translation accepted by mistake, which is better than a wrong result.
 fn not_here(what: &str) -> PgError {
     PgError::unsupported(format!("{what} in DataFusion"))
 }

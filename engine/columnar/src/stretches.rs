@@ -1,4 +1,4 @@
-//! A table's columns, stretch by stretch: from the cache, or from the pages and then into the cache.
+//! Reads a table's columns one row group at a time, from the cache or else from heap pages, filling the cache.
 
 use crate::cache::{self, CACHE, ColumnId, MAX_STRETCH_BYTES, Room, STRETCH_BLOCKS, Stretch};
 use crate::decode::Decoder;
@@ -17,51 +17,52 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A batch of a table.
+/// A batch of columns read from a table.
 pub(crate) struct Piece {
-    /// The length of the columns.
+    /// The number of rows in each column, including those that are not selected.
     pub len: usize,
-    /// The rows that count.
+    /// The rows of the batch that the scan returns.
     pub rows: Rows,
     pub columns: Vec<Packed>,
 }
 
-/// Where the next rows of a stretch come from.
+/// The source of the next rows of a row group.
 enum Part {
     Cached(Piece),
     Pages(Vec<BlockNo>),
 }
 
-/// Reads blocks that begin with a stretch.
+/// Reads a range of blocks that starts at a row group boundary.
 pub(crate) struct Stretches {
     heap: Arc<Heap>,
     snapshot: Lsn,
     decoder: Decoder,
-    /// In the order of the attributes.
+    /// The columns to read, in attribute order.
     wanted: Arc<[ColumnId]>,
-    /// Those that no stretch has been begun for.
+    /// The blocks of the row groups that have not been started.
     blocks: Range<BlockNo>,
     cache_bytes: usize,
-    /// Whether rows have to come in the order of the table.
+    /// Whether rows must be returned in table order.
     pub in_order: bool,
-    /// If other partitions may take over the last of the blocks.
+    /// The partition's range, if other partitions may steal the last blocks.
     pub run: Option<Run>,
-    /// Whether a stretch with a changed block is renewed at once.
+    /// Whether a row group with a changed block is refreshed immediately.
     renews: bool,
-    /// For stretches that neither come from the cache nor go there; and who may cancel while they give no rows.
+    /// The pushdown for row groups that bypass the cache, and the backend to check for interrupts while they return no
+    /// rows.
     pub pushdown: Option<(Pushdown, Arc<Backend>)>,
-    /// What is left of the current stretch behind the blocks that the decoder has.
+    /// The rest of the current row group, to be read after the blocks that the decoder is working on.
     parts: VecDeque<Part>,
     filling: Option<Filling>,
 }
 
-/// A stretch that is decoded for the cache.
+/// The state of a row group that is being decoded into the cache.
 struct Filling {
     first: BlockNo,
     sight: Sight,
-    /// It starts with the columns that are not decoded.
+    /// The row group being built. It starts with the cached columns that are not being decoded.
     stretch: Stretch,
-    /// The edition that the columns join, unless a block has changed.
+    /// The existing version that the new columns are added to. `None` if a block has changed.
     current: Option<Arc<Edition>>,
     columns: Vec<ColumnId>,
     batch_rows: Vec<usize>,
@@ -75,7 +76,7 @@ impl Stretches {
         blocks: Range<BlockNo>,
         cache_bytes: usize,
     ) -> Self {
-        // A serializable transaction has to meet every row version.
+        // A serializable transaction must examine every row version, so it bypasses the cache.
         let cache_bytes = if snapshot.serial_reader(heap.table()).is_some() { 0 } else { cache_bytes };
         snapshot.reveal_all();
         let (decoder, snapshot) = (Decoder::new(&heap, snapshot, &blocks), snapshot.lsn());
@@ -135,7 +136,8 @@ impl Stretches {
         Ok(())
     }
 
-    /// Makes the parts of a stretch, and says how many of its blocks the cache has. Nothing if all are still to be read.
+    /// Queues the sources of a row group's rows, and returns the number of blocks served from the cache. Returns `None`
+    /// if all blocks still have to be read.
     fn consult_cache(&mut self, blocks: Range<BlockNo>) -> PgResult<Option<usize>> {
         let first = blocks.start;
         let sight = Sight { snapshot: self.snapshot, changed_at: self.heap.last_changes(blocks.clone())? };
@@ -177,7 +179,8 @@ impl Stretches {
         Ok(None)
     }
 
-    /// Has the valid blocks come from the cache and the others from their pages: in turns if the order matters.
+    /// Queues the valid blocks to be read from the cache and the others from heap pages, alternating between the two if
+    /// order matters.
     fn patch(
         &mut self,
         held: &Stretch,
@@ -228,7 +231,7 @@ impl Stretches {
     }
 }
 
-/// The batches of an edition that have rows of the chosen blocks, with only those rows.
+/// Returns the cached batches of a version that contain rows of the chosen blocks, with only those rows selected.
 fn pieces(
     stretch: &Stretch,
     edition: &Edition,
@@ -249,10 +252,11 @@ fn pieces(
     edition.batch_rows.iter().enumerate().filter_map(piece).collect()
 }
 
-/// Reads all columns of a table that have a layout into the column cache, as far as it has room. Returns the blocks read.
+/// Loads all of a table's columns that have an Arrow layout into the column cache, as far as space allows. Returns the
+/// number of blocks read.
 ///
 /// # Errors
-/// Those of reading the table, and cancelling.
+/// Fails if reading the table fails or the statement is cancelled.
 pub fn prewarm(
     heap: Arc<Heap>,
     (desc, env): (&TupleDesc, &dyn Env),
@@ -269,11 +273,11 @@ pub fn prewarm(
     Ok(blocks)
 }
 
-/// Brings the columns that the cache has of a table in memory up to date, and adds them for the stretches that follow.
-/// Stretches are passed over unless the instance `is_idle`.
+/// Refreshes a table's columns that are cached in memory, and loads the same columns for the row groups that follow.
+/// Row groups are skipped unless the instance `is_idle`.
 ///
 /// # Errors
-/// Those of reading the table, and cancelling.
+/// Fails if reading the table fails or the statement is cancelled.
 pub fn renew(
     heap: &Arc<Heap>,
     (desc, env): (&TupleDesc, &dyn Env),

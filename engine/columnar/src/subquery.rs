@@ -1,6 +1,7 @@
-//! Subqueries in expressions that do not depend on the row: a value, or the rows that ANY and ALL look at.
+//! Uncorrelated subqueries in expressions, whose result is a value or the rows that ANY and ALL compare with.
 //!
-//! They run before the subtree does. The row executor might never come to one, so its error counts only when a row does.
+//! They run before the subtree. The row executor might never evaluate a subquery, so its error is raised only if a row
+//! reaches it.
 
 mod compared;
 mod set;
@@ -28,11 +29,11 @@ pub(crate) enum Answer {
     Compared(Compared),
 }
 
-/// A subquery's rows while they are read.
+/// Reads a subquery's rows and tracks the memory that its result uses.
 pub(crate) struct Reading<'a> {
     pub rows: &'a mut dyn OffloadedRows,
     pub frame: Vec<Datum>,
-    /// What the answer may still take.
+    /// The memory that the result may still use.
     pub memory_bytes: usize,
 }
 
@@ -51,7 +52,8 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// What is made of the only row; NULL if there is none.
+    /// Builds the result from the subquery's single row. Returns NULL if there is no row, and an error if there are
+    /// several.
     fn only(&mut self, answer: impl FnOnce(&Self) -> PgResult<Answer>) -> PgResult<Answer> {
         if !self.next()? {
             return Ok(Answer::Value(Datum::Null));
@@ -67,7 +69,7 @@ impl Reading<'_> {
     fn array(&mut self, column: Slot, element_type: Oid, multidim: bool) -> PgResult<Datum> {
         let mut elements = Vec::new();
         while self.next()? {
-            // The array is a copy.
+            // Counted twice, because the array is a copy of the elements.
             self.keep(2 * size_of::<Datum>() + self.get(column).payload_bytes())?;
             limits::reserve_elements(&mut elements, 1)?;
             elements.push(self.get(column).clone());
@@ -76,7 +78,8 @@ impl Reading<'_> {
     }
 }
 
-/// Whether the row executor stops reading a subquery when it knows the answer, and so may never meet a row that fails.
+/// Whether the row executor stops reading a subquery once the result is known, and so might never reach a row that
+/// fails.
 pub(crate) fn is_read_in_part(kind: &SubPlanKind) -> bool {
     matches!(kind, SubPlanKind::Exists | SubPlanKind::Quantified { .. })
 }
@@ -104,7 +107,7 @@ impl Answer {
         }
     }
 
-    /// The subquery's value for each row of the left sides.
+    /// Returns the value of the subquery expression for each row of the left-hand operands.
     pub(crate) fn apply(&self, around: &Surroundings, lefts: &[Column], rows: usize) -> PgResult<Column> {
         match self {
             Answer::Value(value) => Ok(Column::Same(value.clone())),

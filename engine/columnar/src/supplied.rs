@@ -1,5 +1,5 @@
-//! Rows that are in no table: of functions, VALUES and stored WITH queries. The row executor supplies all of them before
-//! the subtree starts.
+//! Input rows that do not come from a table: those of functions, VALUES and materialised WITH queries. The row executor
+//! supplies all of them before the subtree starts.
 
 use crate::error::from_datafusion;
 use crate::program_exec::schema_of_types;
@@ -17,10 +17,10 @@ use redoubt_exec::Supplier;
 use redoubt_plan::{NodeId, Slot};
 use std::sync::{Arc, OnceLock};
 
-/// A batch ends when its values have about so many bytes.
+/// A batch ends when its values reach about this size.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
-/// The rows of one node.
+/// The rows that the row executor supplies for one plan node.
 #[derive(Debug)]
 pub(crate) struct Supplied {
     node: NodeId,
@@ -35,7 +35,7 @@ impl Supplied {
         Supplied { node, columns, schema, batches: OnceLock::new() }
     }
 
-    /// Gets the rows. They count against the subtree's memory.
+    /// Fetches the rows from the row executor, and charges them to the subtree's memory pool.
     pub(crate) fn fill(&self, supplier: Supplier<'_>, context: &TaskContext) -> PgResult<()> {
         let memory = MemoryConsumer::new("supplied rows").register(context.memory_pool());
         let (mut batches, mut open) = (Vec::new(), self.begin());
@@ -44,7 +44,7 @@ impl Supplied {
             let options = RecordBatchOptions::new().with_row_count(Some(open.rows));
             let batch = RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)
                 .map_err(|error| PgError::internal(format!("Arrow: {error}")))?;
-            // Rows without columns have to end somewhere too.
+            // Charge at least a byte per row, so that rows without columns are limited too.
             memory
                 .try_grow(batch.get_array_memory_size() + open.rows)
                 .map_err(|error| from_datafusion(&error))?;

@@ -1,4 +1,5 @@
-//! The tasks of a subtree work for its statement: their memory is the session's, and its interrupts reach their functions.
+//! Ties a subtree's tasks to its statement: their memory is charged to the session, and the functions that they call
+//! see its interrupts.
 
 use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use futures_util::future::BoxFuture;
@@ -11,20 +12,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 type Output = Box<dyn Any + Send>;
 
-/// Has the tasks that DataFusion starts inherit from the one that starts them.
+/// Makes the tasks that DataFusion spawns inherit the session context of the spawning task.
 pub(crate) fn install_tracer() {
-    // It is there already if the pool could not be started before.
+    // The tracer is already installed if an earlier attempt to start the pool failed.
     let _installed = set_join_set_tracer(&Inheritance);
 }
 
-/// For each thread of the pool.
+/// Initialises a thread of the pool.
 pub(crate) fn prepare_thread() {
     redoubt_functions::memory::set_wait_hook(|wait| tokio::task::block_in_place(wait));
 }
 
-/// What stops the tasks of one subtree: an interrupt of its session, or the end of the subtree's run.
+/// The conditions that stop a subtree's tasks: an interrupt of the session, or the end of the subtree's execution.
 ///
-/// The second matters because the session clears an interrupt when it reports it, and a task that never yields cannot be aborted.
+/// The second is needed because the session clears an interrupt when it reports it, and a task that never yields cannot
+/// be aborted.
 pub(crate) struct SubtreeInterrupts {
     backend: Arc<Backend>,
     has_ended: AtomicBool,
@@ -35,7 +37,7 @@ impl SubtreeInterrupts {
         Arc::new(SubtreeInterrupts { backend, has_ended: AtomicBool::new(false) })
     }
 
-    /// Nobody wants more rows. Each task fails at its next check.
+    /// Signals that no more rows are needed. Each task fails at its next interrupt check.
     pub(crate) fn end(&self) {
         self.has_ended.store(true, Ordering::Relaxed);
     }
@@ -47,7 +49,7 @@ impl Interruptible for SubtreeInterrupts {
     }
 }
 
-/// Fails if the session was asked to stop. The interrupt stays: the session's own thread reports it.
+/// Fails if the session has a pending interrupt. The interrupt is not cleared; the session's own thread reports it.
 pub(crate) fn check_session(backend: &Backend) -> PgResult<()> {
     if !backend.interrupts().is_pending() {
         return redoubt_functions::memory::check();

@@ -1,4 +1,4 @@
-//! Functions of texts over whole arrays.
+//! Vectorised string functions.
 
 use crate::evaluate::Column;
 use crate::kernels::{comparison_of, holds};
@@ -8,7 +8,7 @@ use memchr::memmem::Finder;
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
-/// Nothing for a call that has no kernel.
+/// Evaluates a function call with a kernel. Returns `None` if there is no kernel for it.
 pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
     let [Column::Each(Repr::Text, texts), others @ ..] = operands else { return None };
     let texts = texts.as_string_view();
@@ -30,7 +30,7 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
                 rests.map(|rest| rest.map(|rest| &rest[..offset(rest, count)])).collect();
             return Some(Column::Each(Repr::Text, Arc::new(parts)));
         }
-        // char(n) as text
+        // cast from char(n) to text
         (401, []) => {
             let trimmed: StringViewArray =
                 texts.iter().map(|text| text.map(|text| text.trim_end_matches(' '))).collect();
@@ -41,7 +41,7 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
             let (pattern, is_like) = (Pattern::of(pattern)?, matches!(proc_oid, 850 | 1631));
             BooleanArray::from_unary(texts, |text| pattern.matches(text.as_bytes()) == is_like)
         }
-        // equality of char(n); their order depends on the database's locale
+        // equality of char(n); ordering is not handled, since it depends on the database's locale
         (1048 | 1053, [Column::Same(Datum::Text(other))]) => {
             let (comparison, other) = (comparison_of(proc_oid)?, other.trim_end_matches(' '));
             BooleanArray::from_unary(texts, |text| holds(comparison, text.trim_end_matches(' ').cmp(other)))
@@ -51,7 +51,7 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
     Some(Column::Each(Repr::Bool, Arc::new(truths)))
 }
 
-/// A pattern of LIKE that has `%` and no other special character.
+/// A LIKE pattern whose only special character is `%`.
 struct Pattern<'a> {
     prefix: &'a [u8],
     inner: Vec<Finder<'a>>,

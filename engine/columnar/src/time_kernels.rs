@@ -1,4 +1,5 @@
-//! `extract` of the whole fields of dates and timestamps, over arrays. Infinities are the function's to judge.
+//! Vectorised `extract` of integer-valued fields from dates and timestamps. Infinities fall back to the scalar
+//! function.
 
 use crate::decimal;
 use crate::evaluate::Column;
@@ -21,7 +22,7 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
     if times.values().iter().any(|time| infinities.contains(time)) {
         return None;
     }
-    // What lies under a NULL is any number.
+    // The value stored under a NULL is arbitrary.
     let times = times.iter().map(Option::unwrap_or_default);
     let dates = times.clone().map(|time| year_month_day(time.div_euclid(units_per_day) as i32));
     let minutes = times.map(|time| time.rem_euclid(DAY_US) / MINUTE_US);

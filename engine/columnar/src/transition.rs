@@ -1,8 +1,8 @@
-//! Aggregates by the row executor's own transition and final functions.
+//! Aggregates computed with the row executor's transition and final functions.
 //!
-//! Rows are taken in as they come, so these plans read their tables in one partition: what depends on the
-//! order of rows (float sums, `array_agg`) comes out as in the row executor. Their states have no form
-//! outside this process, so they can be neither merged nor spilled: the rows of groups that find no room are.
+//! Rows are aggregated in arrival order, so these plans read their tables in a single partition, and order-dependent
+//! results (float sums, `array_agg`) match the row executor's. The states cannot be serialised, so they can be neither
+//! merged nor spilled. Instead, the input rows of groups that do not fit in memory are spilled.
 
 mod moving;
 
@@ -29,10 +29,10 @@ use redoubt_plan::{NodeId, NodeKind};
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Aggregates that do not depend on the order in which values come: `count`, and `sum` and `avg` of exact numbers.
+/// The OIDs of aggregates that do not depend on input order: `count`, and `sum` and `avg` of exact numbers.
 pub(crate) const EXACT: [Oid; 9] = [2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
 
-/// What a call's rows are sorted by before they are taken in. These keys' columns follow those of the arguments.
+/// Returns the keys by which a call's input is sorted before aggregation. Their columns follow those of the arguments.
 pub(crate) fn sort_keys(call: &AggCall) -> &[SortKey] {
     match &call.expr {
         Expr::Aggregate(aggregate) if EXACT.contains(&aggregate.proc_oid) => &[],
@@ -40,18 +40,18 @@ pub(crate) fn sort_keys(call: &AggCall) -> &[SortKey] {
     }
 }
 
-/// Whether a call's state grows with its rows, as those of `array_agg` and `string_agg` do.
+/// Whether a call's state grows with its input, as those of `array_agg` and `string_agg` do.
 pub(crate) fn collects(call: &AggCall) -> bool {
     let is_string = matches!(call.result_type, types::TEXT | types::BYTEA);
     is_opaque(call.result_type) || is_string && matches!(call.transition, Transition::State(_))
 }
 
-/// One group's state of one call.
+/// The state of one aggregate call for one group.
 struct State {
     state: AggState,
-    /// No row has been taken in yet and there is no initial value.
+    /// Whether no row has been aggregated yet and there is no initial value, like PostgreSQL's `noTransValue`.
     blank: bool,
-    /// DISTINCT: the keys of the arguments that have been taken in.
+    /// For DISTINCT, the keys of the arguments aggregated so far.
     seen: HashSet<Box<[u8]>>,
 }
 
@@ -65,7 +65,7 @@ impl State {
     }
 }
 
-/// The states of a call.
+/// An accumulator that runs one call's transition function, with one state per group.
 pub(crate) struct Transitions {
     around: Arc<Surroundings>,
     node: NodeId,
@@ -74,11 +74,11 @@ pub(crate) struct Transitions {
     result: Repr,
     states: Vec<State>,
     waiting: Waiting,
-    /// About what the states hold outside themselves.
+    /// The approximate heap memory that the states own.
     bytes: usize,
 }
 
-/// A guess of what a state of its own takes, since none can be asked.
+/// The assumed size of an internal state, since states do not report their size.
 const STATE_BYTES: usize = 160;
 
 impl Transitions {
@@ -125,7 +125,7 @@ impl Transitions {
         let readers: Vec<Reader<'_>> =
             values.iter().zip(&self.args).map(|(array, repr)| Reader::new(*repr, array)).collect();
         let context = around.context(call.transition_site);
-        // The state goes before the arguments of an ordinary function.
+        // An ordinary transition function takes the state as its first argument.
         let mut args = vec![Datum::Null; count + 1];
         let mut scratch = Vec::new();
         let keeps_rows = collects(call);
@@ -210,7 +210,7 @@ fn call_of(around: &Surroundings, node: NodeId, at: usize) -> PgResult<&AggCall>
     }
 }
 
-/// One row into a state; strictness as the row executor has it.
+/// Advances a state by one row, handling strict functions as the row executor does.
 fn take_in(call: &AggCall, context: &CallContext<'_>, state: &mut State, args: &mut [Datum]) -> PgResult<()> {
     if call.strict {
         if state.blank {
@@ -245,7 +245,7 @@ fn apply(
     }
 }
 
-/// What the final function gets beside the state: the direct arguments, which are constants, and dummy NULLs.
+/// Returns the final function's arguments after the state: the direct arguments, which are constants, and dummy NULLs.
 fn direct_arguments(around: &Surroundings, call: &AggCall) -> PgResult<Vec<Datum>> {
     let Some(finalizer) = &call.finalizer else { return Ok(Vec::new()) };
     let mut batch = Batch::new(around, 1);

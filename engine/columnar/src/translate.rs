@@ -1,9 +1,9 @@
-//! From a row plan's subtree to a DataFusion physical plan.
+//! Translates a subtree of a row plan into a DataFusion physical plan.
 //!
-//! Our planner has chosen scans, join order and methods; each of its nodes becomes DataFusion's node of the
-//! same kind, between nodes that run the plan's own compiled programs. DataFusion's planner and optimiser are
-//! not used, so nothing is decided by rules that know SQL in general but not PostgreSQL. What has no exact
-//! counterpart is refused by name, and stays with the row executor.
+//! Our planner has already chosen the scans, join order and join methods. Each of its nodes becomes the DataFusion node
+//! of the same kind, between nodes that run the plan's compiled programs. DataFusion's planner and optimiser are not
+//! used, since their rules follow generic SQL semantics rather than PostgreSQL's. Anything without an exact equivalent
+//! is rejected with a message that names it, and stays with the row executor.
 
 mod group;
 mod join;
@@ -45,7 +45,7 @@ use redoubt_txn::Backend;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Why a subtree stays with the row executor: what has no translation.
+/// The reason why a subtree stays with the row executor: the feature that cannot be translated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal(pub String);
 
@@ -61,13 +61,13 @@ impl From<DataFusionError> for Refusal {
     }
 }
 
-/// Opens the tables of a plan that is going to run.
+/// A callback that opens the tables of a plan that is about to run.
 pub(crate) type OpenSource<'a> = &'a dyn Fn(NodeId, Oid) -> PgResult<Source>;
 
-/// A translated subtree: the node, and which slots its columns are for.
+/// A translated subtree: its DataFusion node, and the slot that each output column belongs to.
 pub(crate) struct Built {
     pub exec: Arc<dyn ExecutionPlan>,
-    /// `None` for columns that nobody above asks for (keys).
+    /// `None` for columns that no parent node reads, such as keys.
     pub columns: Vec<Option<(Slot, Repr)>>,
 }
 
@@ -76,30 +76,31 @@ pub(crate) struct Translator<'a> {
     plan: &'a Plan,
     around: Arc<Surroundings>,
     backend: Option<Arc<Backend>>,
-    /// Absent while it is only asked whether the subtree can be translated.
+    /// `None` during a trial translation, which only checks whether the subtree can be translated.
     open: Option<OpenSource<'a>>,
     partitions: usize,
-    /// The readers that the plan may be divided among.
+    /// The readers that the plan may be distributed across.
     pub team: Option<&'a Team>,
-    /// Whether rows have to come in the row executor's order.
+    /// Whether rows must be produced in the row executor's order.
     in_order: bool,
-    /// It computes values that the row executor may leave out, so an error in one need not be the statement's.
+    /// Whether the subtree computes values that the row executor might skip, so that an error in one need not fail the
+    /// statement.
     pub computes_ahead: bool,
-    /// Grouping sets so far.
+    /// The number of grouping sets translated so far.
     sets: usize,
-    /// What joins have asked of scans that are still to be translated.
+    /// The key filters that joins have pushed down to scans that are not translated yet.
     probes: HashMap<NodeId, Vec<Work>>,
-    /// Subqueries that have to run first.
+    /// The subqueries that must run before the subtree starts.
     pub subqueries: Vec<SubPlanId>,
-    /// What the session has to tell first.
+    /// The values to fetch from the session before the subtree starts.
     pub questions: Questions,
-    /// Rows that the row executor has to supply first, by their nodes' numbers.
+    /// The rows that the row executor must supply before the subtree starts, by node ID.
     pub supplied: BTreeMap<u32, Arc<Supplied>>,
     /// The layouts of slots written in the subtree.
     layouts: HashMap<Slot, Repr>,
-    /// What each node of the plan has become.
+    /// The DataFusion node for each plan node.
     pub built: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
-    /// An error of opening a table, to be told instead of the refusal.
+    /// An error from opening a table, to be reported instead of the translation failure.
     pub error: Option<redoubt_error::PgError>,
 }
 
@@ -130,7 +131,7 @@ impl<'a> Translator<'a> {
         }
     }
 
-    /// Translates the subtree under a node into a plan of one partition.
+    /// Translates the subtree at `root` into a plan with a single output partition.
     pub(crate) fn translate(&mut self, root: NodeId) -> Translated<Built> {
         if order::is_read_in_order(self.plan, root) {
             (self.in_order, self.partitions, self.team) = (true, 1, None);
@@ -146,7 +147,7 @@ impl<'a> Translator<'a> {
     fn node(&mut self, id: NodeId) -> Translated<Built> {
         let node = self.plan_node(id);
         let built = match &node.kind {
-            // Every part of it is named, so that one that is added does not go unnoticed.
+            // The pattern lists every field, so that adding one causes a compile error here.
             NodeKind::SeqScan(SeqScan { scan, sample: None }) => self.scan(id, scan)?,
             NodeKind::SeqScan(SeqScan { scan: _, sample: Some(_) }) => return refuse("TABLESAMPLE"),
             NodeKind::SubqueryScan { child, .. }
@@ -179,9 +180,9 @@ impl<'a> Translator<'a> {
         Ok(Built { exec, columns: built.columns })
     }
 
-    /// A child's rows, if a condition holds.
+    /// Translates a child whose rows are returned only if a one-time filter is true.
     fn gated(&mut self, child: NodeId, condition: &Program) -> Translated<Built> {
-        // Supplied rows are computed ahead, and might fail where the condition is there to prevent it.
+        // Supplied rows are computed in advance, and might raise an error that the condition is meant to prevent.
         if has_supplied(self.plan, child) {
             return refuse("a condition that is tested once before other rows than tables'");
         }
@@ -192,7 +193,7 @@ impl<'a> Translator<'a> {
         Ok(Built { exec, columns: wanted.into_iter().map(Some).collect() })
     }
 
-    /// A scan, with the node's filter and projection.
+    /// Translates a scan, including the node's filter and projection.
     fn scan(&mut self, id: NodeId, scan: &ScanColumns) -> Translated<Built> {
         if !scan.system.is_empty() {
             return refuse("system columns");
@@ -241,7 +242,7 @@ impl<'a> Translator<'a> {
         Ok(Built { exec: Arc::new(exec), columns: wanted.into_iter().map(Some).collect() })
     }
 
-    /// A node's filter and projection, around `between`.
+    /// Returns a node's filter, then the operations in `between`, then its projection.
     fn work_of(&mut self, node: &PlanNode, mut between: Vec<Work>) -> Translated<Vec<Work>> {
         if let Some(filter) = &node.filter {
             self.learn(&filter.program)?;
@@ -254,15 +255,15 @@ impl<'a> Translator<'a> {
         Ok(between)
     }
 
-    /// What is wanted of a node above it.
+    /// Returns the slots that a node's parents need, with their layouts.
     fn live(&self, node: &PlanNode) -> Vec<(Slot, Repr)> {
         node.live.iter().map(|slot| (*slot, self.layout_or_any(*slot))).collect()
     }
 
-    /// A node's filter and projection over what the node itself delivers, down to what is wanted above it.
+    /// Applies a node's filter and projection to its output, keeping only the columns that its parents need.
     fn finish(&mut self, node: &PlanNode, built: Built) -> Translated<Built> {
         let (work, wanted) = (self.work_of(node, Vec::new())?, self.live(node));
-        // A nested loop can return many batches without reading one. The program above it checks for interrupts.
+        // A nested loop can return many batches without reading any. The program node above it checks for interrupts.
         let needs_check = matches!(node.kind, NodeKind::NestedLoop(_));
         if work.is_empty()
             && !needs_check
@@ -287,7 +288,7 @@ impl<'a> Translator<'a> {
         Ok(if self.in_order { ChainExec::over(union) } else { union })
     }
 
-    /// All rows of each child in turn; every child writes the same slots.
+    /// Translates an Append: all rows of each child in turn. Every child writes the same slots.
     fn append(&mut self, children: &[NodeId]) -> Translated<Built> {
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::with_capacity(children.len());
         let mut columns: Option<Vec<Option<(Slot, Repr)>>> = None;
@@ -310,7 +311,7 @@ impl<'a> Translator<'a> {
     }
 }
 
-/// The same rows in one partition.
+/// Merges a node's output into a single partition.
 pub(crate) fn one_partition(built: Built) -> Built {
     if built.exec.output_partitioning().partition_count() <= 1 {
         return built;
@@ -323,7 +324,7 @@ fn has_supplied(plan: &Plan, root: NodeId) -> bool {
     is_supplied(kind) || redoubt_plan::children(kind).into_iter().any(|child| has_supplied(plan, child))
 }
 
-/// What a node that has no translation is called in the message.
+/// Returns the description of an untranslatable node for the error message.
 fn name_of(kind: &NodeKind) -> &'static str {
     match kind {
         NodeKind::ProjectSet(_) => "set-returning functions",

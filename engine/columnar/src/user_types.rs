@@ -1,6 +1,8 @@
-//! Domains lie as the types below them, and enums as numbers in their order.
+//! Layouts of user-defined types. Domains are stored as their base types, and enums as integers that sort in the enum's
+//! order.
 //!
-//! There is no catalog here, so no function may see such a type that would look it up, as `to_json` does.
+//! There is no catalog access here, so these types must not be passed to functions that look them up, such as
+//! `to_json`.
 
 use redoubt_error::PgResult;
 use redoubt_functions::{EnumValue, Env, Oid, types};
@@ -8,13 +10,13 @@ use redoubt_plan::Plan;
 use redoubt_version::is_built_in;
 use std::collections::BTreeMap;
 
-/// As [`Plan::base_types`].
+/// See [`Plan::base_types`].
 pub(crate) type BaseTypes = BTreeMap<Oid, Oid>;
 
 /// Fills in [`Plan::base_types`].
 ///
 /// # Errors
-/// Those of reading the catalog.
+/// Fails if the catalog cannot be read.
 pub fn with_base_types(plan: Plan, env: &dyn Env) -> PgResult<Plan> {
     let columns = plan.ranges.iter().flat_map(|range| &range.columns);
     Ok(Plan { base_types: base_types(columns.map(|column| column.type_oid), env)?, ..plan })
@@ -35,13 +37,13 @@ pub(crate) fn base_types(of: impl Iterator<Item = Oid>, env: &dyn Env) -> PgResu
     Ok(bases)
 }
 
-/// The type whose layout a type has.
+/// Returns the type whose layout a type uses: a domain's base type, or `anyenum` for an enum.
 pub(crate) fn base_type(bases: &BaseTypes, type_oid: Oid) -> Oid {
     let type_oid = below_domains(bases, type_oid);
     bases.get(&type_oid).copied().unwrap_or(type_oid)
 }
 
-/// The type that a function is told for an argument.
+/// Resolves domains to their base type, which is the argument type passed to functions.
 pub(crate) fn below_domains(bases: &BaseTypes, mut type_oid: Oid) -> Oid {
     while let Some(base) = bases.get(&type_oid).filter(|base| **base != types::ANYENUM) {
         type_oid = *base;
@@ -49,7 +51,7 @@ pub(crate) fn below_domains(bases: &BaseTypes, mut type_oid: Oid) -> Oid {
     type_oid
 }
 
-/// A member's position, which never changes, and then its OID.
+/// Encodes an enum value as its sort position, which never changes, followed by its OID.
 pub(crate) fn enum_number(member: EnumValue) -> i64 {
     i64::from(ordered(member.sort.to_bits().cast_signed())) << 32 | i64::from(member.oid)
 }
@@ -58,7 +60,7 @@ pub(crate) fn enum_member(number: i64) -> EnumValue {
     EnumValue { oid: number as Oid, sort: f32::from_bits(ordered((number >> 32) as i32).cast_unsigned()) }
 }
 
-/// From a float's bits to an integer in the same order, and back.
+/// Maps a float's bits to an integer with the same ordering. The mapping is its own inverse.
 fn ordered(bits: i32) -> i32 {
     if bits < 0 { bits ^ i32::MAX } else { bits }
 }

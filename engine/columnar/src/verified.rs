@@ -1,13 +1,13 @@
-//! Which functions may run outside a session: facts from PostgreSQL's `pg_proc`.
+//! The functions that may run outside a session, derived from PostgreSQL's `pg_proc`.
 //!
-//! A function is called here by the same code as in the row executor, so its results are the same if it
-//! looks at nothing but its arguments (and the settings, which go along). PostgreSQL's own declaration
-//! says which those are: `provolatile` is `i`.
+//! Functions are called here through the same code as in the row executor, so the results are the same if they depend
+//! only on their arguments (and on settings, which are copied). PostgreSQL declares such functions with `provolatile` =
+//! `i`.
 
 use redoubt_functions::Oid;
 
-/// Built-in functions in language `internal`, immutable, whose arguments and result are all of types
-/// with a layout here or polymorphic, and whose code is in `redoubt_functions`; ascending.
+/// The OIDs, ascending, of immutable built-in functions in language `internal` that are implemented in
+/// `redoubt_functions`, and whose argument and result types are all polymorphic or have an Arrow layout.
 #[rustfmt::skip]
 const IMMUTABLE: &[Oid] = &[
     56, 57, 60, 61, 62, 63, 64, 65, 66, 67, 70, 72, 73, 74, 77, 78, 79, 84, 115, 116, 125, 126, 127, 128,
@@ -90,9 +90,9 @@ const IMMUTABLE: &[Oid] = &[
     6371, 6372, 6382, 6383, 6384, 6412,
 ];
 
-/// Stable ones that look only at `TimeZone`, `DateStyle` and the transaction's time: casts and comparisons
-/// between date, timestamp and timestamptz, `extract`, `date_part`, `date_trunc`, `to_char` and its
-/// inverses, `make_timestamptz`, `now`.
+/// Stable functions that depend only on `TimeZone`, `DateStyle` and the transaction's start time: casts and comparisons
+/// between date, timestamp and timestamptz, `extract`, `date_part`, `date_trunc`, `to_char` and its inverses,
+/// `make_timestamptz` and `now`.
 #[rustfmt::skip]
 const OF_SETTINGS: &[Oid] = &[
     1171, 1174, 1178, 1189, 1190, 1217, 1284, 1299, 1388, 1768, 1770, 1772, 1773, 1774, 1775, 1776, 1777, 1778,
@@ -101,21 +101,22 @@ const OF_SETTINGS: &[Oid] = &[
     6221, 6223, 6334, 6335,
 ];
 
-/// Stable ones that write values of any type as text or JSON, which for types with a layout takes the settings alone:
-/// `array_to_string`, `concat`, `concat_ws`, `format`, `to_json`, `json_build_object` and their kin.
+/// Stable functions that output values of any type as text or JSON. For types with an Arrow layout they depend only on
+/// settings: `array_to_string`, `concat`, `concat_ws`, `format`, `to_json`, `json_build_object` and similar.
 #[rustfmt::skip]
 const OF_OUTPUT: &[Oid] = &[
     384, 395, 3058, 3059, 3153, 3154, 3176, 3198, 3199, 3200, 3201, 3271, 3272, 3273, 3274, 3539, 3540, 3787,
 ];
 
-/// The comparisons of enums, which look at their values alone.
+/// The enum comparison functions, which depend only on their arguments.
 pub(crate) const OF_ENUMS: &[Oid] = &[3508, 3509, 3510, 3511, 3512, 3513];
 
-/// Stable and strict ones that the session calls once, if their arguments are constant: `current_user`, `session_user`,
-/// `current_database`, `current_schema`, `current_setting`, `transaction_timestamp`, `statement_timestamp`, `pg_has_role`.
+/// Stable, strict functions that the session evaluates once in advance, if their arguments are constant:
+/// `current_user`, `session_user`, `current_database`, `current_schema`, `current_setting`, `transaction_timestamp`,
+/// `statement_timestamp` and `pg_has_role`.
 pub(crate) const OF_SESSION: &[Oid] = &[745, 746, 861, 1402, 2077, 2647, 2648, 2709, 2710, 3294];
 
-/// Whether a function, by `pg_proc.oid`, may run outside a session.
+/// Whether the function with this `pg_proc.oid` may run outside a session.
 pub(crate) fn is_verified(proc_oid: Oid) -> bool {
     [IMMUTABLE, OF_SETTINGS, OF_OUTPUT, OF_ENUMS].iter().any(|list| list.binary_search(&proc_oid).is_ok())
 }
@@ -124,7 +125,7 @@ pub(crate) fn is_verified(proc_oid: Oid) -> bool {
 mod tests {
     use super::*;
 
-    /// Others are the session's, or not built.
+    /// Functions outside the library either need the session or are not implemented.
     #[test]
     fn all_are_in_the_function_library() {
         let mut rows = include_str!("../../catalog/facts/pg_proc.tsv").lines().map(|row| row.split('\t'));

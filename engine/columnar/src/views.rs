@@ -1,12 +1,13 @@
-//! Views of texts and bytes keep, and are charged for, all of the buffers that they point into.
+//! Compaction of string and binary view arrays, which retain, and are charged for, all the buffers that they point
+//! into.
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use std::sync::Arc;
 
-/// Each batch of a join's results gets a copy of the list of buffers.
+/// Arrays with more buffers than this are compacted, because each output batch of a join copies the buffer list.
 const MAX_BUFFERS: usize = 8;
 
-/// Copies the values of views into a buffer of their own.
+/// Copies the values of a view array into a new buffer that only it uses.
 pub(crate) fn with_own_bytes(array: ArrayRef) -> ArrayRef {
     match (array.as_string_view_opt(), array.as_binary_view_opt()) {
         (Some(views), _) if !views.data_buffers().is_empty() => Arc::new(views.gc()),
@@ -15,7 +16,7 @@ pub(crate) fn with_own_bytes(array: ArrayRef) -> ArrayRef {
     }
 }
 
-/// The same, but only if they have many buffers or use little of them.
+/// Like `copy_view_buffers`, but only if the array has many buffers or uses little of them.
 pub(crate) fn compact(array: ArrayRef) -> ArrayRef {
     let is_sparse = |buffers: usize, used_bytes: &dyn Fn() -> usize| {
         let held_bytes = array.get_buffer_memory_size().saturating_sub(array.len() * 16);

@@ -1,4 +1,4 @@
-//! The rows of an aggregate with ORDER BY, of all its groups, until they are sorted.
+//! Buffers and sorts the input rows of an aggregate with ORDER BY, for all of its groups.
 
 use redoubt_access::value::{Values, encode};
 use redoubt_error::PgResult;
@@ -6,14 +6,14 @@ use redoubt_functions::Datum;
 
 #[derive(Default)]
 pub(crate) struct Waiting {
-    /// Of each row its sort keys, then its arguments as the heap stores them.
+    /// For each row, its sort keys followed by its arguments in the heap encoding.
     bytes: Vec<u8>,
     rows: Vec<Row>,
 }
 
 struct Row {
     group: usize,
-    /// The first bytes of the keys, which decide most comparisons.
+    /// The first eight bytes of the keys, which decide most comparisons.
     head: u64,
     keys_at: usize,
     args_at: usize,
@@ -28,12 +28,12 @@ impl Waiting {
         args.iter().try_for_each(|arg| encode(arg, &mut self.bytes))
     }
 
-    /// The bytes count twice, for the results that are made of them.
+    /// Returns the memory to charge. The data counts twice, to allow for the results built from it.
     pub(crate) fn size_bytes(&self) -> usize {
         2 * self.bytes.len() + size_of_val(&*self.rows)
     }
 
-    /// Puts the rows in order for [`Waiting::pop`]: by groups and keys, and ties as they came.
+    /// Sorts the rows for [`OrderedInput::pop`]: by group, then by keys, with ties in arrival order.
     pub(crate) fn sort(&mut self) {
         let keys = |row: &Row| (&self.bytes[row.keys_at..row.args_at], row.keys_at);
         self.rows.sort_unstable_by(|a, b| {
@@ -41,7 +41,7 @@ impl Waiting {
         });
     }
 
-    /// Reads the next row's arguments, if it is of this group.
+    /// Reads the next row's arguments. Returns false if there is no next row in this group.
     pub(crate) fn pop(&mut self, group: usize, args: &mut [Datum]) -> PgResult<bool> {
         let Some(row) = self.rows.pop_if(|row| row.group == group) else { return Ok(false) };
         let mut values = Values::new(&self.bytes[row.args_at..]);

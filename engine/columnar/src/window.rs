@@ -1,7 +1,7 @@
-//! Window functions: a node that takes in all rows, sorts them, and computes each function for all at once.
+//! The window function node. It reads all rows, sorts them, and computes each function for all rows at once.
 //!
-//! It sorts by the row executor's algorithm, so that both number equal rows alike when they get them in the same order.
-//! What does not fit in memory is computed by [`spilled`].
+//! It uses the row executor's sort algorithm, so that both executors number equal rows identically given the same input
+//! order. Inputs that do not fit in memory are handled by [`spilled`].
 
 mod frame;
 mod functions;
@@ -40,16 +40,16 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// What sorting and a function need for each row, beside its columns.
+/// The memory per row that sorting and one function need, in addition to the row's columns.
 const ROW_BYTES: usize = 64;
 
-/// What is computed, over the input's columns by their places.
+/// The definition of a window and its functions. Input columns are referenced by position.
 pub(crate) struct Window {
-    /// So many of the first columns are passed on; the results follow them.
+    /// The number of leading input columns that are passed through. The function results follow them.
     pub passed: usize,
-    /// Empty if the rows come sorted.
+    /// The columns to sort by. Empty if the input is already sorted.
     pub sort: Vec<(usize, SortOptions)>,
-    /// Those of PARTITION BY, then those of ORDER BY.
+    /// The key columns: those of PARTITION BY, then those of ORDER BY.
     pub keys: Range<usize>,
     pub partition_keys: usize,
     pub frame: Frame,
@@ -62,7 +62,7 @@ impl Window {
         self.backend.as_deref().map_or(Ok(()), check_pending)
     }
 
-    /// The rows' places in the order of the keys.
+    /// Returns the row indices in sort order.
     fn order(&self, all: &RecordBatch) -> Result<UInt32Array> {
         if self.sort.is_empty() {
             return Ok((0..all.num_rows() as u32).collect());
@@ -93,7 +93,7 @@ impl Window {
         Ok(UInt32Array::from_iter_values(entries.iter().map(|entry| entry.1)))
     }
 
-    /// Each function's results for whole partitions, in the order of the keys.
+    /// Computes each function's results for complete partitions, in sort order.
     fn compute(&self, all: &RecordBatch, order: &UInt32Array) -> Result<Vec<ArrayRef>> {
         let sorted = |columns: Range<usize>| -> Result<Vec<ArrayRef>> {
             columns.map(|at| Ok(take(all.column(at), order, None)?)).collect()
@@ -118,7 +118,7 @@ impl Window {
     }
 }
 
-/// The first 16 bytes of a key, as numbers in the same order.
+/// Returns the first 16 bytes of a key as integers that compare in the same order.
 fn prefix(key: &[u8]) -> [u64; 2] {
     let (mut bytes, len) = ([0; 16], key.len().min(16));
     bytes[..len].copy_from_slice(&key[..len]);
@@ -126,7 +126,7 @@ fn prefix(key: &[u8]) -> [u64; 2] {
     [(whole >> 64) as u64, whole as u64]
 }
 
-/// The node. Its input has one partition.
+/// The node that computes window functions. Its input must have a single partition.
 pub(crate) struct WindowExec {
     input: Arc<dyn ExecutionPlan>,
     window: Arc<Window>,
@@ -154,12 +154,13 @@ impl WindowExec {
     }
 }
 
-/// The parts and the whole exist together for a moment.
+/// Returns the memory to reserve for a batch. It counts twice, since the batches and their concatenation briefly
+/// coexist.
 fn needed_bytes(batch: &RecordBatch) -> usize {
     2 * get_record_batch_memory_size(batch) + ROW_BYTES * batch.num_rows()
 }
 
-/// One run of the node.
+/// The state of one execution of a [`WindowExec`].
 struct Run {
     window: Arc<Window>,
     input_schema: SchemaRef,
@@ -186,7 +187,7 @@ impl Run {
         Ok(holding(results, Arc::new(self.memory)))
     }
 
-    /// The results of whole partitions.
+    /// Computes the output rows for complete partitions.
     fn computed(
         &self,
         batches: Vec<RecordBatch>,

@@ -1,4 +1,4 @@
-//! Aggregate calls at run time: states, transitions, results.
+//! Evaluation of aggregate calls: states, transition functions and final functions.
 
 use crate::exec::Exec;
 use crate::interpret::is_true;
@@ -13,16 +13,16 @@ use redoubt_plan::node::KeyEquality;
 use redoubt_plan::program::{SiteId, Step};
 use std::cmp::Ordering;
 
-/// One call's state within one group.
+/// The state of one aggregate call for one group.
 pub(crate) struct CallState {
     state: AggState,
-    /// No row has been taken in yet and there is no initial value.
+    /// Whether no row has been aggregated yet and there is no initial value, like PostgreSQL's `noTransValue`.
     blank: bool,
-    /// Rows waiting to be sorted, for DISTINCT and ORDER BY.
+    /// The input rows to be sorted, for DISTINCT and ORDER BY.
     waiting: Option<Box<ExternalSort<SortedRow>>>,
-    /// Bytes that the state has grown by and that are taken from a reservation.
+    /// The number of bytes by which the state has grown, which are charged to a reservation.
     grown: usize,
-    /// Rows that are in the state.
+    /// The number of rows aggregated into the state.
     rows: u64,
 }
 
@@ -40,19 +40,19 @@ impl CallState {
 }
 
 impl CallState {
-    /// The state is not needed any more: gives back what it has grown by.
+    /// Drops the state and returns its memory to the reservation.
     pub(crate) fn release(self, held: &mut Reservation) -> PgResult<()> {
         held.set(held.bytes() - self.grown)
     }
 }
 
-/// The states of all calls for a new group.
+/// Creates the states of all calls for a new group.
 pub(crate) fn new_states(calls: &[AggCall], x: &Exec<'_>) -> Box<[CallState]> {
     calls.iter().map(|call| CallState::new(call, x)).collect()
 }
 
 impl<'a> Exec<'a> {
-    /// Takes the current row into a call's state. What the state grows by is taken from `held`.
+    /// Adds the current row to a call's state. Any growth of the state is charged to `held`.
     #[inline(always)]
     pub(crate) fn accumulate(
         &mut self,
@@ -69,7 +69,7 @@ impl<'a> Exec<'a> {
             return self.keep_for_sort(call, waiting);
         }
         let first = match (&*call.program.steps, call.transition) {
-            // A column is read where it is.
+            // A plain column argument is read from its own slot, without copying.
             ([Step::Copy { from, to }], Transition::State(_))
                 if call.count == 1 && to.index() == call.args.index() + 1 =>
             {
@@ -89,7 +89,7 @@ impl<'a> Exec<'a> {
     #[inline(never)]
     fn keep_for_sort(&mut self, call: &'a AggCall, waiting: &mut ExternalSort<SortedRow>) -> PgResult<()> {
         self.run(&call.program)?;
-        // A strict transition would skip the row anyway; DISTINCT and ORDER BY need not see it.
+        // A strict transition function would skip the row anyway, so it need not be sorted.
         if call.strict && self.has_null_argument(call, call.args.index() + 1) {
             return Ok(());
         }
@@ -97,12 +97,12 @@ impl<'a> Exec<'a> {
         waiting.push(row, &mut |a, b| self.compare_waiting(call, a, b))
     }
 
-    /// The calls' arguments are already computed: takes them into the state.
+    /// Runs the transition function on the call's arguments, which must already be computed.
     pub(crate) fn transition(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<()> {
         self.transition_from(call, call.args.index() + 1, state)
     }
 
-    /// The same with the arguments in the frame from `first` on.
+    /// Like `transition`, with the arguments in the frame slots starting at `first`.
     #[inline(always)]
     fn transition_from(&mut self, call: &'a AggCall, first: usize, state: &mut CallState) -> PgResult<()> {
         if call.strict && self.has_null_argument(call, first) {
@@ -111,7 +111,7 @@ impl<'a> Exec<'a> {
         state.rows += 1;
         if call.strict {
             if state.blank {
-                // The first value is the state.
+                // The first value becomes the state.
                 state.blank = false;
                 state.state = AggState::Value(self.frame[first].clone());
                 return Ok(());
@@ -124,7 +124,7 @@ impl<'a> Exec<'a> {
         self.apply(call, first, (call.transition, call.transition_site), state)
     }
 
-    /// Takes the current row out of a moving aggregate's state; false if the state has to be built anew.
+    /// Removes the current row from a moving aggregate's state. Returns false if the state must be rebuilt.
     pub(crate) fn retract(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<bool> {
         let Some(inverse) = call.inverse else { return Ok(false) };
         if let Some(filter) = &call.filter
@@ -136,7 +136,7 @@ impl<'a> Exec<'a> {
         if call.strict && self.has_null_argument(call, call.args.index() + 1) {
             return Ok(true);
         }
-        // No inverse leads back to the state without rows, which may be NULL.
+        // The inverse function cannot restore the initial state, which may be NULL.
         if state.rows <= 1 {
             *state = CallState { grown: state.grown, ..CallState::new(call, self) };
             return Ok(true);
@@ -194,7 +194,7 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// The result of the state as it is; the state stays usable.
+    /// Returns the result for the current state, which remains usable.
     pub(crate) fn result(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<Datum> {
         match &call.finalizer {
             Some(finalizer) => self.finalize(finalizer, state),
@@ -226,7 +226,7 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// The order of rows that wait, by the call's keys.
+    /// Compares two buffered input rows by the call's sort keys.
     #[inline(always)]
     fn compare_waiting(&self, call: &AggCall, left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
         left.prefix.compare(&right.prefix).map_or_else(|| self.compare_inputs(call, left, right), Ok)
@@ -245,7 +245,7 @@ impl<'a> Exec<'a> {
         Ok(Ordering::Equal)
     }
 
-    /// Takes in the rows that waited, sorted, each distinct one once if that is asked.
+    /// Aggregates the buffered rows in sort order, skipping duplicates for DISTINCT.
     fn take_sorted(
         &mut self,
         call: &'a AggCall,
@@ -272,7 +272,8 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// Tells the transition function how each row compares with the hypothetical one, and with the row before it.
+    /// For a hypothetical-set aggregate, passes the transition function how each row compares with the hypothetical row
+    /// and with the previous row.
     fn place_hypothetical(
         &mut self,
         call: &'a AggCall,
@@ -307,7 +308,7 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// Arguments come first among the inputs.
+    /// Whether two buffered rows have equal arguments. The arguments are the first values of each row.
     fn same_arguments(&self, equalities: &[KeyEquality], left: &[Datum], right: &[Datum]) -> PgResult<bool> {
         for (equality, (left, right)) in equalities.iter().zip(left.iter().zip(right)) {
             if !same_key(self, equality, left, right)? {

@@ -1,25 +1,26 @@
-//! Sets of rows by place, for bitmap scans (PostgreSQL's src/backend/nodes/tidbitmap.c).
+//! Sets of TIDs, for bitmap scans (PostgreSQL's src/backend/nodes/tidbitmap.c).
 //!
-//! A page has the slots of its rows, or, once the set has grown past its limit, is taken as a whole: it is
-//! *lossy*, and its rows have to be tested again.
+//! For each page the set stores the slots of its rows. Once the set exceeds its memory limit, some pages are stored as
+//! a whole instead. Such a page is *lossy*, and its rows must be rechecked.
 
 use redoubt_access::Tid;
 
-/// A set of rows of one table, by page. After insertions it has to be [settled](Bitmap::settle) before it is read.
+/// A set of rows of one table, grouped by page. After insertions it must be [normalised](Bitmap::normalize) before it
+/// is read.
 #[derive(Debug, Default)]
 pub(crate) struct Bitmap {
-    /// Once settled, they ascend, and a lossy page has only one.
+    /// The bitmap words. Once normalised, they are in ascending order, and a lossy page has only one.
     words: Vec<Word>,
-    /// How many of them have been taken out.
+    /// The number of words already consumed by `pop`.
     taken: usize,
-    /// So many words are settled without being asked to, which keeps the memory within bounds.
+    /// The set is normalised automatically when it has more words than this, which bounds its memory.
     max_words: usize,
-    /// How many pages may know their rows.
+    /// The maximum number of exact (not lossy) pages.
     exact_max: usize,
     exact: usize,
 }
 
-/// Bit `n` stands for slot `64 (number - 1) + n`.
+/// The bits for 64 slots of one page. Bit `n` represents slot `64 * (number - 1) + n`.
 #[derive(Clone, Copy, Debug)]
 struct Word {
     block: u32,
@@ -37,16 +38,17 @@ impl Word {
     }
 }
 
-/// The number of a word that stands for its whole page.
+/// The word number that marks a lossy page.
 const LOSSY: u16 = 0;
-/// Bytes that a page takes in memory, roughly.
+/// The approximate memory used per page.
 const PAGE_BYTES: usize = 96;
-/// Rows that come in no order take a word each until they are settled, so that happens early even with much memory.
+/// Unordered rows take a word each until the set is normalised, so that is done at this many words even if memory is
+/// plentiful.
 const UNSETTLED_WORDS: usize = 1 << 16;
 const WORD_BITS: u16 = 64;
 
 impl Bitmap {
-    /// An empty set that takes about `bytes` of memory before it gets lossy.
+    /// Creates an empty set that uses about `bytes` of memory before it becomes lossy.
     pub(crate) fn new(bytes: usize) -> Self {
         let exact_max = (bytes / PAGE_BYTES).max(16);
         Bitmap {
@@ -62,12 +64,12 @@ impl Bitmap {
         self.words[self.taken..].chunk_by(|a, b| a.block == b.block)
     }
 
-    /// The pages that are left, in order.
+    /// Returns the block numbers of the remaining pages, in order.
     pub(crate) fn blocks(&self) -> impl Iterator<Item = u32> {
         self.pages().map(|page| page[0].block)
     }
 
-    /// The same, each with its first slot.
+    /// Returns the block number and first slot of each remaining page, in order.
     pub(crate) fn first_rows(&self) -> impl Iterator<Item = (u32, u16)> {
         self.pages().map(|page| (page[0].block, page[0].first_slot()))
     }
@@ -82,7 +84,7 @@ impl Bitmap {
         });
     }
 
-    /// Adds pages as a whole.
+    /// Adds whole pages, as lossy entries.
     pub(crate) fn insert_pages(&mut self, blocks: std::ops::Range<u32>) {
         blocks.for_each(|block| self.add(Word { block, number: LOSSY, bits: 0 }));
     }
@@ -98,7 +100,7 @@ impl Bitmap {
         }
     }
 
-    /// Puts the words in order. Makes pages lossy until the set is within its limit, with room to grow.
+    /// Sorts and merges the words. If the set exceeds its limit, makes enough pages lossy to leave space for growth.
     pub(crate) fn settle(&mut self) {
         self.words.sort_by_key(Word::place);
         self.merge_words();
@@ -125,7 +127,7 @@ impl Bitmap {
         other.words.into_iter().for_each(|word| self.add(word));
     }
 
-    /// Keeps only the rows that are in both sets, or may be. Both are settled.
+    /// Keeps only the rows that are, or may be, in both sets. Both must be normalised.
     pub(crate) fn intersect(&mut self, other: &Bitmap) {
         let (mut common, mut others) = (Vec::new(), other.pages().peekable());
         for page in self.pages() {
@@ -133,7 +135,7 @@ impl Bitmap {
             let Some(with) = others.next_if(|with| with[0].block == page[0].block) else { continue };
             match (page[0].number, with[0].number) {
                 (_, LOSSY) => common.extend_from_slice(page),
-                // What is known of the rows is what the other set knows.
+                // This page is lossy, so use the other set's rows for it.
                 (LOSSY, _) => common.extend_from_slice(with),
                 _ => common.extend(page.iter().filter_map(|word| {
                     let bits = word.bits & with.iter().find(|with| with.number == word.number)?.bits;
@@ -144,12 +146,13 @@ impl Bitmap {
         self.words = common;
     }
 
-    /// Whether no row is in the set.
+    /// Whether the set has no rows.
     pub(crate) fn is_empty(&self) -> bool {
         self.words.len() == self.taken
     }
 
-    /// Takes the page with the lowest number out. Replaces `rows` by its rows, ascending, or by none if it is lossy.
+    /// Removes the lowest-numbered page and returns its block number. Fills `rows` with its TIDs in ascending order, or
+    /// leaves it empty if the page is lossy.
     #[inline]
     pub(crate) fn pop(&mut self, rows: &mut Vec<Tid>) -> Option<u32> {
         rows.clear();
@@ -186,7 +189,7 @@ mod tests {
         map
     }
 
-    /// Every row that the set may hold, on pages that are known to have 290 slots.
+    /// Returns every row that the set may contain, assuming that each page has 290 slots.
     fn members(mut map: Bitmap) -> BTreeSet<(u32, u16)> {
         let (mut found, mut rows) = (BTreeSet::new(), Vec::new());
         while let Some(block) = map.pop(&mut rows) {

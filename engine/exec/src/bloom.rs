@@ -1,7 +1,8 @@
-//! Bloom indexes: a B-tree whose keys are the rows' signatures, and which every search reads whole.
+//! Bloom indexes, stored as a B-tree whose keys are the rows' signatures. Every search reads the whole tree.
 //!
-//! A key starts with how many bits each column has set, as runs of two bytes: a number of columns, and their bits. The rest
-//! is the signature. So an entry stays right when ALTER INDEX changes the parameters.
+//! A key starts with the number of bits set per column, run-length encoded in pairs of bytes: a column count, and the
+//! bits for each of those columns. The rest is the signature. This keeps an entry valid when ALTER INDEX changes the
+//! parameters.
 
 use crate::bitmap::Bitmap;
 use crate::exec::Exec;
@@ -13,7 +14,7 @@ use redoubt_plan::bloom::BloomLayout;
 use redoubt_plan::facts::IndexFacts;
 use redoubt_plan::scan::{BitmapIndexScan, IndexTest};
 
-/// Appends a row's key.
+/// Appends a row's index key to `out`.
 pub(crate) fn key<'v>(
     index: &IndexFacts,
     layout: &BloomLayout,
@@ -36,10 +37,10 @@ pub(crate) fn key<'v>(
     Ok(())
 }
 
-/// Whether a key is that of a row with these values, under the parameters that the key was made with.
+/// Whether `key` matches a row with these values, under the parameters that the key was built with.
 ///
 /// # Errors
-/// `XX002` for a damaged key; those of the hash functions.
+/// `XX002` for a corrupt key, and any error from the hash functions.
 pub fn is_bloom_key_of(
     index: &IndexFacts,
     layout: &BloomLayout,
@@ -57,7 +58,7 @@ pub fn is_bloom_key_of(
     Ok(key.ends_with(&Probe::like(key, layout.columns.len(), &hashes)?.signature))
 }
 
-/// Adds the rows that may satisfy the conditions, and counts them.
+/// Adds the rows that may satisfy the conditions to `bitmap`, and returns their number.
 pub(crate) fn search<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
@@ -95,7 +96,7 @@ pub(crate) fn search<'a>(
     Ok(found)
 }
 
-/// The bits that a search needs in the entries that were made with one set of parameters.
+/// The signature bits that a search requires in entries built with one set of parameters.
 struct Probe {
     runs: Vec<u8>,
     signature: Vec<u8>,

@@ -1,4 +1,4 @@
-//! Values and conditions as a block range index takes them.
+//! Converts values and conditions to the form that a BRIN index uses.
 
 use crate::index_key::{encode_column, key_type};
 use redoubt_error::PgResult;
@@ -8,7 +8,7 @@ use redoubt_plan::facts::IndexColumn;
 
 const EQUAL: u8 = 3;
 
-/// The key of a value that is not NULL. Integers of all widths share theirs.
+/// Returns the key of a non-NULL value. Equal integers of different widths have the same key.
 pub(crate) fn key(class: BrinClass, column: &IndexColumn, value: &Datum) -> PgResult<Vec<u8>> {
     let mut key = Vec::new();
     match (class, value) {
@@ -17,7 +17,7 @@ pub(crate) fn key(class: BrinClass, column: &IndexColumn, value: &Datum) -> PgRe
         (_, Datum::Int4(small)) => encode_column(column, &Datum::Int8((*small).into()), &mut key)?,
         _ => encode_column(column, value, &mut key)?,
     }
-    // The first byte only says that it is not NULL.
+    // The first byte is only the not-NULL marker.
     key.remove(0);
     Ok(key)
 }
@@ -32,11 +32,11 @@ pub(crate) fn test(
     let around = neighbours(value, key_type(column), env).unwrap_or_default();
     let [low, high] = [around.first(), around.last()].map(|end| key(class, column, end.unwrap_or(value)));
     Ok(match (class, strategy) {
-        // The order of ranges, of which their hull says nothing.
+        // These strategies compare ranges by sort order, about which their union says nothing.
         (BrinClass::Inclusion(_), 20..=23) => BrinTest::Between(0..=u128::MAX),
         (BrinClass::Inclusion(_), _) => BrinTest::Operator(strategy.into(), low?),
         (BrinClass::Bloom(..), _) => BrinTest::Equal(low?),
-        // Even `<` and `>` include the bound, which other values may share.
+        // Even `<` and `>` include the bound, because other values may map to the same bound.
         (_, ..EQUAL) => BrinTest::Between(0..=bound(&high?)),
         (_, EQUAL) => BrinTest::Between(bound(&low?)..=bound(&high?)),
         _ => BrinTest::Between(bound(&low?)..=u128::MAX),

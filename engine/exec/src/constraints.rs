@@ -1,4 +1,4 @@
-//! NOT NULL and CHECK constraints over a new row, and the words that report them.
+//! Checks NOT NULL and CHECK constraints on a new row, and builds the error messages for violations.
 
 use crate::context::{ExecContext, OpenTable};
 use crate::exec::Exec;
@@ -8,14 +8,14 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io};
 use redoubt_plan::modify::ModifyTable;
 
-/// Longest part of a value that a message shows (PostgreSQL's `maxfieldlen`), in bytes.
+/// The maximum length of a value shown in a message (PostgreSQL's `maxfieldlen`), in bytes.
 const FIELD_MAX_BYTES: usize = 64;
 
 impl<'a> Exec<'a> {
-    /// Checks the new row of a DML node.
+    /// Checks the constraints on the new row of a DML node.
     ///
     /// # Errors
-    /// `23502`, `23514`, and those of the expressions.
+    /// `23502`, `23514`, and any error from evaluating the expressions.
     pub(crate) fn check_row(&mut self, node: &'a ModifyTable, table: &OpenTable) -> PgResult<()> {
         for (at, attr) in node.rules.desc.attrs.iter().enumerate() {
             let value = &mut self.frame[node.new_row.plus(at).index()];
@@ -42,10 +42,10 @@ impl<'a> Exec<'a> {
         self.check_partition(node, &table.name).map_err(|error| error.table(&*table.schema, &*table.name))
     }
 
-    /// What row security demands of a row.
+    /// Checks a row against the row-level security policies.
     ///
     /// # Errors
-    /// `42501`, and those of the expressions.
+    /// `42501`, and any error from evaluating the expressions.
     pub(crate) fn check_policies(&mut self, node: &'a ModifyTable, row: CheckedRow) -> PgResult<()> {
         for check in node.policy_checks.iter().filter(|check| check.row == row) {
             if !is_true(self.value(&check.condition)?) {
@@ -55,10 +55,10 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// WITH CHECK OPTION, when the row is in its place.
+    /// Checks WITH CHECK OPTION, after the row has been stored.
     ///
     /// # Errors
-    /// `44000`, and those of the expressions.
+    /// `44000`, and any error from evaluating the expressions.
     pub(crate) fn check_views(&mut self, node: &'a ModifyTable) -> PgResult<()> {
         for (view, check) in &node.view_checks {
             if !is_true(self.value(check)?) {
@@ -69,10 +69,10 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// Whether the new row belongs to the partition that the statement names.
+    /// Checks that the new row satisfies the constraint of the partition that the statement names.
     ///
     /// # Errors
-    /// `23514`.
+    /// `23514` if it does not.
     pub(crate) fn check_partition(&mut self, node: &'a ModifyTable, name: &str) -> PgResult<()> {
         if self.belongs_to_partition(node)? && self.fits_narrowed_bound(node)? {
             return Ok(());
@@ -81,7 +81,7 @@ impl<'a> Exec<'a> {
         Err(self.with_row(node, PgError::new(code::CHECK_VIOLATION, message)))
     }
 
-    /// Whether the new row is one of the partition's.
+    /// Whether the new row satisfies the partition constraint in the plan.
     pub(crate) fn belongs_to_partition(&mut self, node: &'a ModifyTable) -> PgResult<bool> {
         match &node.partition {
             Some(condition) => Ok(!matches!(self.value(condition)?, Datum::Bool(false))),
@@ -89,7 +89,7 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// The same by the bound of now, if that is no longer the plan's.
+    /// Whether the new row satisfies the current partition constraint, if that has been narrowed since planning.
     fn fits_narrowed_bound(&self, node: &ModifyTable) -> PgResult<bool> {
         let relations = self.ctx.storage.relations;
         if !node.rules.relation.class.relispartition || !relations.is_narrowed(node.relid) {
@@ -121,10 +121,10 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// The new row as messages show it: `(1, null, abc)`, or `(b, c) = (null, abc)` for somebody who may not read the table,
-    /// but some of the columns, or has written them (`ExecBuildSlotValueDescription`).
+    /// Formats the new row for a message: `(1, null, abc)`, or `(b, c) = (null, abc)` for a user who cannot read the
+    /// whole table but can read, or has written, those columns (`ExecBuildSlotValueDescription`).
     fn row_text(&self, node: &ModifyTable) -> PgResult<Option<String>> {
-        // In one table of several, columns are shown as the statement's target has them.
+        // For a partition or child table, columns are shown in the layout of the statement's target table.
         let rules = node.named.as_ref().unwrap_or(&node.rules);
         let relations = self.ctx.storage.relations;
         if relations.is_under_policies(rules.relid)? {
@@ -159,7 +159,7 @@ impl<'a> Exec<'a> {
     }
 }
 
-/// A value as messages show it, shortened.
+/// Formats a value for a message, truncating it if it is long.
 fn value_text(ctx: &ExecContext<'_>, type_oid: u32, value: &Datum) -> String {
     if value.is_null() {
         return "null".to_owned();

@@ -1,4 +1,4 @@
-//! What an execution works with: session, storage, transaction.
+//! The context of an execution: session, storage and transaction.
 
 use crate::foreign::{ForeignChange, ForeignProgress, ForeignRead};
 use crate::offload::Offload;
@@ -20,108 +20,112 @@ use redoubt_txn::{LockMode, Snapshot, Txn};
 use std::cell::RefCell;
 use std::sync::Arc;
 
-/// What the session lends to each call. An execution may be resumed under another context of the
-/// same transaction (a cursor's next FETCH).
+/// The context that the session passes to each executor call. An execution may be resumed with another context of the
+/// same transaction, as for a cursor's next FETCH.
 #[derive(Clone, Copy)]
 pub struct ExecContext<'a> {
-    /// Session and catalog, for functions.
+    /// The session and catalog interface that functions use.
     pub env: &'a dyn Env,
-    /// Tables under the statement's snapshot.
+    /// Access to tables under the statement's snapshot.
     pub storage: &'a Storage<'a>,
 }
 
-/// What a statement may do to tables, and as which transaction.
+/// A statement's access to tables: its transaction, snapshot and resources.
 pub struct Storage<'a> {
-    /// Pool, space, open tables.
+    /// The storage engine: buffer pool, space allocation and open tables.
     pub engine: &'a Arc<Engine>,
-    /// The transaction.
+    /// The current transaction.
     pub txn: &'a Txn,
-    /// What the statement sees.
+    /// The statement's snapshot.
     pub snapshot: Snapshot,
-    /// Tables by OID.
+    /// Opens tables by OID.
     pub relations: &'a dyn Relations,
-    /// What it may hold in memory and in temporary files.
+    /// The statement's limits for memory and temporary files.
     pub work: Work,
-    /// Runs what plans give to another executor; `None` where plans give nothing away.
+    /// The executor that runs offloaded subtrees. `None` if plans are never offloaded.
     pub offload: Option<&'a dyn Offload>,
 }
 
-/// Opens tables by `pg_class.oid`.
+/// The executor's interface to the session and catalogs. It opens tables by `pg_class.oid`, fires triggers and runs
+/// internal statements.
 pub trait Relations {
-    /// The table's present storage and name. Takes ACCESS SHARE unless the transaction has a lock on it.
+    /// Returns a table's current storage and name. Takes an ACCESS SHARE lock unless the transaction already has a lock
+    /// on it.
     ///
     /// # Errors
-    /// `XX000` when there is no such table; those of locking and of reading pages.
+    /// `XX000` if there is no such table. Also fails if locking or reading pages fails.
     fn open(&self, relid: Oid) -> PgResult<OpenTable>;
 
-    /// Locks a table that the plan has not, and says whether this is still its definition.
+    /// Locks a table that the plan has not locked, and returns whether `table` is still its current definition.
     ///
     /// # Errors
-    /// Those of locking and of reading pages.
+    /// Fails if locking or reading pages fails.
     fn lock_unchanged(&self, table: &Arc<Relation>, mode: LockMode) -> PgResult<bool>;
 
-    /// Whether a default partition has lost values to a new partition since a running statement was planned.
+    /// Whether a new partition has taken over values from this default partition since a running statement was planned.
     fn is_narrowed(&self, partition: Oid) -> bool;
 
-    /// Whether others have changed the catalogs since the statement began.
+    /// Whether other transactions have changed the catalogs since the statement began.
     fn has_old_catalogs(&self) -> bool;
 
-    /// Runs something that reads rows by `snapshot`, and the catalogs as they are now.
+    /// Calls `run` with a context that reads rows under `snapshot` and sees the current catalogs.
     ///
     /// # Errors
-    /// Those of `run`.
+    /// Returns any error from `run`.
     fn with_snapshot(
         &self,
         snapshot: Snapshot,
         run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
     ) -> PgResult<()>;
 
-    /// Notes changed rows for the statistics.
+    /// Records changed rows in the table's statistics.
     fn count_changes(&self, relid: Oid, changes: crate::Changes);
 
-    /// Where the transaction's scans are counted.
+    /// Returns the transaction's scan counters.
     fn scans(&self) -> crate::TransactionScans;
 
-    /// Hands a changed row to logical replication, or a catalog's to the caches.
+    /// Passes a changed row to logical replication or, for a catalog row, to the caches.
     ///
     /// # Errors
-    /// Those of reading the catalogs and of writing pages.
+    /// Fails if reading the catalogs or writing pages fails.
     fn log_change(&self, relid: Oid, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<()>;
 
-    /// Whether the user may read these columns of a table, or all that it has, if none is named: messages show him no
-    /// other values.
+    /// Whether the current user may read these columns of a table, or all of its columns if the list is empty. Messages
+    /// must show no other values.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if the catalogs cannot be read.
     fn may_read(&self, relid: Oid, columns: &[i16]) -> PgResult<bool>;
 
-    /// Whether a table's policies bind the current role, so that messages show none of its rows.
+    /// Whether a table's row-level security policies apply to the current role, in which case messages must not show
+    /// its rows.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if the catalogs cannot be read.
     fn is_under_policies(&self, _relid: Oid) -> PgResult<bool> {
         Ok(false)
     }
 
-    /// The current user.
+    /// Returns the current user.
     fn user(&self) -> Oid;
 
-    /// Does something as another user.
+    /// Calls `run` as another user.
     ///
     /// # Errors
-    /// Those of what is done, and of reading the catalogs.
+    /// Fails if `run` fails or the catalogs cannot be read.
     fn as_user(&self, user: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()>;
 
-    /// Does something as the owner of a table.
+    /// Calls `run` as the owner of a table.
     ///
     /// # Errors
-    /// Those of what is done, and of reading the catalogs.
+    /// Fails if `run` fails or the catalogs cannot be read.
     fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()>;
 
-    /// Hands the next rows of a foreign table to `take`, and says whether there may be more. `cursor` is empty at first.
+    /// Passes the next rows of a foreign table to `take`, and returns whether there may be more. `cursor` is `None` on
+    /// the first call.
     ///
     /// # Errors
-    /// Those of its wrapper, and of `take`.
+    /// Returns any error from the foreign data wrapper or from `take`.
     fn read_foreign(
         &self,
         read: &ForeignRead<'_>,
@@ -129,36 +133,36 @@ pub trait Relations {
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<ForeignProgress>;
 
-    /// Changes a row of a foreign table, and gives it as it is stored; nothing if no row has changed.
+    /// Changes a row of a foreign table, and returns it as stored, or `None` if no row was changed.
     ///
     /// # Errors
-    /// Those of its wrapper.
+    /// Returns any error from the foreign data wrapper.
     fn change_foreign(&self, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>>;
 
-    /// Runs something as the next command of the statement: `snapshot`, and what the transaction has changed since.
+    /// Calls `run` as the statement's next command, which sees `snapshot` plus the transaction's changes since then.
     ///
     /// # Errors
-    /// Those of `run`.
+    /// Returns any error from `run`.
     fn in_next_command(
         &self,
         snapshot: &Snapshot,
         run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
     ) -> PgResult<()>;
 
-    /// Plans a statement that the executor has made up, a foreign key's action, with these parameter types. Plans may be
-    /// kept as any others.
+    /// Plans a statement generated by the executor, such as a foreign key action, with these parameter types. The plan
+    /// may be cached like any other.
     ///
     /// # Errors
-    /// `0A000` where that is not provided; those of analyzing and planning.
+    /// `0A000` if this is not supported, and any error from analysis and planning.
     fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<Plan>> {
         let _ = (text, param_types);
         Err(PgError::unsupported("changing rows that foreign keys refer to"))
     }
 
-    /// Starts such a plan, lends its execution to `run`, and finishes it. Returns what `run` does.
+    /// Starts a plan from `plan_internal`, passes its execution to `run`, and finishes it. Returns the result of `run`.
     ///
     /// # Errors
-    /// Those of `run`.
+    /// Returns any error from `run`.
     fn run_internal(
         &self,
         plan: &Arc<Plan>,
@@ -166,36 +170,37 @@ pub trait Relations {
         run: &mut dyn FnMut(&mut crate::Execution) -> PgResult<bool>,
     ) -> PgResult<bool>;
 
-    /// A foreign key's copies in the partitions whose detach is pending, which are then locked. They keep it.
+    /// Returns a foreign key's copies in partitions with a pending detach, and locks those partitions. They keep the
+    /// key once detached.
     ///
     /// # Errors
-    /// Those of locking and of reading the catalogs.
+    /// Fails if locking or reading the catalogs fails.
     fn keys_of_pending_partitions(&self, _key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
         Ok(Vec::new())
     }
 
-    /// What a table's rows must obey by now; nothing if it has been dropped.
+    /// Returns a table's current constraints and triggers, or `None` if it has been dropped.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if the catalogs cannot be read.
     fn rules_of(&self, relid: Oid) -> PgResult<Option<Arc<TableRules>>>;
 
     /// Compiles an expression over a table's row.
     ///
     /// # Errors
-    /// Those of planning.
+    /// Returns any planning error.
     fn compile(&self, expr: &Expr, desc: &TupleDesc) -> PgResult<RowEvaluator>;
 
-    /// The events that wait for the end of the transaction.
+    /// Returns the events deferred to the end of the transaction.
     fn deferred(&self) -> &RefCell<DeferredEvents>;
 
-    /// What a function may do; nothing if it is gone.
+    /// Returns a function's volatility and side effects, or `None` if it has been dropped.
     ///
     /// # Errors
-    /// Those of reading the catalogs.
+    /// Fails if the catalogs cannot be read.
     fn function_properties(&self, function: Oid) -> PgResult<Option<Properties>>;
 
-    /// `redoubt.storage_pushdown`.
+    /// Returns the value of `redoubt.storage_pushdown`.
     fn pushdown_mode(&self) -> crate::PushdownMode;
 
     /// Whether `session_replication_role` is `replica`.
@@ -204,38 +209,38 @@ pub trait Relations {
     /// Whether a trigger fires under the session's `session_replication_role`.
     fn is_enabled(&self, trigger: &PgTrigger) -> bool;
 
-    /// Whether a trigger's WHEN holds, or it has none.
+    /// Whether a trigger's WHEN condition is true or absent.
     ///
     /// # Errors
-    /// Those of the condition.
+    /// Returns any error from evaluating the condition.
     fn condition_holds(&self, fired: &Fired<'_>) -> PgResult<bool>;
 
-    /// Runs a trigger's function. One that fires before or instead of a change gives the row to go on with; nothing
-    /// leaves the row alone.
+    /// Runs a trigger's function. A BEFORE or INSTEAD OF trigger returns the row to continue with, or `None` to skip
+    /// the change.
     ///
     /// # Errors
-    /// Those of its function; `0A000` where there is nobody to run it.
+    /// Any error from the function, or `0A000` if this context cannot run triggers.
     fn fire(&self, fired: &Fired<'_>) -> PgResult<Option<Vec<Datum>>> {
         Err(PgError::unsupported(format!("trigger \"{}\"", fired.trigger.tgname)))
     }
 }
 
-/// An index open for new entries.
+/// An index opened for inserting entries.
 pub(crate) enum OpenIndex {
-    /// Entries in the order of their keys' bytes.
+    /// A B-tree, ordered by the bytes of its keys.
     BTree(Arc<BTree>),
-    /// Entries under keys that stand for several values.
+    /// A GiST index, whose keys each cover several values.
     Gist(Arc<Gist>, Arc<GistColumns>),
-    /// An entry for each key of a row.
+    /// A GIN index, with one entry for each key of a row.
     Gin(Arc<BTree>),
-    /// An entry for each range of blocks.
+    /// A BRIN index, with one entry for each block range.
     Brin(Brin),
-    /// Vectors, in a graph or in lists.
+    /// A vector index: an HNSW graph or IVFFlat lists.
     Nearest(Box<Nearest>),
 }
 
 impl Storage<'_> {
-    /// An index for new entries.
+    /// Opens an index for inserting entries.
     pub(crate) fn open_for_entries(&self, index: &IndexFacts) -> PgResult<OpenIndex> {
         Ok(match &index.form {
             IndexForm::Searched(columns) => OpenIndex::Gist(self.open_gist(index.storage)?, columns.clone()),
@@ -255,12 +260,12 @@ impl Storage<'_> {
         })
     }
 
-    /// A generalized search tree, by the number of its storage.
+    /// Opens a GiST index by its storage number.
     pub(crate) fn open_gist(&self, storage: u32) -> PgResult<Arc<Gist>> {
         self.engine.gist(RelNode(storage))
     }
 
-    /// A B-tree, by the number of its storage.
+    /// Opens a B-tree by its storage number.
     pub(crate) fn open_index(&self, storage: u32) -> PgResult<Arc<BTree>> {
         self.engine.btree(RelNode(storage))
     }
@@ -269,30 +274,30 @@ impl Storage<'_> {
 /// An open table.
 #[derive(Clone)]
 pub struct OpenTable {
-    /// Its rows.
+    /// The heap that stores the table's rows.
     pub heap: Arc<Heap>,
-    /// Its name, for messages.
+    /// The table's name, for messages.
     pub name: Arc<str>,
-    /// Its schema's name, for messages.
+    /// The name of the table's schema, for messages.
     pub schema: Arc<str>,
-    /// How full insertions make a page, in percent.
+    /// How full insertions may make a page, in percent.
     pub fillfactor: u8,
-    /// How its long values are stored.
+    /// The table's TOAST options.
     pub long_values: LongValues,
 }
 
 impl OpenTable {
-    /// How rows are put into it.
+    /// Returns the options for inserting rows into the table.
     pub fn insert_options(&self) -> InsertOptions<'_> {
         InsertOptions { fillfactor: self.fillfactor, long_values: Some(&self.long_values), appends: false }
     }
 }
 
 impl ExecContext<'_> {
-    /// Fails if the session was asked to stop.
+    /// Fails if the session has a pending interrupt.
     ///
     /// # Errors
-    /// `57014` and the like.
+    /// `57014`, or the error for another kind of interrupt.
     #[inline]
     pub(crate) fn check_for_interrupts(&self) -> PgResult<()> {
         self.storage.txn.backend().check_for_interrupts()

@@ -1,4 +1,4 @@
-//! WITH queries that keep a store: computed as far as their readers ask, once.
+//! Materialised WITH queries. Each is computed once, and only as far as its scans read.
 
 use crate::exec::Exec;
 use crate::node::PlanState;
@@ -6,7 +6,7 @@ use crate::spill::tuple_store::TupleStore;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult};
 
-/// A WITH query being computed.
+/// The state of a WITH query that is being computed.
 pub(crate) struct CteState {
     root: PlanState,
     pub store: TupleStore,
@@ -14,7 +14,7 @@ pub(crate) struct CteState {
 }
 
 impl Exec<'_> {
-    /// Makes sure that the store has a row at `position`; false if it has no such row.
+    /// Runs a WITH query until its store has a row at `position`. Returns false if there is no such row.
     pub(crate) fn fetch_cte(&mut self, cte: usize, position: usize) -> PgResult<bool> {
         let plan = self.plan.ctes[cte]
             .as_ref()
@@ -44,7 +44,7 @@ impl Exec<'_> {
         result.map(|()| found)
     }
 
-    /// Empties the store: what its query reads from outside has changed.
+    /// Empties a WITH query's store and rescans it, because its outer values have changed.
     pub(crate) fn restart_cte(&mut self, cte: usize) -> PgResult<()> {
         let Some(mut state) = self.ctes[cte].take() else { return Ok(()) };
         let changed = &self.plan.nodes[state.root.id().index()].external;
@@ -55,7 +55,7 @@ impl Exec<'_> {
         Ok(())
     }
 
-    /// Runs the data-modifying WITH queries to their ends, whether or not anybody read them. The last comes first, as
+    /// Runs the data-modifying WITH queries to completion, whether or not they were read. They run in reverse order, as
     /// in PostgreSQL.
     pub(crate) fn finish_ctes(&mut self) -> PgResult<()> {
         for cte in (0..self.plan.ctes.len()).rev() {

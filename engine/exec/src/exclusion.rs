@@ -1,7 +1,7 @@
-//! Exclusion constraints: of the living rows of a table, no two may satisfy all operators of a constraint.
+//! Exclusion constraints: no two live rows of a table may satisfy all of a constraint's operators.
 //!
-//! A row goes into the constraint's index before anybody looks for rows that it excludes. So of two rows that come at
-//! the same time, at least one is seen by the other's transaction, which then waits (PostgreSQL's
+//! A row is inserted into the constraint's index before the search for conflicting rows. So of two rows inserted
+//! concurrently, at least one is seen by the other's transaction, which then waits (PostgreSQL's
 //! `check_exclusion_or_unique_constraint`).
 
 use crate::context::ExecContext;
@@ -15,21 +15,21 @@ use redoubt_functions::{CallContext, Datum, Oid, TupleDesc, types};
 use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm};
 use redoubt_txn::Xid;
 
-/// A row that excludes another.
+/// An existing row that conflicts with a new one.
 pub struct Rival {
-    /// Its version that is alive.
+    /// The TID of its live version.
     pub tid: Tid,
-    /// Its values in the index's columns.
+    /// Its values for the index's columns.
     pub values: Vec<Datum>,
-    /// The transaction that decides whether it is alive, if that is open.
+    /// The in-progress transaction, if any, whose outcome decides whether the row is live.
     pub undecided: Option<Xid>,
 }
 
-/// Looks for a row, other than `own`, that excludes one with these values in the index's columns. `read` gives the
-/// same columns of a row that is found.
+/// Searches for a row, other than `own`, that conflicts with these values of the index's columns. `read` extracts the
+/// same columns from a candidate row.
 ///
 /// # Errors
-/// Those of reading rows, and of the operators.
+/// Fails if reading rows fails or an operator raises an error.
 pub fn find_rival(
     ctx: &ExecContext<'_>,
     index: &IndexFacts,
@@ -48,7 +48,7 @@ pub fn find_rival(
             format!("empty WITHOUT OVERLAPS value found in column \"{column}\" in relation \"{table}\"");
         return Err(PgError::new(code::CHECK_VIOLATION, message));
     }
-    // Operators know nothing of NULLs: such rows exclude none.
+    // The operators are strict, so a row with a NULL key conflicts with nothing.
     if keys.iter().any(Datum::is_null) {
         return Ok(None);
     }
@@ -64,7 +64,7 @@ pub fn find_rival(
             Liveness::Live(tid) => (tid, None),
             Liveness::Undecided(xid, tid) => (tid, Some(xid)),
         };
-        // A row that has gone meanwhile excludes nothing.
+        // A row that has been removed in the meantime cannot conflict.
         if !heap.fetch_any(tid, &mut buf)? {
             continue;
         }
@@ -76,16 +76,16 @@ pub fn find_rival(
     Ok(None)
 }
 
-/// The entries of rows that may exclude a new one.
+/// An index search for the rows that may conflict with a new one.
 pub enum RivalSearch {
-    /// Under the constraint's operators.
+    /// A GiST search with the constraint's operators.
     Gist(Box<GistSearch>),
-    /// Equality is the only operator of B-tree and hash indexes that is its own commutator.
+    /// An equality search. Equality is the only B-tree or hash operator that is its own commutator.
     Equal(Box<BTreeScan>),
 }
 
 impl RivalSearch {
-    /// For a row with these values, none of them NULL, in the key columns.
+    /// Starts a search for a row with these key values, none of which may be NULL.
     pub fn new(ctx: &ExecContext<'_>, index: &IndexFacts, keys: &[Datum]) -> PgResult<RivalSearch> {
         let IndexForm::Searched(columns) = &index.form else {
             let mut key = Vec::new();
@@ -108,7 +108,7 @@ impl RivalSearch {
         Ok(RivalSearch::Gist(Box::new(GistSearch::new(tree, columns.clone(), conditions))))
     }
 
-    /// The root of the next row.
+    /// Returns the root TID of the next candidate row's HOT chain.
     pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
         match self {
             RivalSearch::Gist(search) => search.next_tid(),
@@ -117,7 +117,7 @@ impl RivalSearch {
     }
 }
 
-/// Whether all operators hold between two rows.
+/// Whether all of the constraint's operators are true for the two rows.
 pub fn excludes(ctx: &ExecContext<'_>, index: &IndexFacts, new: &[Datum], old: &[Datum]) -> PgResult<bool> {
     for (at, (operator, (new, old))) in index.exclusion.iter().zip(new.iter().zip(old)).enumerate() {
         let arg_types = [operator.type_oid; 2];
@@ -135,7 +135,7 @@ pub fn excludes(ctx: &ExecContext<'_>, index: &IndexFacts, new: &[Datum], old: &
     Ok(true)
 }
 
-/// The type of the values that an index column is made of. The column's own may be that of a hash code.
+/// Returns the type of the values that an index column is built from. The column's own type may be that of a hash code.
 pub fn value_type(column: &IndexColumn, table: &TupleDesc) -> Oid {
     match &column.expr {
         Some(expr) => expr.ty().type_oid,

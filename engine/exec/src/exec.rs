@@ -1,4 +1,4 @@
-//! Executions: a plan being run.
+//! The execution of a plan.
 
 use crate::context::ExecContext;
 use crate::cte::CteState;
@@ -24,30 +24,30 @@ use redoubt_txn::Snapshot;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// What an execution keeps besides its nodes' own state.
+/// The state of an execution, apart from that of its nodes.
 #[derive(Default)]
 pub(crate) struct Runtime {
     pub frame: Vec<Datum>,
     pub arrays: Vec<Option<ArrayCache>>,
     pub subplans: Vec<Option<Box<SubPlanState>>>,
     pub ctes: Vec<Option<Box<CteState>>>,
-    /// Working tables of recursive WITH queries.
+    /// The working tables of recursive WITH queries.
     pub work_tables: Vec<TupleStore>,
-    /// Rows changed, for the command tag.
+    /// The number of rows changed, for the command tag.
     pub processed: u64,
-    /// Foreign keys to look after when the statement is done.
+    /// The foreign key checks and other events to process at the end of the statement.
     pub events: EventQueue,
-    /// Tables with triggers that the statement changes.
+    /// The tables with triggers that the statement changes.
     pub touched: Vec<Touched>,
-    /// What EXPLAIN ANALYZE measures.
+    /// The instrumentation for EXPLAIN ANALYZE.
     pub meter: Option<Box<Meter>>,
-    /// In the action of a foreign key: the snapshot that must see every row that is changed.
+    /// In a foreign key action, the snapshot to which every changed row must be visible.
     pub crosscheck: Option<Arc<Snapshot>>,
     pub unread_sources: UnreadSources,
 }
 
 impl Runtime {
-    /// Forgets all that a run has left.
+    /// Clears all state left by the previous run.
     fn reset(&mut self, plan: &Plan) {
         let Runtime {
             frame,
@@ -80,40 +80,40 @@ impl Runtime {
     }
 }
 
-/// Takes the rows of a result.
+/// A callback that receives each result row.
 pub type EachRow<'a> = &'a mut dyn FnMut(&[Datum]) -> PgResult<()>;
 
-/// The same, with the columns that are not among the datums.
+/// Like [`RowCallback`], but also receives the text columns that were not converted to datums.
 pub type EachSentRow<'a> = &'a mut dyn FnMut(&[Datum], Option<&SentTexts>) -> PgResult<()>;
 
-/// An execution while it runs: plan, circumstances, frame.
+/// An execution while it is running: its plan, context and frame.
 pub(crate) struct Exec<'a> {
     pub plan: &'a Plan,
-    /// The same, for those who keep it; absent where there are only expressions to compute.
+    /// The same plan as an `Arc`, for code that retains it. `None` when only expressions are evaluated.
     pub shared_plan: Option<&'a Arc<Plan>>,
     pub ctx: &'a ExecContext<'a>,
     pub frame: Vec<Datum>,
     pub arrays: Vec<Option<ArrayCache>>,
     pub subplans: Vec<Option<Box<SubPlanState>>>,
     pub ctes: Vec<Option<Box<CteState>>>,
-    /// Working tables of recursive WITH queries.
+    /// The working tables of recursive WITH queries.
     pub work_tables: Vec<TupleStore>,
     pub processed: u64,
-    /// While a row is checked again: the rows that the FROM items deliver.
+    /// During a recheck (EvalPlanQual), the row that each FROM item returns.
     pub candidates: Option<Candidates>,
     /// See [`Execution::will_fetch_all`].
     pub is_fetched_whole: bool,
-    /// During [`Execution::send`].
+    /// The text columns to send as stored bytes. Set only during [`Execution::send`].
     pub sent_texts: Option<Box<SentTexts>>,
-    /// An updated row is on its way to another partition.
+    /// Whether an updated row is being moved to another partition.
     pub is_moving: bool,
-    /// Foreign keys to look after when the statement is done.
+    /// The foreign key checks and other events to process at the end of the statement.
     pub events: EventQueue,
-    /// Tables with triggers that the statement changes.
+    /// The tables with triggers that the statement changes.
     pub touched: Vec<Touched>,
-    /// What EXPLAIN ANALYZE measures; absent otherwise.
+    /// The instrumentation for EXPLAIN ANALYZE. `None` otherwise.
     pub meter: Option<Box<Meter>>,
-    /// In the action of a foreign key: the snapshot that must see every row that is changed.
+    /// In a foreign key action, the snapshot to which every changed row must be visible.
     pub crosscheck: Option<Arc<Snapshot>>,
     pub unread_sources: UnreadSources,
 }
@@ -219,36 +219,39 @@ impl<'a> Exec<'a> {
     }
 }
 
-/// The output of a SELECT that is a rule's action.
+/// The output of a SELECT that is the action of a rule.
 pub enum Selected<'a> {
-    /// Its rows follow.
+    /// The start of a SELECT's result. Its rows follow.
     Begins(&'a Plan),
-    /// One of them.
+    /// One result row.
     Row(&'a [Datum]),
 }
 
-/// An execution of a plan. It holds no borrow, so it may be kept between calls. Other crates run one only through the
-/// `RunningStatement` of `engine/statement`.
+/// An execution of a plan. It borrows nothing, so it can be kept between calls. Other crates run one only through
+/// `RunningStatement` in `engine/statement`.
 pub struct Execution {
     plan: Arc<Plan>,
     runtime: Runtime,
     root: PlanState,
     done: bool,
     is_fetched_whole: bool,
-    /// All rows and the number of the next, if the plan has run to its end before the first was given.
+    /// All result rows and the index of the next one, if the plan was run to completion before the first row was
+    /// returned.
     kept: Option<Box<(TupleStore, usize)>>,
-    /// The parameters, until the plans that rules have made of the statement have run.
+    /// The parameter values, retained until the plans that rules generated from the statement have run.
     for_rules: Option<Box<[Datum]>>,
-    /// The time that it has taken, while its clock runs.
+    /// The execution time so far, while timing is on.
     spent: Option<Duration>,
     has_failed: bool,
     sent_texts: Option<Box<SentTexts>>,
-    /// For whoever keeps it between runs: under which of its circumstances it was made. 0 if nobody does.
+    /// Set by a caller that caches the execution between runs, to identify the state under which it was created. 0 if
+    /// it is not cached.
     pub generation: u64,
 }
 
 impl Execution {
-    /// Makes a row that was delivered before, counted from 0, the next one. False if the plan's top keeps no rows.
+    /// Repositions the execution so that the next row is `row` (0-based), which was returned before. Returns false if
+    /// the top node does not store its rows.
     pub fn go_back(&mut self, row: usize) -> bool {
         let went = self.root.go_back(row);
         self.done &= !went;
@@ -285,7 +288,7 @@ impl Execution {
         execution
     }
 
-    /// Gives the values of `$1`, `$2`, ... to an execution that has been [reset](Execution::reset).
+    /// Sets the values of `$1`, `$2`, ... in an execution that has been [reset](Execution::reset).
     #[inline]
     pub fn set_params(&mut self, params: &[Datum]) {
         for (slot, value) in self.plan.params.iter().zip(params) {
@@ -295,8 +298,9 @@ impl Execution {
         }
     }
 
-    /// Ends a run, wherever it stands, and prepares the next. Its nodes keep their open relations, so that run must be by the
-    /// same user, under the same catalogs, and with the plan's tables locked. False if it cannot run again.
+    /// Ends the current run, finished or not, and prepares for the next. Nodes keep their open relations, so the next
+    /// run must have the same user and catalogs, and the plan's tables must be locked. Returns false if the execution
+    /// cannot be reused.
     pub fn reset(&mut self) -> bool {
         if self.has_failed || self.is_measured() || self.plan.rewritten.is_some() {
             return false;
@@ -307,27 +311,28 @@ impl Execution {
         true
     }
 
-    /// Makes a new execution measure the rows and loops of every node and, with `timing`, their times.
+    /// Enables instrumentation on a new execution: the rows and loops of every node and, with `timing`, their times.
     pub fn measure(&mut self, timing: bool) {
         self.runtime.meter = Some(Box::new(Meter::new(self.plan.nodes.len(), timing)));
     }
 
-    /// All remaining rows will be fetched, with no other statement in between. Some may then be computed early.
+    /// Declares that all remaining rows will be fetched, with no other statement in between. Some may then be computed
+    /// ahead.
     pub fn will_fetch_all(&mut self) {
         self.is_fetched_whole = true;
     }
 
-    /// Whether it is measured.
+    /// Whether instrumentation is enabled.
     fn is_measured(&self) -> bool {
         self.runtime.meter.is_some()
     }
 
-    /// Adds up the time of [`Execution::next`] from now on.
+    /// Starts accumulating the time spent in [`Execution::next`].
     pub fn start_clock(&mut self) {
         self.spent = Some(Duration::ZERO);
     }
 
-    /// That time, if the clock was running.
+    /// Stops timing and returns the accumulated time, or `None` if timing was off.
     #[inline]
     pub fn stop_clock(&mut self) -> Option<Duration> {
         self.spent.take()
@@ -341,10 +346,10 @@ impl Execution {
         found
     }
 
-    /// Runs the plan to its end, constraints and triggers included, and keeps its rows to be fetched.
+    /// Runs the plan to completion, including constraints and triggers, and stores its rows for later fetching.
     ///
     /// # Errors
-    /// Those of the statement.
+    /// Returns any error from executing the statement.
     pub fn run_and_keep_rows(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
         let work = &ctx.storage.work;
         let mut rows = TupleStore::new(work, self.plan.columns.len());
@@ -353,11 +358,11 @@ impl Execution {
         Ok(())
     }
 
-    /// Does the work that is left when no more rows are wanted: changes, checks of constraints, and AFTER triggers. Of a query,
-    /// only the data-modifying WITH queries go on.
+    /// Completes the remaining work when no more rows are needed: data changes, constraint checks and AFTER triggers.
+    /// For a SELECT, only the data-modifying WITH queries continue.
     ///
     /// # Errors
-    /// Those of the statement.
+    /// Returns any error from executing the statement.
     pub fn finish(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
         if self.plan.command != CommandType::Select || self.plan.rewritten.is_some() {
             return self.fetch(ctx, u64::MAX, &mut |_| Ok(())).map(drop);
@@ -365,13 +370,13 @@ impl Execution {
         self.drive_to_end(ctx, |exec, _| exec.finish_ctes().and_then(|()| exec.run_events()))
     }
 
-    /// Whether its nodes will not run again: they have ended or failed.
+    /// Whether the plan's nodes have finished or failed, and so will not run again.
     #[inline]
     pub fn is_done(&self) -> bool {
         self.done
     }
 
-    /// What was measured so far; nothing unless the execution was made to measure.
+    /// Returns the statistics collected so far. They are empty unless instrumentation is enabled.
     pub fn measurements(&mut self) -> Measurements {
         match &mut self.runtime.meter {
             Some(meter) => Measurements { nodes: meter.finish(), execution_ms: 0.0 },
@@ -379,12 +384,12 @@ impl Execution {
         }
     }
 
-    /// Fails with `40001` on changing a row that this snapshot does not see.
+    /// Sets the crosscheck snapshot. Changing a row that is not visible to it fails with `40001`.
     pub(crate) fn crosscheck(&mut self, snapshot: Option<Arc<Snapshot>>) {
         self.runtime.crosscheck = snapshot;
     }
 
-    /// Lends the nodes to a caller that runs them itself, and for the last time.
+    /// Lets the caller run the nodes itself, then marks the execution as done.
     pub(crate) fn drive_to_end<T>(
         &mut self,
         ctx: &ExecContext<'_>,
@@ -399,25 +404,25 @@ impl Execution {
         let mut exec = Exec::resume(&self.plan, ctx, std::mem::take(&mut self.runtime));
         (exec.shared_plan, exec.is_fetched_whole) = (Some(&self.plan), self.is_fetched_whole);
         let result = run(&mut exec, &mut self.root);
-        // What stood in its place is empty, and dropping it would only find that out.
+        // The placeholder runtime is empty, so skip the cost of dropping it.
         std::mem::forget(std::mem::replace(&mut self.runtime, exec.suspend()));
         result
     }
 
-    /// The state before the first row, for what drives the plan's nodes itself.
+    /// Returns the initial runtime state, for a caller that runs the plan's nodes itself.
     pub(crate) fn into_runtime(self) -> Runtime {
         self.runtime
     }
 
-    /// The plan.
+    /// Returns the plan.
     pub fn plan(&self) -> &Arc<Plan> {
         &self.plan
     }
 
-    /// Fetches the next row of the result; false at the end, and ever after.
+    /// Fetches the next result row. Returns false at the end, and on every later call.
     ///
     /// # Errors
-    /// Those of the statement. After an error the execution must be dropped.
+    /// Returns any error from executing the statement. After an error the execution must be dropped.
     pub fn next(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
         if self.spent.is_some() {
             return self.timed_next(ctx);
@@ -437,10 +442,11 @@ impl Execution {
         Ok(true)
     }
 
-    /// Hands up to `limit` rows to `each`, and says how many. If they are fewer, the plan has run to its end.
+    /// Passes up to `limit` rows to `each`, and returns their number. Fewer than `limit` means that the plan has
+    /// finished.
     ///
     /// # Errors
-    /// As [`Execution::next`], and those of `each`.
+    /// The same as [`Execution::next`], and any error from `each`.
     pub fn fetch(&mut self, ctx: &ExecContext<'_>, limit: u64, each: EachRow<'_>) -> PgResult<u64> {
         if self.goes_straight() {
             return self.run_nodes(ctx, limit, each);
@@ -453,10 +459,10 @@ impl Execution {
         Ok(rows)
     }
 
-    /// As [`Execution::fetch`], for one who only copies the rows' text to a client.
+    /// Like [`Execution::fetch`], for a caller that only copies the rows' text to a client.
     ///
     /// # Errors
-    /// As [`Execution::fetch`].
+    /// The same as [`Execution::fetch`].
     pub fn send(&mut self, ctx: &ExecContext<'_>, limit: u64, each: EachSentRow<'_>) -> PgResult<u64> {
         if self.done || !self.goes_straight() {
             return self.fetch(ctx, limit, &mut |row| each(row, None));
@@ -472,16 +478,16 @@ impl Execution {
         self.end_fetch(fetched, limit)
     }
 
-    /// Whether rows come from the nodes as they are asked for, and nobody times them.
+    /// Whether rows can be fetched directly from the nodes: there is no timing, no pending rule and no stored result.
     #[inline]
     fn goes_straight(&self) -> bool {
         self.spent.is_none() && self.for_rules.is_none() && self.kept.is_none()
     }
 
-    /// Runs all plans of the statement, each to its end, and keeps the rows of this one.
+    /// Runs all the plans that rules generated from the statement to completion, and stores this plan's rows.
     ///
     /// # Errors
-    /// Those of the plans and of `selected`.
+    /// Returns any error from the plans or from `selected`.
     #[cold]
     pub fn run_rewritten(
         &mut self,
@@ -541,19 +547,19 @@ impl Execution {
         fetched
     }
 
-    /// The visible columns of the current row.
+    /// Returns the visible columns of the current row.
     #[inline]
     pub fn row(&self) -> &[Datum] {
         let first = self.plan.first_column.index();
         &self.runtime.frame[first..first + self.plan.columns.len()]
     }
 
-    /// Where the current row is, in a plan that is [`crate::Updatable::ByScan`].
+    /// Returns the table and TID of the current row, for a plan that is [`crate::Updatable::ByScan`].
     pub fn scanned_row(&self) -> Option<TableRow> {
         self.root.scanned_row()
     }
 
-    /// What one of the plan's locks has locked for the current row.
+    /// Returns the table and TID that one of the plan's row locks has locked for the current row.
     pub fn locked_row(&self, lock: &RowLock) -> Option<TableRow> {
         let frame = &self.runtime.frame;
         let Datum::Tid(place) = &frame[lock.ctid.index()] else { return None };
@@ -561,7 +567,7 @@ impl Execution {
         Some((table.ok()?, Tid::new(place.block, place.slot)))
     }
 
-    /// Rows inserted, updated or deleted so far, for the command tag.
+    /// Returns the number of rows inserted, updated or deleted so far, for the command tag.
     pub fn processed(&self) -> u64 {
         self.runtime.processed
     }

@@ -1,4 +1,4 @@
-//! What the executor asks of foreign data wrappers.
+//! The executor's requests to foreign data wrappers.
 
 use redoubt_analyze::query::CommandType;
 use redoubt_functions::{Datum, Oid};
@@ -8,50 +8,51 @@ use redoubt_plan::node::Permission;
 
 /// A scan of a foreign table.
 pub struct ForeignRead<'a> {
-    /// The table.
+    /// The foreign table's OID.
     pub relid: Oid,
-    /// Whose privileges count; 0 is the current user.
+    /// The user whose privileges apply. 0 means the current user.
     pub user: Oid,
-    /// The statement that starts a scan of `postgres_fdw`. Without one, the open cursor is read further.
+    /// The remote statement that starts a `postgres_fdw` scan. If `None`, the scan continues with its open cursor.
     pub statement: Option<RemoteStatement<'a>>,
-    /// The command that changes the rows.
+    /// The command that changes the scanned rows, if the table is the statement's target.
     pub target_of: Option<CommandType>,
 }
 
-/// How far a wrapper has come with a scan.
+/// The state of a foreign scan after a fetch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ForeignProgress {
     /// There may be more rows.
     More,
-    /// All rows have been delivered.
+    /// All rows have been returned.
     Done,
-    /// The remote server has run an UPDATE or DELETE that changed so many rows.
+    /// The remote server ran an UPDATE or DELETE that changed this many rows.
     Changed(usize),
 }
 
-/// The insertion, update or deletion of one row.
+/// An insert, update or delete of one row in a foreign table.
 pub struct ForeignChange<'a> {
-    /// The table.
+    /// The foreign table's OID.
     pub relid: Oid,
-    /// As [`ForeignRead::user`].
+    /// See [`ForeignRead::user`].
     pub user: Oid,
-    /// Which of the three.
+    /// Whether this is an INSERT, UPDATE or DELETE.
     pub operation: CommandType,
-    /// The row's remote `tableoid` and `ctid` as text. They are NULL for an insertion.
+    /// The row's remote `tableoid` and `ctid` as text. Both are NULL for an INSERT.
     pub place: [Datum; 2],
     /// The new row.
     pub row: &'a [Datum],
     /// For each column, whether it is written.
     pub written: Vec<bool>,
-    /// ON CONFLICT DO NOTHING.
+    /// Whether the statement has ON CONFLICT DO NOTHING.
     pub ignores_conflicts: bool,
-    /// The row comes from another partition.
+    /// Whether the row is being moved from another partition.
     pub is_moving: bool,
-    /// The row is needed as it has been stored.
+    /// Whether the row must be returned as it was stored.
     pub returns: bool,
 }
 
-/// The privileges by which a statement reaches a table: its own, or those of the table above that the statement names.
+/// Returns the permission entry through which a statement accesses a table: its own, or that of the ancestor named in
+/// the statement.
 pub(crate) fn permission_for(plan: &Plan, range: usize) -> Option<&Permission> {
     let mut upwards = std::iter::successors(Some(range), |range| plan.ranges[*range].parent);
     upwards.find_map(|range| plan.permissions.iter().find(|permission| permission.range == range))

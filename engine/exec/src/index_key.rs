@@ -1,5 +1,5 @@
-//! Index entries: values into memory-comparable bytes, as `redoubt_access`'s B-trees want them, and back. A hash index
-//! has hash codes instead, which nothing can be had back from.
+//! Encodes values as the memory-comparable keys that `redoubt_access`'s B-trees use, and decodes them. A hash index
+//! stores hash codes instead, which cannot be decoded.
 
 use redoubt_access::compression::pglz_compress;
 use redoubt_access::value::{self, Values};
@@ -10,7 +10,7 @@ use redoubt_functions::{CallContext, Datum, Env, Oid, key, types};
 use redoubt_plan::Slot;
 use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm, SupportFunction};
 
-/// The type by which a column's values are encoded: the operator class's, unless that stands for many.
+/// Returns the type used to encode a column's values: that of the operator class, unless it is polymorphic.
 pub(crate) fn key_type(column: &IndexColumn) -> Oid {
     match column.class_type {
         0
@@ -24,7 +24,7 @@ pub(crate) fn key_type(column: &IndexColumn) -> Oid {
     }
 }
 
-/// How a column's values compare.
+/// Returns the ordering of a column's values.
 pub(crate) fn key_order(column: &IndexColumn) -> ValueOrder {
     ValueOrder { type_oid: key_type(column), collator: column.collator }
 }
@@ -36,11 +36,11 @@ pub(crate) fn encode_column(column: &IndexColumn, value: &Datum, out: &mut Vec<u
     key::encode(order.type_oid, &order.stand_in(value), column.descending, column.nulls_first, out)
 }
 
-/// Makes the key of a row from its key columns' values, replacing `out`; says whether one is NULL. Nothing if the
-/// index has no entry for such a row. For an inverted index it is all keys of the row, one after the other.
+/// Encodes a row's key columns into `out`, replacing its contents. Returns whether any of them is NULL, or `None` if
+/// the index has no entry for such a row. For a GIN index, `out` gets all of the row's keys, concatenated.
 ///
 /// # Errors
-/// `42883` when a column's type has no order, or a part of the value no hash.
+/// `42883` if a column's type has no ordering, or part of a value has no hash function.
 pub fn encode_key<'v>(
     index: &IndexFacts,
     env: &dyn Env,
@@ -61,7 +61,7 @@ pub fn encode_key<'v>(
         has_null |= value.is_null();
         match &index.form {
             IndexForm::Ordered => encode_column(column, &*without_loose_parts(env, value)?, out)?,
-            // No value is equal to NULL, and nothing else is looked for.
+            // A hash index supports only equality, which NULL never satisfies.
             IndexForm::Hashed(_) if value.is_null() => return Ok(None),
             IndexForm::Hashed(functions) => {
                 let code = hash_code(functions, column, (key_type(column), value), env)?;
@@ -78,11 +78,11 @@ pub fn encode_key<'v>(
     Ok(Some(has_null))
 }
 
-/// The hash code of a value that is not NULL, by its type's function in the operator family: equal values of several
-/// types have one code.
+/// Hashes a non-NULL value with its type's function in the operator family, so that equal values of different types get
+/// the same code.
 ///
 /// # Errors
-/// `42883` when a part of the value has no hash.
+/// `42883` if part of the value has no hash function.
 pub(crate) fn hash_code(
     functions: &[(Oid, SupportFunction)],
     column: &IndexColumn,
@@ -90,7 +90,7 @@ pub(crate) fn hash_code(
     env: &dyn Env,
 ) -> PgResult<u32> {
     let of = |wanted: Oid| functions.iter().find(|(oid, _)| *oid == wanted);
-    // Values of types that the class takes as they are (varchar as text, any array, any enumeration).
+    // Fall back to the class's own type for types that it accepts unconverted (varchar as text, any array, any enum).
     let function = of(type_oid).or_else(|| of(column.class_type));
     let (_, (function, proc_oid)) =
         function.ok_or_else(|| PgError::internal(format!("missing support function for type {type_oid}")))?;
@@ -106,10 +106,11 @@ pub(crate) fn hash_code(
     }
 }
 
-/// How many of an index's leading columns can be had back from its keys. The others' values are stored along.
+/// Returns the number of leading index columns that can be decoded from the key. The other columns' values are stored
+/// in the payload.
 pub(crate) fn columns_in_key(index: &IndexFacts) -> usize {
     let keys = &index.columns[..if index.is_ordered() { index.key_columns } else { 0 }];
-    // An operator class of another type writes that type's key: `varchar` by `text_ops`.
+    // An operator class for another type encodes keys as that type, as with `text_ops` on `varchar`.
     let reversible = |column: &IndexColumn| {
         key::is_reversible(key_type(column))
             && (key::is_reversible(column.type_oid) || column.type_oid == 0)
@@ -118,11 +119,11 @@ pub(crate) fn columns_in_key(index: &IndexFacts) -> usize {
     keys.iter().position(|column| !reversible(column)).unwrap_or(keys.len())
 }
 
-/// Makes what is stored along with a key, replacing `out`: the values of the columns that the key does not give
-/// back, included ones among them. Nothing if they are too long; such rows are read from the table.
+/// Encodes an entry's payload into `out`, replacing its contents: the columns that cannot be decoded from the key,
+/// including INCLUDE columns. The payload is left empty if it is too long; such rows are read from the table.
 ///
 /// # Errors
-/// `54000` for a key that PostgreSQL could not store; those of storing the values.
+/// `54000` for a key that PostgreSQL could not store, and any error from encoding the values.
 pub fn encode_payload<'v>(
     index: &IndexFacts,
     values: impl Iterator<Item = &'v Datum>,
@@ -144,7 +145,8 @@ pub fn encode_payload<'v>(
     Ok(())
 }
 
-/// The tree takes keys of any length. Those that PostgreSQL surely refuses are refused, so that dumps restore there.
+/// Rejects keys that PostgreSQL would certainly reject as too large, so that dumps can be restored there. The B-tree
+/// itself accepts keys of any length.
 #[cold]
 fn check_compressed_size<'v>(index: &IndexFacts, values: impl Iterator<Item = &'v Datum>) -> PgResult<()> {
     const ROW_HEADER_BYTES: usize = 8;
@@ -156,7 +158,7 @@ fn check_compressed_size<'v>(index: &IndexFacts, values: impl Iterator<Item = &'
         let packed = pglz_compress(&stored).map_or(stored.len(), |packed| packed.len().min(stored.len()));
         bytes += match value {
             Datum::Text(_) | Datum::Bytea(_) if packed == stored.len() => packed + usize::from(packed > 128),
-            // PostgreSQL searches longer for matches, and lays out other types in its own way.
+            // PostgreSQL's compressor searches longer for matches, and it lays out other types differently.
             _ => packed / 2,
         };
     }
@@ -177,14 +179,14 @@ fn check_compressed_size<'v>(index: &IndexFacts, values: impl Iterator<Item = &'
     }
 }
 
-/// Bytes of a key and what is stored along that fit into an entry, with the row's place.
+/// The maximum size of key plus payload that fits in an index entry, together with the TID.
 const MAX_PAIR_BYTES: usize = MAX_ENTRY_BYTES - 16;
 
-/// Reads an entry's first columns, each into its slot if it has one: `in_key` from the key, then those stored along.
-/// False if the entry has not all that it should have.
+/// Decodes an entry's leading columns into their slots, skipping those without one. The first `in_key` come from the
+/// key and the rest from the payload. Returns false if the entry lacks some of the values.
 ///
 /// # Errors
-/// `XX002`, `XX001` for a damaged entry.
+/// `XX002` or `XX001` for a corrupt entry.
 #[inline]
 pub(crate) fn decode_entry(
     index: &IndexFacts,
@@ -202,7 +204,8 @@ pub(crate) fn decode_entry(
     }
     if slots.len() > in_key {
         let mut stored = Values::new(entry.payload);
-        // A GiST entry from before its class kept values has fewer, which shows only at its end.
+        // A GiST entry written before its operator class stored values has fewer of them, which can be detected only at
+        // its end.
         let end = if index.is_ordered() { slots.len() } else { index.columns.len() };
         for at in (in_key..end).filter(|at| index.returns(*at)) {
             match slots.get(at) {

@@ -1,6 +1,6 @@
-//! Measuring an execution, for EXPLAIN ANALYZE (PostgreSQL's src/backend/executor/instrument.c).
+//! Instrumentation for EXPLAIN ANALYZE (PostgreSQL's src/backend/executor/instrument.c).
 //!
-//! An execution that is not measured has no [`Meter`], and pays one test of a pointer per row and node.
+//! An execution that is not instrumented has no [`Instrumentation`], and pays only one pointer test per row and node.
 
 use crate::exec::Exec;
 use redoubt_buffer::{Count, Usage};
@@ -18,17 +18,17 @@ pub(crate) struct Meter {
 #[derive(Clone, Default)]
 struct NodeMeter {
     stats: NodeStats,
-    /// The node has been asked for a row since it was started last.
+    /// Whether the node has been called since it was last started.
     running: bool,
-    /// Time of this loop until its first answer.
+    /// The time in this loop until the first call returned.
     first: Duration,
-    /// Time of this loop.
+    /// The total time in this loop.
     spent: Duration,
-    /// Of all loops.
+    /// The resource usage of all loops.
     used: Usage,
 }
 
-/// The clock, if times are wanted, and the counters.
+/// The start time, if timing is enabled, and the usage counters at the start of a call.
 pub(crate) struct Started(Option<Instant>, Usage);
 
 impl Meter {
@@ -36,12 +36,12 @@ impl Meter {
         Meter { nodes: vec![NodeMeter::default(); nodes], timing }
     }
 
-    /// Before a node is asked.
+    /// Takes the starting measurements before a node is called.
     pub(crate) fn start(&self) -> Started {
         Started(self.timing.then(Instant::now), Usage::so_far())
     }
 
-    /// A node has answered.
+    /// Records the measurements after a node has returned.
     pub(crate) fn stop(&mut self, id: NodeId, Started(started, used): Started, found: bool) {
         let node = &mut self.nodes[id.index()];
         if let Some(started) = started {
@@ -55,7 +55,7 @@ impl Meter {
         node.stats.rows += u64::from(found);
     }
 
-    /// A node is done, or about to start over.
+    /// Ends a node's current loop, because it has finished or is about to be rescanned.
     pub(crate) fn end_loop(&mut self, id: NodeId) {
         let node = &mut self.nodes[id.index()];
         if !std::mem::take(&mut node.running) {
@@ -66,12 +66,12 @@ impl Meter {
         node.stats.loops += 1;
     }
 
-    /// Takes the measurements of a node that another executor has run.
+    /// Sets the statistics of a node that another executor ran.
     pub(crate) fn set(&mut self, id: NodeId, stats: NodeStats) {
         self.nodes[id.index()].stats = stats;
     }
 
-    /// All nodes are done: their numbers.
+    /// Ends all loops and returns the statistics of each node.
     pub(crate) fn finish(&mut self) -> Vec<NodeStats> {
         for node in 0..self.nodes.len() {
             self.end_loop(NodeId(node as u32));
@@ -81,7 +81,7 @@ impl Meter {
 }
 
 impl Exec<'_> {
-    /// Notes something about a node, if the execution is measured.
+    /// Updates a node's statistics, if instrumentation is enabled.
     #[inline]
     pub(crate) fn note(&mut self, id: NodeId, change: impl FnOnce(&mut NodeStats)) {
         if let Some(meter) = &mut self.meter {
@@ -89,7 +89,7 @@ impl Exec<'_> {
         }
     }
 
-    /// Counts an answer of a node that delivers no rows: a bitmap.
+    /// Records one loop of a node that returns a bitmap instead of rows.
     pub(crate) fn note_loop(&mut self, id: NodeId, rows: u64, started: Option<Started>) {
         if let Some((meter, started)) = self.meter.as_mut().zip(started) {
             meter.stop(id, started, false);
@@ -99,7 +99,7 @@ impl Exec<'_> {
     }
 }
 
-/// What EXPLAIN shows of the counters.
+/// Converts usage counters to the figures that EXPLAIN shows.
 pub fn shown_usage(used: Usage) -> NodeUsage {
     NodeUsage {
         hit: used[Count::BlocksHit],

@@ -1,10 +1,10 @@
-//! The interpreter of compiled expressions.
+//! The interpreter for compiled expressions.
 //!
-//! One loop over a program's steps; operands and results are slots of the frame. Nothing here
-//! allocates for integers, and nothing recurses but subqueries.
+//! It is a single loop over a program's steps, whose operands and results are slots of the frame. It does not allocate
+//! for integers, and recurses only for subqueries.
 
-/// Gives a slot a plain value. It mostly has one of that kind already. Moving a whole datum that was just put together would
-/// stall the processor, which cannot forward its narrow stores to one wide load.
+/// Stores a scalar in a slot, in place if the slot already has the same variant, as it usually does. Moving a newly
+/// built datum would stall the CPU, which cannot forward several narrow stores to one wide load.
 macro_rules! put {
     ($slot:expr, $variant:ident, $value:expr) => {{
         let value = $value;
@@ -34,10 +34,10 @@ use redoubt_plan::subplan::SubPlanId;
 use redoubt_plan::{Plan, Slot};
 
 impl<'a> Exec<'a> {
-    /// Runs a program. False if it is a filter and a conjunct was not true.
+    /// Runs a program. Returns false if it is a filter and a conjunct was not true.
     ///
     /// # Errors
-    /// Those of the functions it calls.
+    /// Returns any error from the functions that it calls.
     #[inline]
     pub(crate) fn run(&mut self, program: &'a Program) -> PgResult<bool> {
         if program.steps.is_empty() { Ok(true) } else { self.run_steps(&program.steps, 0) }
@@ -50,7 +50,7 @@ impl<'a> Exec<'a> {
         Ok(&self.frame[value.slot.index()])
     }
 
-    /// The context of a call.
+    /// Returns the function call context for a call site.
     #[inline]
     pub(crate) fn call_context(&self, site: SiteId) -> CallContext<'a> {
         call_context(self.plan, self.ctx.env, site)
@@ -73,13 +73,13 @@ impl<'a> Interpreter<'a> for Exec<'a> {
     }
 }
 
-/// Whoever has what programs work on: an execution, or an evaluator of expressions alone.
+/// The state that programs run against. Implemented by executions and by the standalone expression evaluator.
 pub(crate) trait Interpreter<'a>: Sized {
     fn plan_and_env(&self) -> (&'a Plan, &'a dyn Env);
     fn frame_and_caches(&mut self) -> (&mut [Datum], &mut [Option<ArrayCache>]);
     fn subquery(&mut self, id: SubPlanId) -> PgResult<Datum>;
 
-    /// Runs steps from the one at `at`. False if a conjunct of a filter was not true.
+    /// Runs steps, starting at index `at`. Returns false if a conjunct of a filter was not true.
     #[inline(never)]
     fn run_steps(&mut self, steps: &[Step], mut at: usize) -> PgResult<bool> {
         loop {
@@ -122,8 +122,8 @@ pub(crate) trait Interpreter<'a>: Sized {
     }
 }
 
-/// Runs the steps from `at` on that need only the frame and do not fail. Returns the place of the first other one, or of a
-/// conjunct that is not true.
+/// Runs the steps, starting at `at`, that need only the frame and cannot fail. Returns the index of the first other
+/// step, or of a conjunct that is not true.
 #[inline(always)]
 pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]) -> usize {
     while let Some(step) = steps.get(at) {
@@ -192,7 +192,7 @@ fn call_context<'a>(plan: &'a Plan, env: &'a dyn Env, site: SiteId) -> CallConte
     }
 }
 
-/// Takes one argument into an AND or OR; true if the answer is known.
+/// Combines one argument into the result of an AND or OR. Returns true if that decides the result.
 #[inline(always)]
 fn connect(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: bool) -> bool {
     let Datum::Bool(value) = frame[arg.index()] else {
@@ -205,7 +205,7 @@ fn connect(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: bool) ->
     value != and
 }
 
-/// The value of an uncommon step that only reads the frame, and where it goes.
+/// Computes an uncommon step that only reads the frame. Returns the output slot and its value.
 #[inline(always)]
 fn compute(step: &Step, frame: &[Datum], plan: &Plan, env: &dyn Env) -> PgResult<(Slot, Datum)> {
     // Whether two values are not distinct: both NULL, or equal by the function.
@@ -265,7 +265,7 @@ fn compute(step: &Step, frame: &[Datum], plan: &Plan, env: &dyn Env) -> PgResult
     })
 }
 
-/// Whether a condition holds: NULL does not.
+/// Whether a condition is true. NULL counts as false.
 #[inline]
 pub(crate) fn is_true(value: &Datum) -> bool {
     matches!(value, Datum::Bool(true))

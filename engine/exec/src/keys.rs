@@ -11,7 +11,7 @@ use rustc_hash::FxHasher;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-/// Whether two key values fall into one group: NULLs do.
+/// Whether two key values belong to the same group. Two NULLs do.
 #[inline]
 pub(crate) fn same_key(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &Datum) -> PgResult<bool> {
     match (left, right) {
@@ -21,7 +21,7 @@ pub(crate) fn same_key(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right
     }
 }
 
-/// Whether two values that are not NULL are equal.
+/// Whether two non-NULL values are equal.
 #[inline]
 pub(crate) fn equal_values(
     x: &Exec<'_>,
@@ -38,7 +38,7 @@ pub(crate) fn equal_values(
     equal_others(x, equality, left, right)
 }
 
-/// A key in a form in which equal values are identical. It hashes as [`compare::hash`] hashes the value.
+/// A key in a normalised form in which equal values are identical. Its hash equals [`compare::hash`] of the value.
 #[derive(PartialEq, Eq)]
 enum NormalKey<'d> {
     Integer(i64),
@@ -47,7 +47,7 @@ enum NormalKey<'d> {
 }
 
 impl<'d> NormalKey<'d> {
-    /// Nothing if that form would have to be computed.
+    /// Returns a value's normalised form, or `None` if it would have to be computed.
     #[inline(always)]
     fn of(order: ValueOrder, value: &'d Datum) -> Option<Self> {
         Some(match value {
@@ -83,7 +83,8 @@ fn equal_others(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &Datu
     }
 }
 
-/// Whether no operator can tell two lists of keys apart. False also where that is not quickly seen.
+/// Whether two key lists are indistinguishable by any operator. Also returns false if that cannot be determined
+/// cheaply.
 pub(crate) fn are_identical(left: &[Datum], right: &[Datum]) -> bool {
     left.len() == right.len()
         && left.iter().zip(right).all(|pair| match pair {
@@ -122,7 +123,7 @@ pub(crate) fn compare_key(x: &Exec<'_>, key: &SortKey, left: &Datum, right: &Dat
     Ok(if key.descending { order.reverse() } else { order })
 }
 
-/// The beginning of the normalised key of the row in the slots.
+/// Returns a prefix of the normalised sort key of the row in the slots.
 pub(crate) fn sort_prefix(x: &Exec<'_>, keys: &[SortKey]) -> Prefix {
     let mut prefix = PrefixBuilder::default();
     let is_whole = keys.iter().all(|key| match (&key.less, key.collator) {
@@ -137,7 +138,7 @@ pub(crate) fn sort_prefix(x: &Exec<'_>, keys: &[SortKey]) -> Prefix {
     prefix.finish(is_whole)
 }
 
-/// A hash of key values, each with its type. Integers of all widths hash alike.
+/// Hashes key values, each given with its type. Equal integers of different widths get the same hash.
 pub(crate) fn hash_keys<'d>(keys: impl Iterator<Item = (u32, &'d Datum)>) -> u64 {
     let mut hasher = FxHasher::default();
     for (type_oid, value) in keys {
@@ -146,7 +147,7 @@ pub(crate) fn hash_keys<'d>(keys: impl Iterator<Item = (u32, &'d Datum)>) -> u64
     spread(&hasher)
 }
 
-/// As [`hash_keys`], for keys that are compared under collations.
+/// Like [`hash_keys`], for keys that are compared under collations.
 #[inline]
 pub(crate) fn hash_collated<'d>(
     x: &Exec<'_>,
@@ -163,7 +164,7 @@ pub(crate) fn hash_collated<'d>(
 }
 
 fn spread(hasher: &FxHasher) -> u64 {
-    // The table uses the top bits, which a multiplicative hash of a small number leaves thin.
+    // The hash table uses the top bits, which a multiplicative hash mixes poorly for small numbers.
     let hash = hasher.finish();
     hash ^ (hash >> 32).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }

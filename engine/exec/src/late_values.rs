@@ -1,5 +1,5 @@
-//! Long values that are read after the rest of their row, or never. Until then a slot holds a [`Datum::Unread`], and the
-//! statement's snapshot keeps the value where it is.
+//! Lazy detoasting: TOASTed values are read after the rest of their row, or never. Until then the slot contains a
+//! [`Datum::Unread`], and the statement's snapshot keeps the value from being removed.
 
 use crate::exec::Exec;
 use crate::table::deform_into;
@@ -14,10 +14,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The heaps that an execution's unread values are in, by the numbers of their storage.
+/// The heaps that contain an execution's TOASTed values that have not been read, by storage number.
 pub(crate) type UnreadSources = BTreeMap<u32, Arc<Heap>>;
 
-/// A column's value from what a row has stored for it, which is nothing if the row is older than the column.
+/// Decodes a column's stored value. `stored` is `None` if the row was written before the column was added.
 pub(crate) fn read_column(
     heap: &Heap,
     attr: &Attribute,
@@ -34,7 +34,7 @@ pub(crate) fn read_column(
 }
 
 impl Exec<'_> {
-    /// Reads columns of a row into their slots. Long values stay unread in those that are late.
+    /// Reads columns of a row into their slots. TOASTed values are not fetched for slots where `is_late` is true.
     #[inline]
     pub(crate) fn deform_partial(
         &mut self,
@@ -61,7 +61,8 @@ impl Exec<'_> {
         for &(attno, slot) in columns {
             let attr = &desc.attrs[attno as usize - 1];
             let value = match values.get(attno as usize - 1) {
-                // A value of an earlier type can be converted only here, where its column is known.
+                // A value stored under the column's previous type can be converted only here, where the column is
+                // known.
                 Some(StoredValue::Unread(unread))
                     if is_late(slot) && !attr.dropped && attr.read_as.is_none() =>
                 {
@@ -81,7 +82,7 @@ impl Exec<'_> {
         Values::new(&heap.bytes_of(StoredValue::Unread(unread))?).read()
     }
 
-    /// The value in a slot, read now if need be.
+    /// Returns the value in a slot, detoasting it if necessary.
     pub(crate) fn complete_value(&self, slot: Slot) -> PgResult<Cow<'_, Datum>> {
         match self.get(slot) {
             Datum::Unread(unread) => self.read_now(*unread).map(Cow::Owned),
@@ -89,7 +90,7 @@ impl Exec<'_> {
         }
     }
 
-    /// Reads the values in these slots.
+    /// Detoasts the values in these slots.
     pub(crate) fn complete(&mut self, slots: &[Slot]) -> PgResult<()> {
         for &slot in slots {
             if let Cow::Owned(value) = self.complete_value(slot)? {
@@ -99,13 +100,14 @@ impl Exec<'_> {
         Ok(())
     }
 
-    /// The old or the new row of a node, with all its values.
+    /// Returns a node's old or new row, with all values detoasted.
     #[inline]
     pub(crate) fn whole_row(&self, node: &ModifyTable, row: RowSlots) -> PgResult<Cow<'_, [Datum]>> {
         self.row_with(node, row, &|_| true)
     }
 
-    /// The same with the values of some attributes. The others may stay unread.
+    /// Returns a node's old or new row with the attributes that `is_wanted` selects detoasted. The others may stay
+    /// TOASTed.
     #[inline]
     pub(crate) fn row_with(
         &self,

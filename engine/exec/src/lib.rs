@@ -1,8 +1,8 @@
-//! The row executor: plans into rows.
+//! The row executor, which runs plans to produce rows.
 //!
-//! A synchronous, demand-pulled tree of nodes over one frame of slots. [`Execution`] runs one plan,
-//! and again after a reset; it can be set aside between rows and resumed, as cursors need. What it works with comes in
-//! an [`ExecContext`] at every call.
+//! It is a synchronous, demand-pulled tree of nodes over one frame of slots. An [`Execution`] runs one plan, and can
+//! run it again after a reset. It can be suspended between rows and resumed, as cursors require. Its resources are
+//! passed in an [`ExecContext`] on every call.
 
 mod aggregates;
 mod bitmap;

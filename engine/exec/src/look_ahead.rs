@@ -1,5 +1,6 @@
-//! An input whose rows each lead to searches in indexes. While those meet cold pages, it computes rows before their turn
-//! and has the pages of all their searches fetched together. The README says why nobody can tell.
+//! Look-ahead over an input whose rows each cause index searches. While those searches miss the buffer cache, it
+//! computes input rows ahead of time and prefetches the pages for all their searches together. The README explains why
+//! this cannot affect results.
 
 mod rules;
 mod scans;
@@ -18,16 +19,16 @@ use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, SlotSet};
 use std::collections::VecDeque;
 
-/// Adds the searches that a node will make for the row in the slots.
+/// Adds to the prefetcher the index searches that a node will make for the row in the slots.
 type AddLookups = fn(&mut Exec<'_>, NodeId, &mut Lookups) -> PgResult<()>;
 
 pub(crate) struct LookAhead {
     input: PlanState,
     consumer: NodeId,
     add_lookups: AddLookups,
-    /// When the last row was handed over.
+    /// The count of cache misses when the last row was returned to the consumer.
     handed_over: Option<ColdReads>,
-    /// Made when the consumer first meets a cold page.
+    /// Created when the consumer first misses the cache.
     early: Option<Box<EarlyRows>>,
 }
 
@@ -35,9 +36,9 @@ pub(crate) struct LookAhead {
 struct EarlyRows {
     window: ReadAhead,
     is_allowed: Option<bool>,
-    /// The input's live slots. The last row leaves them as the input expects to find them.
+    /// The input's live slots for each buffered row. Restoring the last row leaves them as the input expects.
     rows: VecDeque<Vec<Datum>>,
-    /// How the input has ended behind these rows.
+    /// Set if the input ended or failed after these rows.
     end: Option<PgResult<()>>,
 }
 
@@ -46,7 +47,7 @@ impl LookAhead {
         LookAhead { input, consumer, add_lookups, handed_over: None, early: None }
     }
 
-    /// As [`PlanState::next`].
+    /// See [`PlanState::next`].
     #[inline]
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let was_cold =
@@ -57,7 +58,7 @@ impl LookAhead {
         found
     }
 
-    /// As [`PlanState::rescan`].
+    /// See [`PlanState::rescan`].
     pub(crate) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.handed_over = None;
         if self.early.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
@@ -66,7 +67,7 @@ impl LookAhead {
         self.input.rescan(x, changed)
     }
 
-    /// As [`PlanState::reset`].
+    /// See [`PlanState::reset`].
     pub(crate) fn reset(&mut self, plan: &redoubt_plan::Plan) {
         self.handed_over = None;
         if self.early.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
@@ -118,7 +119,8 @@ impl LookAhead {
     }
 }
 
-/// Work that only chooses pages may fail: the real work will, if it is ever done.
+/// Ignores a non-transient error from work that only selects pages to prefetch. The real work will raise it, if it is
+/// ever done.
 pub(crate) fn hint(result: PgResult<()>) -> PgResult<()> {
     unless_transient(result).map(drop)
 }

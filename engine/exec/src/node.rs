@@ -1,4 +1,4 @@
-//! Nodes at run time.
+//! The run-time state of plan nodes.
 
 mod interrupt_watch;
 
@@ -12,36 +12,38 @@ use redoubt_plan::modify::Recheck;
 use redoubt_plan::node::MergeAppend;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
-/// The state of one node. Rows are not passed: a node that answers true has written its row's
-/// columns into their slots.
+/// The state of one plan node. Rows are not returned as values: a node that returns true has written its row's columns
+/// into their slots.
 pub(crate) trait Node: Send {
-    /// Delivers the next row, before filter and projection; false at the end. Call it through [`PlanState::next`], which checks
-    /// for interrupts.
+    /// Produces the next row, before filter and projection. Returns false at the end. Call it through
+    /// [`PlanState::next`], which checks for interrupts.
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool>;
 
-    /// The row has passed the filter: a scan whose columns are split writes the rest of them.
+    /// Called when a row has passed the filter. A scan that decoded only the filter's columns now decodes the rest.
     fn finish_row(&self, _x: &mut Exec<'_>) -> PgResult<()> {
         Ok(())
     }
 
-    /// Starts over. `changed` are the slots that have other values than the last time.
+    /// Restarts the node. `changed` lists the slots whose values differ from the previous scan.
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()>;
 
-    /// The run is over, without an error but perhaps before the last row. The node resets its children, and then behaves as
-    /// a new one would. False if it cannot: a new one is made then.
+    /// Ends a run that had no error, possibly before the last row. The node resets its children and then behaves like a
+    /// new one. Returns false if it cannot, in which case a new node is built.
     ///
-    /// It may keep what follows from the plan, the catalogs and the user, such as open tables, and small buffers. It keeps no
-    /// pin, snapshot, value, reservation or file, and nothing that it knows of a transaction or its locks.
+    /// It may keep state derived from the plan, the catalogs and the user, such as open tables, and small buffers. It
+    /// must not keep any pin, snapshot, value, reservation or file, or anything about a transaction or its locks.
     fn reset(&mut self, _plan: &Plan) -> bool {
         false
     }
 
-    /// The table's row that it has delivered last, if it is a scan or hands one's rows straight up.
+    /// Returns the table and TID of the last row produced, if the node is a scan or passes a scan's rows straight
+    /// through.
     fn scanned_row(&self) -> Option<TableRow> {
         None
     }
 
-    /// Makes a row that was delivered before, counted from 0, the next one. False if the node keeps no rows.
+    /// Repositions the node so that the next row is `row` (0-based), which was returned before. Returns false if the
+    /// node does not store its rows.
     fn go_back(&mut self, _row: usize) -> bool {
         false
     }
@@ -52,21 +54,22 @@ pub(crate) struct PlanState {
     id: NodeId,
     filtered: bool,
     projected: bool,
-    /// See [`Node::finish_row`].
+    /// Whether some columns are decoded only after the filter. See [`Node::finish_row`].
     is_split: bool,
-    /// None of the three above: the node's rows go up as they are.
+    /// Whether none of the three flags above is set, so that the node's rows are returned unchanged.
     is_bare: bool,
     watch: InterruptWatch,
     node: Box<dyn Node>,
 }
 
 impl PlanState {
-    /// The state of a node and, in it, of its children, before the first row.
+    /// Builds the initial state of a node and its children.
     pub(crate) fn new(plan: &Plan, id: NodeId) -> PlanState {
         PlanState::around(plan, id, build(plan, id))
     }
 
-    /// The same with scans that deliver the execution's candidates, but for those of the `searched` items.
+    /// Builds the state for a recheck, in which scans return the execution's candidate rows, except those of the
+    /// `searched` FROM items.
     pub(crate) fn for_recheck(plan: &Plan, id: NodeId, recheck: &Recheck, searched: &[usize]) -> PlanState {
         let state: Box<dyn Node> = match recheck.marked_range(plan, id) {
             Some(range) if searched.contains(&range) => build(plan, id),
@@ -95,15 +98,15 @@ impl PlanState {
         self.node.scanned_row()
     }
 
-    /// The node's number.
+    /// Returns the node's ID.
     pub(crate) fn id(&self) -> NodeId {
         self.id
     }
 
-    /// Delivers the next row that passes the filter, with its projection computed.
+    /// Returns the next row that passes the filter, with its projection computed.
     ///
-    /// All rows of all nodes come through here, so this is where the executor checks for interrupts. A node makes a
-    /// check of its own only in a loop that neither returns a row nor fetches one from a child.
+    /// Every row of every node passes through here, so this is where the executor checks for interrupts. A node needs
+    /// its own check only in a loop that neither returns a row nor fetches one from a child.
     #[inline(always)]
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         if self.watch.is_due() {
@@ -163,7 +166,7 @@ impl PlanState {
         }
     }
 
-    /// Starts over.
+    /// Restarts the node. See [`Node::rescan`].
     pub(crate) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         if let Some(meter) = &mut x.meter {
             meter.end_loop(self.id);

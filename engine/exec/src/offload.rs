@@ -1,7 +1,7 @@
-//! The seam to another executor that runs subtrees of plans.
+//! The interface to another executor that runs subtrees of plans.
 //!
-//! This crate knows of the other one only that it takes a subtree and a frame and delivers rows into
-//! the frame's slots, as the subtree's own nodes would.
+//! All that this crate requires of it is that it takes a subtree and a frame, and writes rows into the frame's slots as
+//! the subtree's own nodes would.
 
 use crate::context::ExecContext;
 use redoubt_error::{PgError, PgResult};
@@ -10,15 +10,16 @@ use redoubt_plan::explain::NodeStats;
 use redoubt_plan::{NodeId, Plan};
 use std::sync::Arc;
 
-/// Runs a node without children here, and shows the frame for each of its rows, before its filter and projection.
+/// A callback that runs a leaf node in the row executor, and passes on the frame for each of its rows, before filter
+/// and projection.
 pub type Supplier<'a> = &'a mut dyn FnMut(NodeId, &mut dyn FnMut(&[Datum]) -> PgResult<()>) -> PgResult<()>;
 
-/// An executor of subtrees.
+/// An executor to which subtrees can be offloaded.
 pub trait Offload {
-    /// Starts the subtree under a node; `frame` has the values of what it reads from outside.
+    /// Starts the subtree at `node`. `frame` contains the outer values that it reads.
     ///
     /// # Errors
-    /// `0A000` for a subtree that it cannot run; those of opening tables, and the supplier's.
+    /// `0A000` for a subtree that it cannot run, and any error from opening tables or from `supplier`.
     fn start(
         &self,
         plan: &Arc<Plan>,
@@ -28,18 +29,18 @@ pub trait Offload {
         supplier: Supplier<'_>,
     ) -> PgResult<Box<dyn OffloadedRows>>;
 
-    /// Whether the row executor may run a subtree that has ended with this error before its first row.
+    /// Whether the row executor may take over a subtree that failed with this error before its first row.
     fn may_run_by_rows(&self, error: &PgError) -> bool;
 }
 
-/// The rows of a subtree that runs elsewhere. Dropping it ends the work.
+/// The rows of an offloaded subtree. Dropping this stops its execution.
 pub trait OffloadedRows: Send {
-    /// Writes the next row into the slots that the subtree's top node delivers; false at the end.
+    /// Writes the next row into the output slots of the subtree's top node. Returns false at the end.
     ///
     /// # Errors
-    /// Those of the statement, cancelling included.
+    /// Returns any error from executing the statement, including cancellation.
     fn next(&mut self, frame: &mut [Datum]) -> PgResult<bool>;
 
-    /// Tells what the subtree's nodes have done; called once, after the last row.
+    /// Reports the statistics of the subtree's nodes. Called once, after the last row.
     fn measured(&self, tell: &mut dyn FnMut(NodeId, NodeStats));
 }

@@ -1,21 +1,21 @@
-//! Which row of which table an execution has delivered last, for WHERE CURRENT OF.
+//! Identifies the table row that an execution returned last, for WHERE CURRENT OF.
 
 use redoubt_functions::Oid;
 use redoubt_plan::modify::RowLock;
 use redoubt_plan::{NodeKind, Plan};
 
-/// How a plan's rows are tied to those of one table.
+/// How a plan's output rows map to the rows of one table.
 pub enum Updatable<'p> {
-    /// The plan locks rows: these of its locks are on the table.
+    /// The plan locks rows, and these are its locks on the table.
     ByLocks(Vec<&'p RowLock>),
-    /// One scan of the table hands its rows straight up.
+    /// A single scan of the table passes its rows straight to the output.
     ByScan,
-    /// They are not.
+    /// The output rows cannot be mapped to the table's rows.
     Not,
 }
 
 impl<'p> Updatable<'p> {
-    /// Looks at a plan.
+    /// Determines how a plan's rows map to those of `table`.
     pub fn of(plan: &'p Plan, table: Oid) -> Self {
         let (mut scans, mut open, mut has_branched) = (0, vec![plan.root], false);
         while let Some(id) = open.pop() {

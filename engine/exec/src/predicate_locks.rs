@@ -1,4 +1,4 @@
-//! What searches of indexes lock under SERIALIZABLE. The heap locks rows and whole tables by itself.
+//! The predicate locks that index searches take under SERIALIZABLE. The heap takes row and table locks itself.
 
 use crate::context::Storage;
 use redoubt_access::{GistColumns, GistCondition, GistSearch, KeyRange, gin_ranges};
@@ -9,7 +9,7 @@ use redoubt_plan::facts::IndexFacts;
 use redoubt_txn::{Isolation, Keys, Read, SerialReader};
 use std::sync::Arc;
 
-/// Takes predicate locks on one index, before it is searched. Does nothing at other isolation levels.
+/// Takes predicate locks on one index before it is searched. Does nothing at other isolation levels.
 pub(crate) struct IndexLocks<'a> {
     reader: Option<SerialReader<'a>>,
     index: &'a IndexFacts,
@@ -44,7 +44,8 @@ impl IndexLocks<'_> {
         }
     }
 
-    /// A row that the search finds has one of the keys that it asks for. A search that needs none scans the table.
+    /// Locks the keys of a GIN search. Every row that it finds has one of them; a search that requires no key scans the
+    /// table.
     pub(crate) fn gin(&self, queries: &[(usize, GinQuery)]) {
         if self.reader.is_some() {
             queries
@@ -53,7 +54,7 @@ impl IndexLocks<'_> {
         }
     }
 
-    /// For a search that can find rows without entries.
+    /// Locks the whole table, for a search that can find rows that have no index entry.
     pub(crate) fn table(&self) {
         self.reader.iter().for_each(|reader| reader.lock(Read::Table));
     }

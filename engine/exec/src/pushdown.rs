@@ -1,4 +1,5 @@
-//! What storage can do of a sequential scan's filter. The executor still applies all of it to the rows that come.
+//! Translates a sequential scan's filter into conditions that storage nodes can evaluate. The executor still applies
+//! the whole filter to the rows that it receives.
 
 mod roles;
 
@@ -12,9 +13,9 @@ use redoubt_plan::{NodeId, NodeKind, Plan};
 
 use crate::ExecContext;
 
-/// Scans of fewer blocks do not even look at the setting.
+/// Scans of fewer blocks never use pushdown, and do not even check the setting.
 const LEAST_BLOCKS: u32 = 16;
-/// Conditions that are nested more deeply stay here.
+/// Conditions nested more deeply than this are not pushed down.
 const MAX_DEPTH: u32 = 16;
 const NOT_NULL: u8 = LESS | EQUAL | GREATER;
 const DAY_US: i64 = 86_400_000_000;
@@ -22,16 +23,16 @@ const DAY_US: i64 = 86_400_000_000;
 /// The values of `redoubt.storage_pushdown`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PushdownMode {
-    /// For large tables, if rows can be left out or aggregated.
+    /// Push down for large tables, if rows can be filtered out or aggregated.
     Auto,
-    /// Wherever it is possible.
+    /// Push down wherever possible.
     On,
-    /// Never.
+    /// Never push down.
     Off,
 }
 
 impl PushdownMode {
-    /// By the setting's text.
+    /// Parses the setting's value.
     pub fn named(name: &str) -> Self {
         match name {
             "on" => Self::On,
@@ -41,7 +42,7 @@ impl PushdownMode {
     }
 }
 
-/// What a Seq Scan of this heap should push down, if anything. `frame` has the statement's parameters.
+/// Returns what a Seq Scan of this heap should push down, if anything. `frame` contains the statement's parameters.
 pub fn pushdown_of(
     ctx: &ExecContext<'_>,
     plan: &Plan,
@@ -59,7 +60,7 @@ pub fn pushdown_of(
         _ => return None,
     };
     let translator = Translator { env: ctx.env, plan, frame, range: scan.range };
-    // A conjunct that may fail, or have effects, must still see the rows that later ones reject.
+    // A conjunct that may fail or have side effects must still see the rows that later conjuncts reject.
     let conjuncts = node.filter.iter().flat_map(|filter| &filter.exprs);
     let conditions: Vec<Condition> =
         conjuncts.clone().map_while(|expr| translator.condition(expr, false, 0)).collect();
@@ -72,7 +73,7 @@ pub fn pushdown_of(
         .filter(|pushdown| is_forced || pushdown.drops_rows() || pushdown.folds() && heap.seems_all_visible())
 }
 
-/// The conditions that a Seq Scan can itself test on stored bytes, before it decodes a row.
+/// Returns the conditions that a Seq Scan can test locally on stored bytes, before it decodes a row.
 pub(crate) fn stored_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Option<Pushdown> {
     let node = &x.plan.nodes[id.index()];
     let NodeKind::SeqScan(redoubt_plan::scan::SeqScan { scan, sample: None }) = &node.kind else {
@@ -86,7 +87,7 @@ pub(crate) fn stored_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Option
     Pushdown::new(&conditions, 0..0, None).filter(Pushdown::drops_rows)
 }
 
-/// For EXPLAIN ANALYZE; nothing while storage has filtered no page.
+/// Returns the pushdown statistics for EXPLAIN ANALYZE, or `None` if storage has filtered no page.
 pub fn pushdown_detail(pushdown: &Pushdown) -> Option<NodeDetail> {
     let (pages, bytes) = (pushdown.filtering().pages(), pushdown.filtering().bytes());
     let aggregated = pushdown.filtering().folded_pages();
@@ -100,7 +101,7 @@ struct Translator<'a> {
     range: usize,
 }
 
-/// What an operator compares.
+/// The kind of operands that a comparison operator takes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operands {
     Alike,
@@ -109,12 +110,12 @@ enum Operands {
     DateAndTimestamp,
 }
 
-/// Stands for what is harmless, but cannot be tested in storage.
+/// An always-true condition, used for one that is harmless but cannot be tested in storage.
 const UNTESTED: Condition = Condition::All(Vec::new());
 
 impl Translator<'_> {
-    /// Something that holds wherever the expression is true, or with `is_negated` false. Nothing unless the expression is known
-    /// to have no effect and no error.
+    /// Returns a condition that holds whenever the expression is true or, with `is_negated`, false. Returns `None`
+    /// unless the expression is known to have no side effects and raise no errors.
     fn condition(&self, expr: &Expr, is_negated: bool, depth: u32) -> Option<Condition> {
         let join = |is_all: bool, terms| {
             if is_all != is_negated { Condition::All(terms) } else { Condition::Any(terms) }
@@ -176,7 +177,7 @@ impl Translator<'_> {
         }
     }
 
-    /// A built-in comparison, and the outcomes for which it is true, or false.
+    /// Recognises a built-in comparison, and returns the outcomes for which it is true or, with `is_negated`, false.
     fn operator(&self, call: &Call, is_negated: bool) -> Option<(Operands, u8)> {
         use Comparison::{Eq, Ge, Gt, Le, Lt, Ne};
         let (operands, comparison) = match call.proc_oid as usize {
@@ -220,7 +221,7 @@ fn comparison(column: u16, operands: Operands, passing: u8, value: &Datum) -> Co
             return UNTESTED;
         }
         (Operands::DateAndTimestamp, Datum::Timestamp(us)) => {
-            // After midnight the day itself is earlier.
+            // For a timestamp after midnight, the date of the same day compares as less.
             let passing = if us % DAY_US == 0 { passing } else { passing & !EQUAL | (passing & LESS) << 1 };
             (passing, Datum::Date(us.div_euclid(DAY_US) as i32))
         }
@@ -229,7 +230,7 @@ fn comparison(column: u16, operands: Operands, passing: u8, value: &Datum) -> Co
     Condition::Compare { column, passing, value, is_padded: operands == Operands::Padded }
 }
 
-/// Only labels among the string types are known to check and change nothing.
+/// Strips COLLATE, and relabelling between string types, which is the only kind known to check and change nothing.
 fn without_labels(mut expr: &Expr) -> &Expr {
     use redoubt_functions::types::{BPCHAR, TEXT, VARCHAR};
     loop {

@@ -1,21 +1,21 @@
-//! PostgreSQL's sort algorithm, for the order that it leaves equal rows in.
+//! PostgreSQL's sort algorithm, used so that equal rows end up in the same order as there.
 //!
-//! Bentley and McIlroy, "Engineering a Sort Function" (1993): quicksort with a sampled pivot and
-//! partition into less, equal and greater; insertion sort for short runs. PostgreSQL adds a test
-//! for sorted input (src/include/lib/sort_template.h). The comparison may fail.
+//! Bentley and McIlroy, "Engineering a Sort Function" (1993): quicksort with a sampled pivot and a three-way partition,
+//! and insertion sort for short runs. PostgreSQL adds a check for presorted input (src/include/lib/sort_template.h).
+//! The comparison function may fail.
 
 use redoubt_error::PgResult;
 use std::cmp::Ordering;
 
 /// Runs shorter than this are sorted by insertion.
 const INSERTION_MAX: usize = 7;
-/// From this length on, the pivot is the median of three medians.
+/// For longer runs than this, the pivot is the median of three medians.
 const NINTHER_MIN: usize = 40;
 
 /// Sorts in place.
 ///
 /// # Errors
-/// The comparison's; the order is undefined then.
+/// Returns any error from `compare`, after which the order is undefined.
 pub fn sort<T>(items: &mut [T], compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
     let mut items = items;
     loop {
@@ -30,7 +30,7 @@ pub fn sort<T>(items: &mut [T], compare: &mut impl FnMut(&T, &T) -> PgResult<Ord
         let pivot = choose_pivot(items, compare)?;
         items.swap(0, pivot);
         let (below, above) = partition(items, compare)?;
-        // The shorter part recurses, the longer one goes round the loop.
+        // Recurse on the shorter part and iterate on the longer one.
         let (left, rest) = items.split_at_mut(below);
         let right_start = rest.len() - above;
         let right = &mut rest[right_start..];
@@ -54,7 +54,7 @@ pub fn sort<T>(items: &mut [T], compare: &mut impl FnMut(&T, &T) -> PgResult<Ord
     }
 }
 
-/// For work on so many items, whose comparisons may not look.
+/// Checks for interrupts if the number of items is large, since the comparison function might not.
 #[inline]
 pub(crate) fn check_for_interrupts(items: usize) -> PgResult<()> {
     const MANY_ITEMS: usize = 4096;
@@ -124,14 +124,14 @@ fn median<T>(
     })
 }
 
-/// Splits around the pivot at index 0: (how many are less, how many are greater); the equal ones
-/// lie between.
+/// Partitions around the pivot at index 0. Returns the numbers of smaller and of greater items; the equal ones lie
+/// between.
 fn partition<T>(
     items: &mut [T],
     compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
 ) -> PgResult<(usize, usize)> {
     let len = items.len();
-    // Equal ones gather at both ends: [0, a) and (d, len). Less are in [a, b), greater in (c, d].
+    // Equal items collect at both ends, in [0, a) and (d, len). Smaller ones are in [a, b), greater ones in (c, d].
     let (mut a, mut b) = (1usize, 1usize);
     let (mut c, mut d) = (len as isize - 1, len as isize - 1);
     loop {
@@ -182,7 +182,7 @@ fn swap_runs<T>(items: &mut [T], a: usize, b: usize, len: usize) {
 mod tests {
     use super::*;
 
-    /// A small generator, so that runs repeat.
+    /// Generates pseudo-random numbers from a seed, so that tests are repeatable.
     fn numbers(seed: u64, len: usize, range: u64) -> Vec<u64> {
         let mut state = seed;
         (0..len)

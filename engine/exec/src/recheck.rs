@@ -1,13 +1,12 @@
-//! Checking a row again after a concurrent update (PostgreSQL's EvalPlanQual).
+//! Rechecks a row after a concurrent update (PostgreSQL's EvalPlanQual).
 //!
-//! READ COMMITTED takes the newest version of a row that somebody else has changed, provided that it
-//! still satisfies the statement. To find out, the plan below the ModifyTable or LockRows node runs
-//! once more with new node states, and each FROM item of the statement delivers just one row: the newest
-//! version for the locked table, the row that it was joined with for all others. Subqueries in expressions
-//! and WITH queries that do not depend on those rows keep their results.
+//! Under READ COMMITTED, the newest version of a concurrently changed row is used, provided that it still satisfies the
+//! statement. To test that, the plan below the ModifyTable or LockRows node runs again with new node states, and each
+//! FROM item returns just one row: the newest version for the locked table, and the originally joined row for all
+//! others. Subqueries in expressions and WITH queries that do not depend on those rows keep their results.
 //!
-//! PostgreSQL keeps no row of a UNION ALL and scans it again. Here its marked row is tried first, so that a row with several
-//! partners does not get the first of them several times.
+//! PostgreSQL does not save the row of a UNION ALL, and scans it again. Here its marked row is tried first, so that a
+//! row with several join partners is not matched with the first of them every time.
 
 use crate::cte::CteState;
 use crate::exec::Exec;
@@ -23,11 +22,11 @@ use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
-/// The one row that a FROM item delivers. An item that was null-extended by an outer join has none.
+/// The single row that a FROM item returns during a recheck. An item that was null-extended by an outer join has none.
 pub(crate) struct Candidate {
     /// The item's range-table entry.
     item: usize,
-    /// The table that the row is in; 0 if the item is no table.
+    /// The table that contains the row, or 0 if the item is not a table.
     table: Oid,
     row: Row,
 }
@@ -37,25 +36,25 @@ enum Row {
     Values(Vec<(Slot, Datum)>),
 }
 
-/// What the FROM items deliver while a row is checked again.
+/// The rows that the FROM items return during a recheck.
 pub(crate) type Candidates = Arc<[Candidate]>;
 
-/// States of subqueries and WITH queries, by their numbers.
+/// The saved states of subqueries and WITH queries, with their indices.
 struct KeptStates {
     subplans: Vec<(usize, Option<Box<SubPlanState>>)>,
     ctes: Vec<(usize, Option<Box<CteState>>)>,
 }
 
 impl Candidate {
-    /// A version of a table's row.
+    /// Creates a candidate from a version of a table's row.
     pub(crate) fn version(item: usize, table: Oid, tid: Tid, row: &FetchBuf) -> Candidate {
         Candidate { item, table, row: Row::Version(tid, row.bytes().to_vec()) }
     }
 }
 
 impl<'a> Exec<'a> {
-    /// Runs `input` over the rows that its current row was made of, with `newer` ones for some items. If a row comes
-    /// out, it takes the current one's place, which is saved in `original` unless that holds an earlier one.
+    /// Reruns `input` over the rows that its current row was built from, substituting the `newer` ones. If that returns
+    /// a row, it replaces the current one, which is saved in `original` unless that already contains an earlier row.
     #[cold]
     pub(crate) fn recheck(
         &mut self,
@@ -70,7 +69,7 @@ impl<'a> Exec<'a> {
                 candidates.extend(self.marked_row(mark)?);
             }
         }
-        // The input's own states are in the middle of their rows.
+        // Save the slots, since the input's own node states are in the middle of their scans.
         let saved = Vec::from_iter(recheck.written.iter().map(|slot| (slot, self.get(slot).clone())));
         let outer = (self.candidates.replace(candidates.into()), self.meter.take());
         let kept = self.set_aside(&recheck.written);
@@ -85,7 +84,8 @@ impl<'a> Exec<'a> {
         Ok(true)
     }
 
-    /// Whether the candidates make a row of `input`, with other rows of the unions where theirs do not join.
+    /// Whether the candidates join to form a row of `input`. For a union whose marked row does not join, its other rows
+    /// are tried.
     fn join_candidates(&mut self, input: NodeId, recheck: &Recheck) -> PgResult<bool> {
         let mut found = PlanState::for_recheck(self.plan, input, recheck, &[]).next(self)?;
         let mut searched = Vec::new();
@@ -102,7 +102,7 @@ impl<'a> Exec<'a> {
             }
             let earlier = self.set_aside(&recheck.written);
             let outcome = PlanState::for_recheck(self.plan, input, recheck, &searched).next(self);
-            // Who has run in any round must be seen to have run.
+            // Keep the state of any WITH query that ran in an earlier iteration, so that it is known to have run.
             for (at, state) in earlier.ctes {
                 self.ctes[at] = self.ctes[at].take().or(state);
             }
@@ -110,7 +110,7 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// Puts another version of one table's row into the current row of `input`, whatever the conditions say.
+    /// Substitutes another version of one table's row into the current row of `input`, without checking any conditions.
     pub(crate) fn replace_version(
         &mut self,
         input: NodeId,
@@ -129,7 +129,7 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// Takes the states that depend on these slots: they hold results for the row as it was.
+    /// Removes and returns the states that depend on these slots, since they contain results for the original row.
     fn set_aside(&mut self, slots: &SlotSet) -> KeptStates {
         let plan = self.plan;
         let depends = |root: NodeId| plan.nodes[root.index()].external.intersects(slots);
@@ -145,12 +145,12 @@ impl<'a> Exec<'a> {
     fn put_back(&mut self, kept: KeptStates) {
         kept.subplans.into_iter().for_each(|(at, state)| self.subplans[at] = state);
         for (at, state) in kept.ctes {
-            // One that has run meanwhile has lost its place in the frame, and starts anew.
+            // A WITH query that ran during the recheck has had its slots overwritten, so it must restart.
             self.ctes[at] = state.filter(|_| self.ctes[at].is_none());
         }
     }
 
-    /// The row that a FROM item has contributed to the current row.
+    /// Returns the row that a FROM item contributed to the current row.
     fn marked_row(&self, mark: &SourceMark) -> PgResult<Option<Candidate>> {
         let &Datum::Oid(table) = self.get(mark.table) else { return Ok(None) };
         match &mark.row {
@@ -169,7 +169,7 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// Delivers an item's candidate as the scan `id` of `range` would; false if that would not find it.
+    /// Loads an item's candidate row as the scan `id` of `range` would. Returns false if that scan would not find it.
     fn deliver_candidate(&mut self, id: NodeId, range: usize) -> PgResult<bool> {
         let (plan, candidates) = (self.plan, self.candidates.clone().expect("a row is being checked again"));
         let item = plan.ranges[range].parent.unwrap_or(range);
@@ -181,7 +181,7 @@ impl<'a> Exec<'a> {
             Row::Values(values) => values.iter().for_each(|(slot, value)| self.set(*slot, value.clone())),
             Row::Version(tid, bytes) => deliver_row(self, id, *tid, bytes)?,
         }
-        // The conditions that a scan finds its rows by are no part of the filter.
+        // The scan's own search conditions are not part of the filter, so check them here.
         match (&plan.nodes[id.index()].kind, &candidate.row) {
             (NodeKind::IndexScan(node), _) => self.run(&node.recheck.program),
             (NodeKind::BitmapHeapScan(node), _) => self.run(&node.recheck.program),
@@ -198,12 +198,12 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// Saves a subtree's live slots, to be put back by [`Exec::write_live`].
+    /// Copies a subtree's live slots, to be restored by [`Exec::restore_live_slots`].
     pub(crate) fn read_live(&self, child: NodeId) -> Vec<Datum> {
         self.plan.nodes[child.index()].live.iter().map(|slot| self.get(*slot).clone()).collect()
     }
 
-    /// Writes a subtree's live slots.
+    /// Writes saved values back to a subtree's live slots.
     pub(crate) fn write_live(&mut self, child: NodeId, values: Vec<Datum>) {
         for (slot, value) in self.plan.nodes[child.index()].live.iter().zip(values) {
             self.frame[slot.index()] = value;
@@ -211,12 +211,12 @@ impl<'a> Exec<'a> {
     }
 }
 
-/// Stands for a scan while a row is checked again.
+/// Replaces a scan during a recheck, and returns the candidate row.
 pub(crate) struct CandidateScan {
     id: NodeId,
     range: usize,
     is_done: bool,
-    /// A union that reads the other items' columns: it may not have its marked row any more.
+    /// The real scan of a lateral union. It reads the other items' columns, so it may no longer produce its marked row.
     lateral: Option<Box<dyn Node>>,
 }
 

@@ -1,5 +1,5 @@
-//! What follows the change of a row: checks and actions of foreign keys, second looks at deferrable unique and
-//! exclusion constraints, AFTER triggers. Each is an event that waits for the end of the statement, or, if its
+//! The work that follows a row change: foreign key checks and actions, rechecks of deferrable unique and exclusion
+//! constraints, and AFTER triggers. Each is an event that is queued until the end of the statement or, if its
 //! constraint is deferred, of the transaction (`referential/README.md`).
 
 mod actions;
@@ -24,35 +24,35 @@ use redoubt_plan::facts::{ForeignAction, ForeignKey, PgTrigger, Relation, TableR
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// Who wants to know of a change.
+/// The trigger or index that an event is for.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Source {
-    /// A user's trigger, which gets whole rows, or a foreign key's, which gets the key's columns.
+    /// A user trigger, which gets whole rows, or a foreign key trigger, which gets the key columns.
     Trigger(Oid),
-    /// The index of a deferrable constraint, which gets its own columns.
+    /// The index of a deferrable constraint, which gets the index's columns.
     Index(Oid),
 }
 
-/// One change of a row, for one trigger or index.
+/// One row change, queued for one trigger or index.
 #[derive(Clone)]
 pub struct Event {
-    /// The changed table's.
+    /// The constraints and triggers of the changed table.
     pub(crate) rules: Arc<TableRules>,
     pub(crate) source: Source,
-    /// Who made the change.
+    /// The user who made the change.
     pub(crate) user: Oid,
     pub(crate) places: RowPlaces,
-    /// The values before, where they matter.
+    /// The old values, if they are needed.
     pub(crate) old: Option<Vec<Datum>>,
-    /// The values now, unless the row is deleted.
+    /// The new values, unless the row was deleted.
     pub(crate) new: Option<Vec<Datum>>,
 }
 
 impl Event {
-    /// Handles an event that was deferred, by the catalogs as they are now.
+    /// Processes a deferred event, using the current catalogs.
     ///
     /// # Errors
-    /// The constraint's violation; those of a trigger's function.
+    /// A constraint violation, or any error from a trigger function.
     pub fn fire(mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
         let Some(rules) = ctx.storage.relations.rules_of(self.rules.relid)? else { return Ok(()) };
         self.rules = rules;
@@ -61,7 +61,7 @@ impl Event {
         firing.finish()
     }
 
-    /// The table that a foreign key's event reads or changes, and the lock for that.
+    /// Returns the other table that a foreign key event reads or changes, and the lock mode for it.
     fn other_table(&self) -> Option<(&Arc<Relation>, LockMode)> {
         let Source::Trigger(trigger) = self.source else { return None };
         let key = key_of(&self.rules, trigger_of(&self.rules, trigger)?)?;
@@ -76,8 +76,8 @@ impl Event {
     }
 }
 
-/// The end of a statement. What the actions of foreign keys change counts as the statement's own work: their events
-/// join its queue.
+/// Processes events at the end of a statement. Changes made by foreign key actions count as part of the statement, so
+/// their events are added to its queue.
 pub(crate) struct Firing<'a> {
     pub ctx: &'a ExecContext<'a>,
     events: EventQueue,
@@ -101,11 +101,11 @@ impl Firing<'_> {
         self.after_statement(u64::MAX)
     }
 
-    /// Handles one event. A foreign key's other table is locked only now, and may have been altered since the statement
-    /// was planned. The event itself may come from a table that is newer than the statement.
+    /// Processes one event. A foreign key's other table is locked only now, and may have been altered since the
+    /// statement was planned. The event itself may come from a table that is newer than the statement.
     fn fire(&mut self, event: &Event) -> PgResult<()> {
         let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.relations);
-        // It sees what the statement and the events before it have done.
+        // The event must see the effects of the statement and of earlier events.
         txn.advance_command()?;
         let is_unchanged =
             event.other_table().map_or(Ok(true), |(table, mode)| relations.lock_unchanged(table, mode))?;
@@ -134,7 +134,7 @@ impl Firing<'_> {
         })
     }
 
-    /// Does nothing if the event's trigger or index has been dropped.
+    /// Dispatches an event to its check, action or trigger. Does nothing if its trigger or index has been dropped.
     fn handle(&mut self, event: &Event, rules: &TableRules) -> PgResult<()> {
         let (old, new) = (event.old.as_deref(), event.new.as_deref());
         let trigger = match event.source {
@@ -156,7 +156,7 @@ fn trigger_of(rules: &TableRules, oid: Oid) -> Option<&Arc<PgTrigger>> {
     rules.relation.triggers.iter().find(|trigger| trigger.oid == oid)
 }
 
-/// The foreign key that a trigger enforces; nothing for a user's trigger.
+/// Returns the foreign key that a trigger enforces, or `None` for a user trigger.
 fn key_of<'r>(rules: &'r TableRules, trigger: &PgTrigger) -> Option<&'r Arc<ForeignKey>> {
     if trigger.checks_foreign_key() {
         return rules.foreign_keys.iter().find(|key| key.oid == trigger.tgconstraint);
@@ -170,10 +170,11 @@ impl Exec<'_> {
         self.events.push(&self.ctx.storage.work, event)
     }
 
-    /// Handles the statement's events, or hands them to the transaction, and fires its AFTER STATEMENT triggers.
+    /// Processes the statement's events, or defers them to the end of the transaction, and fires its AFTER STATEMENT
+    /// triggers.
     ///
     /// # Errors
-    /// Violations of constraints; those of actions and triggers.
+    /// Constraint violations, and any error from actions and triggers.
     pub(crate) fn run_events(&mut self) -> PgResult<()> {
         if self.events.end() == 0 && self.touched.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The scans of partitions that a run will leave out whatever its rows are: EXPLAIN's `Subplans Removed`.
+//! Finds the partition scans that are pruned at the start of execution, for EXPLAIN's `Subplans Removed`.
 
 use crate::context::ExecContext;
 use crate::exec::{Exec, Execution};
@@ -8,10 +8,10 @@ use redoubt_plan::node::{MergeAppend, children};
 use redoubt_plan::{NodeKind, Plan};
 use std::sync::Arc;
 
-/// For each node, whether the parameters and stable functions rule it out.
+/// Returns, for each node, whether it is pruned by the parameters and stable functions.
 ///
 /// # Errors
-/// Transient ones of computing what partition keys are compared with.
+/// Only transient errors from evaluating the values that partition keys are compared with.
 pub fn removed_scans(plan: &Arc<Plan>, params: &[Datum], ctx: &ExecContext<'_>) -> PgResult<Vec<bool>> {
     // DataFusion reads all partitions.
     let offloads = plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::Offload { .. }));
@@ -23,7 +23,7 @@ pub fn removed_scans(plan: &Arc<Plan>, params: &[Datum], ctx: &ExecContext<'_>) 
         | NodeKind::MergeAppend(MergeAppend { children, pruning: Some(pruning), .. }) = &node.kind
         {
             let kept = pruning.choose_at_start(|operand| x.value(operand).cloned(), ctx.env);
-            // A condition above may keep the run from computing an operand that fails.
+            // A condition higher in the plan may prevent a failing operand from ever being evaluated.
             let Ok(kept) = unless_transient(kept)? else { continue };
             removed.extend(
                 (0..children.len()).filter(|at| kept.binary_search(at).is_err()).map(|at| children[at]),

@@ -1,4 +1,4 @@
-//! Computing compiled expressions over rows that come from elsewhere than a plan's nodes.
+//! Evaluates compiled expressions over rows that do not come from plan nodes.
 
 use crate::context::ExecContext;
 use crate::interpret::{ArrayCache, Interpreter, run_plain_steps};
@@ -10,7 +10,7 @@ use redoubt_plan::{Plan, RowProgram, Slot};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A [`RowProgram`] and what it works on.
+/// A [`RowProgram`] with its own frame.
 pub struct RowEvaluator {
     program: RowProgram,
     frame: Vec<Datum>,
@@ -18,15 +18,15 @@ pub struct RowEvaluator {
 }
 
 impl RowEvaluator {
-    /// Ready for the first row.
+    /// Creates an evaluator for a program.
     pub fn new(program: RowProgram) -> Self {
         RowEvaluator { frame: program.plan.frame.clone(), arrays: array_caches(&program.plan), program }
     }
 
-    /// Computes all expressions over a row; `values` has one value per attribute.
+    /// Evaluates all expressions over a row. `values` has one value per attribute.
     ///
     /// # Errors
-    /// Those of the expressions.
+    /// Returns any error from the expressions.
     pub fn evaluate(&mut self, ctx: &ExecContext<'_>, values: &[Datum]) -> PgResult<()> {
         let RowEvaluator { program, frame, arrays } = self;
         assert_eq!(values.len(), program.columns, "a row has a value for each column");
@@ -36,33 +36,35 @@ impl RowEvaluator {
             .map(drop)
     }
 
-    /// Lets go of the row that was computed over, and of what was computed from it.
+    /// Releases the last row and the values computed from it.
     pub fn forget_row(&mut self) {
         self.frame.clone_from_slice(&self.program.plan.frame);
     }
 
-    /// The value of an expression, by its place among those compiled.
+    /// Returns the value of the compiled expression with index `at`.
     pub fn output(&self, at: usize) -> &Datum {
         &self.frame[self.program.outputs[at].index()]
     }
 }
 
-/// A [`RowProgram`] of one expression, linked into a frame that it shares with others. It reads its first columns where
-/// they are in that frame, such as among a routine's variables, and has a region of it for all its other slots.
+/// A [`RowProgram`] of one expression, linked into a shared frame. It reads its first columns in place, for example
+/// from a routine's variables, and uses its own region of the frame for all other slots.
 pub struct LinkedProgram {
     source: Arc<RowProgram>,
     program: Program,
     arrays: Vec<Option<ArrayCache>>,
     region: Range<usize>,
-    /// The columns that are in the region.
+    /// The slots of the columns that are stored in the program's own region.
     own_columns: Range<usize>,
-    /// Cleared after each run: a second reference to a large value would make its owner copy it to change it.
+    /// The slots to clear after each run. A second reference to a large value would force its owner to copy it before
+    /// changing it.
     temporaries: Vec<usize>,
     output: usize,
 }
 
 impl LinkedProgram {
-    /// `columns` says where the first columns are. The region is that of `replaced` if that is large enough, else new.
+    /// Links a program into `frame`. `columns` gives the slots of its first columns. The region of `replaced` is reused
+    /// if it is large enough.
     pub fn new(
         source: Arc<RowProgram>,
         columns: &[usize],
@@ -80,7 +82,7 @@ impl LinkedProgram {
         let (row, output) = (source.row.index(), region.start + source.outputs[0].index());
         let own_columns = region.start + row + columns.len()..region.start + row + source.columns;
         let (mut program, mut temporaries) = (source.program.clone(), Vec::from_iter(own_columns.clone()));
-        // Lists of arguments have slots of their own, so they stay consecutive.
+        // Argument lists have their own slots, so they stay consecutive.
         program.visit_slots(&mut |slot, used| {
             let column = slot.index().checked_sub(row).and_then(|at| columns.get(at));
             assert!(column.is_none() || used == SlotUse::Read, "an expression does not write its columns");
@@ -95,21 +97,21 @@ impl LinkedProgram {
         LinkedProgram { source, program, arrays, region, own_columns, temporaries, output }
     }
 
-    /// What it was made of.
+    /// Returns the program that this was linked from.
     pub fn source(&self) -> &Arc<RowProgram> {
         &self.source
     }
 
-    /// Where the remaining columns have to be put before each run.
+    /// Returns the slots in which the remaining columns must be stored before each run.
     #[inline]
     pub fn own_columns(&self) -> Range<usize> {
         self.own_columns.clone()
     }
 
-    /// Computes the expression, and says where in the frame its value is.
+    /// Evaluates the expression, and returns the index of its value in the frame.
     ///
     /// # Errors
-    /// Those of the expression.
+    /// Returns any error from the expression.
     #[inline(always)]
     pub fn run(&mut self, frame: &mut [Datum], env: &dyn Env) -> PgResult<usize> {
         let at = run_plain_steps(&self.program.steps, 0, frame);
@@ -129,7 +131,7 @@ impl LinkedProgram {
     }
 }
 
-/// Runs programs outside an execution.
+/// An interpreter for programs that run outside an execution.
 struct Standalone<'a> {
     plan: &'a Plan,
     env: &'a dyn Env,

@@ -1,15 +1,15 @@
-//! Rows that a node holds back: the live slots' values, row after row in one vector.
+//! In-memory storage for rows that a node buffers: the values of its live slots, row after row in one vector.
 
 use crate::exec::Exec;
 use redoubt_functions::Datum;
 use redoubt_plan::Slot;
 
-/// A store of rows of one width.
+/// An in-memory store of rows of equal width.
 #[derive(Debug, Default)]
 pub(crate) struct RowStore {
     values: Vec<Datum>,
     width: usize,
-    /// Counted apart, for rows without columns.
+    /// The number of rows. It is stored separately because rows may have no columns.
     rows: usize,
 }
 
@@ -18,14 +18,14 @@ impl RowStore {
         RowStore { values: Vec::new(), width, rows: 0 }
     }
 
-    /// Keeps the current values of these slots as a row.
+    /// Appends the current values of these slots as a row.
     pub(crate) fn push(&mut self, x: &Exec<'_>, slots: &[Slot]) {
         assert_eq!(slots.len(), self.width);
         self.values.extend(slots.iter().map(|slot| x.frame[slot.index()].clone()));
         self.rows += 1;
     }
 
-    /// Keeps a row.
+    /// Appends a row.
     pub(crate) fn push_row(&mut self, row: impl IntoIterator<Item = Datum>) {
         self.values.extend(row);
         self.rows += 1;
@@ -40,18 +40,18 @@ impl RowStore {
         }
     }
 
-    /// A row's values.
+    /// Returns a row's values.
     #[inline]
     pub(crate) fn row(&self, row: usize) -> &[Datum] {
         &self.values[row * self.width..(row + 1) * self.width]
     }
 
-    /// Values per row.
+    /// Returns the number of values per row.
     pub(crate) fn width(&self) -> usize {
         self.width
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub(crate) fn len(&self) -> usize {
         self.rows
     }

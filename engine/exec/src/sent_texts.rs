@@ -1,16 +1,16 @@
-//! Text that is only sent goes from the stored row to the client without becoming a datum.
+//! Text columns that are only sent to the client are copied from the stored row without being converted to datums.
 
 use redoubt_plan::{Plan, Slot};
 use std::ops::Range;
 
-/// An idle execution keeps a buffer of at most this size.
+/// The maximum buffer size that an idle execution retains.
 const KEPT_BYTES: usize = 512;
 
-/// The columns of the current result row that are in no slot: UTF-8, as it is stored.
+/// The text columns of the current result row that bypass the slots, as stored UTF-8 bytes.
 pub struct SentTexts {
     first_slot: usize,
     bytes: Vec<u8>,
-    /// By column of the result.
+    /// For each result column, its range in `bytes`, if it has one.
     places: Vec<Option<Range<u32>>>,
 }
 
@@ -20,7 +20,8 @@ impl SentTexts {
         Self { first_slot: plan.first_column.index(), bytes: Vec::new(), places }
     }
 
-    /// The text of a column, counted from 0. Its datum is NULL then; otherwise the datum holds the value.
+    /// Returns the text of a column (0-based), whose datum is then NULL. If this returns `None`, the datum has the
+    /// value.
     #[inline]
     pub fn get(&self, column: usize) -> Option<&[u8]> {
         let place = self.places.get(column)?.as_ref()?;

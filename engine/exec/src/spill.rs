@@ -1,9 +1,9 @@
-//! What an execution holds back: how much of it in memory, and the rest in temporary files.
+//! Memory accounting and temporary files for the rows that an execution buffers.
 //!
-//! Whoever keeps rows counts their bytes. Those that can do with less than all of them at once write
-//! the rest out when they have as many as `work_mem` allows: [`external_sort`], [`tuple_store`],
-//! hash joins and hashed aggregates. Those that cannot are held to the statement's bound, and fail
-//! with `53200` where the process would otherwise be the one to die. The README tells which is which.
+//! Every node that stores rows counts their bytes. Those that do not need all rows at once spill the rest when they
+//! reach `work_mem`: [`external_sort`], [`tuple_store`], hash joins and hash aggregates. The others are subject to the
+//! statement's memory limit, and fail with `53200` instead of letting the process run out of memory. The README lists
+//! which is which.
 
 pub(crate) mod block_file;
 pub(crate) mod external_sort;

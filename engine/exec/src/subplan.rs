@@ -1,4 +1,4 @@
-//! Subqueries in expressions at run time.
+//! Evaluation of subqueries in expressions.
 
 use crate::exec::Exec;
 use crate::interpret::is_true;
@@ -14,19 +14,19 @@ use redoubt_plan::subplan::{Dependents, HashedKey, SubPlan, SubPlanId, SubPlanKi
 use redoubt_plan::{Plan, Slot};
 use std::sync::Arc;
 
-/// A subquery's state.
+/// The run-time state of a subquery.
 pub(crate) struct SubPlanState {
     root: PlanState,
     used: bool,
-    /// The value, if it is kept.
+    /// The subquery's value, if it is cached.
     value: Option<Datum>,
     hashed: Option<Hashed>,
-    /// A repeatable one's last outer values, and its answer to them.
+    /// For a repeatable subquery, the last outer values and its result for them.
     last: Option<(Vec<Datum>, Datum)>,
 }
 
 impl SubPlanState {
-    /// Makes it as new, for another run.
+    /// Resets the state for another run.
     pub(crate) fn reset(&mut self, plan: &Plan) {
         let SubPlanState { root, used, value, hashed, last } = self;
         root.reset(plan);
@@ -34,18 +34,18 @@ impl SubPlanState {
     }
 }
 
-/// The rows of a hashed ANY.
+/// The hashed rows of an ANY subquery.
 struct Hashed {
-    /// Rows without NULLs.
+    /// The rows without NULLs.
     rows: RowSet,
-    /// Rows with some NULL: they can only make the answer unknown.
+    /// The rows that contain a NULL. They can only make the result NULL.
     with_nulls: RowStore,
-    /// The memory of the rows with NULLs, which do not spill.
+    /// The memory reserved for the rows with NULLs, which do not spill.
     held: Reservation,
 }
 
 impl<'a> Exec<'a> {
-    /// The value of a subquery for the current outer row.
+    /// Returns the value of a subquery for the current outer row.
     pub(crate) fn subplan(&mut self, id: SubPlanId) -> PgResult<Datum> {
         let plan = self.plan;
         let subplan = &plan.subplans[id.index()];
@@ -67,12 +67,12 @@ impl<'a> Exec<'a> {
         if let (true, Ok(value)) = (subplan.is_kept, &result) {
             state.value = Some(value.clone());
         }
-        // A row that was read ahead may fail without ending the execution.
+        // A row that was computed ahead may fail without ending the execution, so discard the state after an error.
         self.subplans[id.index()] = result.is_ok().then_some(state);
         result
     }
 
-    /// Forgets kept results, because slots that they depend on have new values.
+    /// Discards cached results, because slots that they depend on have new values.
     #[inline]
     pub(crate) fn reset(&mut self, dependents: &Dependents) -> PgResult<()> {
         for id in &dependents.subplans {
@@ -83,7 +83,8 @@ impl<'a> Exec<'a> {
         dependents.ctes.iter().try_for_each(|cte| self.restart_cte(*cte))
     }
 
-    /// Rows of a join often come in runs with the same key.
+    /// Evaluates a subquery, reusing the last result if the outer values are unchanged. Join rows often come in runs
+    /// with the same key.
     fn repeat_subplan(&mut self, subplan: &'a SubPlan, state: &mut SubPlanState) -> PgResult<Datum> {
         let is_same = |(slot, last): (Slot, &Datum)| match (self.get(slot), last) {
             (Datum::Int4(now), Datum::Int4(last)) | (Datum::Date(now), Datum::Date(last)) => now == last,
@@ -138,7 +139,7 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// Starts the subquery over with the outer row as it is now.
+    /// Restarts the subquery for the current outer row.
     fn restart(&mut self, state: &mut SubPlanState) -> PgResult<()> {
         if state.used {
             let changed = &self.plan.nodes[state.root.id().index()].external;
@@ -207,7 +208,7 @@ impl<'a> Exec<'a> {
         }
         let slots: Vec<Slot> = keys.iter().map(|key| key.right).collect();
         if keys.iter().any(|key| self.get(key.left).is_null()) {
-            // Some row may still be unequal in another column; otherwise the answer is unknown.
+            // The result is false if every row differs in another column, and NULL otherwise.
             return self.probe_with_nulls(hashed, &slots, test, true);
         }
         let hash = hash_collated(self, keys.iter().map(|key| (key.equality.order(), self.get(key.left))))?;
@@ -222,8 +223,7 @@ impl<'a> Exec<'a> {
         if is_found { Ok(Datum::Bool(true)) } else { self.probe_with_nulls(hashed, &slots, test, false) }
     }
 
-    /// Compares row by row where NULLs are involved: NULL if some comparison is neither true nor
-    /// false.
+    /// Compares row by row when NULLs are involved. Returns NULL if some comparison is NULL.
     fn probe_with_nulls(
         &mut self,
         hashed: &mut Hashed,
@@ -274,7 +274,7 @@ impl<'a> Exec<'a> {
             let hash =
                 hash_collated(self, keys.iter().map(|key| (key.equality.order(), self.get(key.right))))?;
             let values = || slots.iter().map(|slot| self.get(*slot));
-            // Each duplicate would have to be passed over to insert the next.
+            // Skip duplicates, since each one would have to be probed past to insert the next.
             if !hashed.rows.contains(hash, |known| Ok(known.iter().zip(values()).all(is_identical)))? {
                 hashed.rows.insert(&self.ctx.storage.work, hash, values().cloned())?;
             }
@@ -283,7 +283,7 @@ impl<'a> Exec<'a> {
     }
 }
 
-/// Whether two values have the same stored form. They are then equal by any operator.
+/// Whether two values have the same stored form, and so are equal under any operator.
 fn is_identical((a, b): (&Datum, &Datum)) -> bool {
     let encoded = |value| {
         let mut bytes = Vec::new();

@@ -15,22 +15,23 @@ use std::sync::Arc;
 
 const XMAX: i16 = -4;
 
-/// A table and a place in it.
+/// A table's OID and the TID of a row in it.
 pub(crate) type TableRow = (Oid, Tid);
 
 /// A table open for reading.
 pub(crate) struct TableReader {
     pub table: OpenTable,
-    /// Its columns as the plan knows them.
+    /// The table's columns as of planning.
     pub desc: TupleDesc,
-    /// The row delivered last.
+    /// The last row returned.
     pub last: Cell<Option<TableRow>>,
-    /// A row with so many columns is plain for its scan, as [`deform`] means it. [`usize::MAX`] if that is not known.
+    /// A row with at least this many columns can use the `IS_PLAIN` fast path of [`deform`]. [`usize::MAX`] if that is
+    /// not known.
     plain_from_natts: usize,
 }
 
 impl TableReader {
-    /// Opens the table that a range-table entry stands for.
+    /// Opens the table of a range-table entry.
     pub(crate) fn open(x: &Exec<'_>, range: usize) -> PgResult<Self> {
         let RangeKind::Relation { relid, desc, .. } = &x.plan.ranges[range].kind else {
             return Err(PgError::internal("a table scan needs a table"));
@@ -39,7 +40,7 @@ impl TableReader {
         Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None), plain_from_natts: usize::MAX })
     }
 
-    /// The same for the rows of one scan.
+    /// Opens the table of a scan, and enables the fast path if the scan's columns allow it.
     pub(crate) fn for_scan(x: &Exec<'_>, scan: &ScanColumns) -> PgResult<Self> {
         let mut reader = Self::open(x, scan.range)?;
         let mut attrs = scan.columns.iter().map(|(attno, _)| &reader.desc.attrs[*attno as usize - 1]);
@@ -51,7 +52,7 @@ impl TableReader {
         Ok(reader)
     }
 
-    /// Writes the columns that are wanted of a row into their slots.
+    /// Writes the scan's columns of a row into their slots.
     pub(crate) fn deliver(
         &self,
         scan: &ScanColumns,
@@ -62,7 +63,7 @@ impl TableReader {
         self.deliver_columns(scan, &scan.columns, tid, tuple, x)
     }
 
-    /// The same with only some of the scan's user columns.
+    /// Like `load_row`, but with only some of the scan's user columns.
     #[inline(always)]
     pub(crate) fn deliver_columns(
         &self,
@@ -80,7 +81,7 @@ impl TableReader {
         self.deliver_computed(scan, tid, tuple, &mut x.frame)
     }
 
-    /// The columns of the last row that have waited for the filter.
+    /// Decodes the columns of the current row that were deferred until after the filter.
     pub(crate) fn deliver_rest(
         &self,
         scan: &ScanColumns,
@@ -158,7 +159,7 @@ impl TableReader {
     }
 }
 
-/// Reads columns (ascending by attribute number) of a row into slots.
+/// Decodes columns of a row into slots. The columns must be in ascending attribute order.
 #[inline(never)]
 pub(crate) fn deform_into(
     tuple: TupleRef<'_>,
@@ -169,7 +170,7 @@ pub(crate) fn deform_into(
     deform::<false>(tuple, desc, columns, frame, None)
 }
 
-/// The slots that are only sent, and where their texts go.
+/// The slots whose text is only sent to the client, and the buffer for that text.
 type Sending<'a> = (&'a SlotSet, &'a mut SentTexts);
 
 #[inline(never)]
@@ -183,7 +184,8 @@ fn deform_sending(
     deform::<true>(tuple, desc, columns, frame, Some(sending))
 }
 
-/// `IS_PLAIN`: the row has all these columns, and none was dropped, and only timestamps may be of an earlier type.
+/// Decodes columns of a row into slots. `IS_PLAIN` asserts that the row has all of these columns, that none was
+/// dropped, and that only timestamps may be stored under an earlier type.
 #[inline(always)]
 fn deform<const IS_PLAIN: bool>(
     tuple: TupleRef<'_>,
@@ -232,14 +234,14 @@ fn convert_stored(desc: &TupleDesc, attno: usize, value: &mut Datum) -> PgResult
     desc.attrs[attno - 1].convert_stored(value)
 }
 
-/// The value of a system column.
+/// Returns the value of a system column.
 pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: PartialTuple<'_>) -> Datum {
     let stamps = tuple.stamps();
     match attno {
         -1 => Datum::Tid(TidValue { block: tid.block, slot: tid.slot }),
-        // The type xid has 32 bits; clients see the low half, as of any transaction of that epoch.
+        // The xid type has 32 bits, so clients see the low half, without the epoch.
         -2 => Datum::Oid(stamps.xmin.get() as u32),
-        // What the row carries, be it the one, the other or a combo command id, as PostgreSQL shows it.
+        // Show the stored value, whether it is cmin, cmax or a combo command ID, as PostgreSQL does.
         -3 | -5 => Datum::Oid(stamps.command.number),
         XMAX => Datum::Oid(tuple.shown_xmax().low_bits()),
         -6 => Datum::Oid(relid),
@@ -247,7 +249,7 @@ pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: PartialTupl
     }
 }
 
-/// Delivers a given version of a row as a scan node would.
+/// Loads a given row version into the slots, as the scan node `id` would.
 pub(crate) fn deliver_row(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[u8]) -> PgResult<()> {
     let plan = x.plan;
     let scan = match &plan.nodes[id.index()].kind {
@@ -262,7 +264,7 @@ pub(crate) fn deliver_row(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[u8]) 
     reader.deliver(scan, tid, tuple.into(), x)
 }
 
-/// A table's row as one value, of the type of the FROM item that the table is read for.
+/// Returns a table's row as one composite value, of the type of the FROM item that the table is scanned for.
 pub(crate) fn record_of(mut fields: Vec<Datum>, desc: &TupleDesc, scan: &ScanColumns) -> Datum {
     if let Some(item) = &scan.as_item {
         let value = |attno: &i16| match attno {

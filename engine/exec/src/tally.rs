@@ -1,4 +1,4 @@
-//! What the executor tells the statistics: rows read and rows changed.
+//! The counts of rows read and changed that the executor reports to the statistics system.
 
 use crate::exec::Exec;
 use redoubt_access::Heap;
@@ -8,30 +8,30 @@ use redoubt_version::Behavior;
 use rustc_hash::FxHashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Rows changed in one table.
+/// The numbers of rows changed in one table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     /// Rows inserted.
     pub inserted: u64,
     /// Rows updated.
     pub updated: u64,
-    /// Those of them that needed no index entries.
+    /// The updates that needed no new index entries (HOT updates).
     pub hot_updated: u64,
-    /// Those whose new version lies on another page.
+    /// The updates whose new version is on another page.
     pub new_page_updated: u64,
     /// Rows deleted.
     pub deleted: u64,
-    /// Dead versions that updates have pruned.
+    /// The dead versions that updates have pruned.
     pub pruned: u64,
 }
 
 impl Changes {
-    /// So many insertions.
+    /// Returns the counts for this many inserted rows.
     pub fn inserted(inserted: u64) -> Self {
         Changes { inserted, ..Self::default() }
     }
 
-    /// So many deletions.
+    /// Returns the counts for this many deleted rows.
     pub fn deleted(deleted: u64) -> Self {
         Changes { deleted, ..Self::default() }
     }
@@ -45,7 +45,7 @@ impl Changes {
         }
     }
 
-    /// By how many rows the table has grown.
+    /// Returns the net change in the table's row count.
     pub fn growth(&self) -> i64 {
         self.inserted.cast_signed() - self.deleted.cast_signed()
     }
@@ -69,28 +69,29 @@ impl Exec<'_> {
     }
 }
 
-/// How a transaction has read one table or index.
+/// A transaction's scan counters for one table or index.
 #[derive(Clone, Copy, Default)]
 pub struct Scanned {
-    /// As [`Count::Scans`].
+    /// See [`Count::Scans`].
     pub scans: u64,
-    /// As [`Count::Returned`].
+    /// See [`Count::Returned`].
     pub returned: u64,
-    /// As [`Count::Fetched`].
+    /// See [`Count::Fetched`].
     pub fetched: u64,
 }
 
-/// The finished scans of a session's transaction, by storage. Scan nodes share it, because they end without a context.
+/// The counters of a transaction's finished scans, by storage number. Scan nodes keep a reference, because they have no
+/// context when they end.
 #[derive(Clone, Default)]
 pub struct TransactionScans(Arc<Mutex<FxHashMap<u32, Scanned>>>);
 
 impl TransactionScans {
-    /// Those of one table or index.
+    /// Returns the counters for one table or index.
     pub fn of(&self, storage: RelNode) -> Scanned {
         self.lock().get(&storage.0).copied().unwrap_or_default()
     }
 
-    /// Forgets all, and keeps room for so many relations.
+    /// Clears all counters, retaining capacity for `retained` relations.
     pub fn clear(&self, kept: usize) {
         let mut all = self.lock();
         all.clear();
@@ -104,7 +105,8 @@ impl TransactionScans {
     }
 }
 
-/// What one scan node has read. Its relation learns of it when a run ends, so that a row costs one plain addition.
+/// The counters of one scan node. They are added to the relation's statistics when a run ends, so that each row costs
+/// only a non-atomic addition.
 #[derive(Default)]
 pub(crate) struct ScanTally {
     relation: Option<Arc<Relation>>,
@@ -121,7 +123,7 @@ impl ScanTally {
         Ok(ScanTally { relation, transaction, scans: 0, returned: 0, fetched: 0 })
     }
 
-    /// Hands over what it has counted.
+    /// Adds the counts to the relation's and the transaction's statistics, and resets them.
     pub(crate) fn flush(&mut self) {
         if self.scans | self.returned | self.fetched == 0 {
             return;

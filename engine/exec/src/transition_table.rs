@@ -7,8 +7,8 @@ use redoubt_functions::{Datum, Rows, TableValue};
 use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The old or the new rows of one table, each as a record. A trigger's queries get it as a parameter, and so keep it alive:
-/// a cursor may outlive the trigger that opened it.
+/// The old or new rows of one table, each as a record. A trigger's queries receive it as a parameter, which keeps it
+/// alive, since a cursor may outlive the trigger that opened it.
 #[derive(Debug, Default)]
 pub struct TransitionTable(Option<Arc<Shared>>);
 
@@ -22,15 +22,15 @@ impl TableValue for Shared {
 }
 
 impl TupleStore {
-    /// Returns rows of one value as a function's set, whose only item is the store itself. A scan that reads the set
-    /// several times then needs no copy, which could fail after the function has had its effects.
+    /// Returns single-column rows as a function's result set, whose only item is the store itself. A scan that reads
+    /// the set several times then needs no copy, which could fail after the function has had its side effects.
     pub fn into_shared_set(self) -> Rows {
         Box::new(std::iter::once(Ok(Datum::Table(Arc::new(Shared(Mutex::new(self)))))))
     }
 }
 
 impl TransitionTable {
-    /// The value of that parameter.
+    /// Returns the table as a parameter value.
     pub fn to_datum(&self) -> Datum {
         let shared: Arc<Shared> = self.0.clone().unwrap_or_default();
         Datum::Table(shared)
@@ -55,7 +55,7 @@ impl TransitionTable {
         })
     }
 
-    /// A row of the table that a parameter holds, counted from 0; nothing behind the last.
+    /// Returns row number `row` (0-based) of the table in a parameter value, or `None` past the end.
     pub(crate) fn row_of(parameter: &Datum, row: usize) -> PgResult<Option<Datum>> {
         let store = match parameter {
             Datum::Table(table) => (&**table as &dyn Any).downcast_ref::<Shared>(),
@@ -66,7 +66,8 @@ impl TransitionTable {
     }
 }
 
-/// Only the session's own thread takes the lock, so after a panic nobody goes on reading.
+/// Locks the store, ignoring poisoning. Only the session's own thread takes the lock, so nothing reads on after a
+/// panic.
 fn lock(store: &Shared) -> MutexGuard<'_, TupleStore> {
     store.0.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,5 +1,5 @@
-//! Triggers: before, during and after what a statement does to a table's rows (PostgreSQL's
-//! src/backend/commands/trigger.c). The executor says when; the session runs the functions.
+//! Fires triggers before, during and after a statement's changes to a table (PostgreSQL's
+//! src/backend/commands/trigger.c). The executor decides when they fire, and the session runs their functions.
 
 use crate::context::{ExecContext, Relations};
 use crate::exec::Exec;
@@ -15,30 +15,30 @@ use redoubt_version::Behavior;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// A trigger that fires.
+/// The data for one firing of a trigger, like PostgreSQL's `TriggerData`.
 pub struct Fired<'a> {
-    /// Which.
+    /// The trigger that fires.
     pub trigger: &'a Arc<PgTrigger>,
-    /// What for.
+    /// The event that it fires for.
     pub event: TriggerEvent,
-    /// Before a row is updated: the columns that the statement assigns.
+    /// For a BEFORE UPDATE row trigger, the columns that the statement assigns.
     pub assigned: &'a [i16],
-    /// The row before, one value per attribute.
+    /// The old row, with one value per attribute.
     pub old: Option<&'a [Datum]>,
-    /// The row as it is to be, or has become.
+    /// The new row, before or after it is stored.
     pub new: Option<&'a [Datum]>,
-    /// What the statement has done, for triggers that ask for transition tables.
+    /// The rows that the statement has changed, for triggers with transition tables.
     pub changed: Option<&'a ChangedRows>,
-    /// Where the two rows are stored.
+    /// The TIDs of the old and new rows.
     pub places: RowPlaces,
 }
 
-/// Where the versions of a changed row are. [`Tid::INVALID`] stands for one that is not stored.
+/// The TIDs of a changed row's versions. [`Tid::INVALID`] means that the version is not stored.
 #[derive(Clone, Copy)]
 pub struct RowPlaces {
-    /// The version before.
+    /// The TID of the old version.
     pub old: Tid,
-    /// The new version.
+    /// The TID of the new version.
     pub new: Tid,
 }
 
@@ -46,10 +46,10 @@ impl RowPlaces {
     pub(crate) const NONE: RowPlaces = RowPlaces { old: Tid::INVALID, new: Tid::INVALID };
 }
 
-/// The system columns of a row version. One that is not stored has zeros, and PostgreSQL's invalid `ctid`.
+/// Returns the system columns of a row version. One that is not stored gets zeros, and PostgreSQL's invalid `ctid`.
 ///
 /// # Errors
-/// Those of reading pages.
+/// Fails if the row's page cannot be read.
 pub fn system_columns_at(relations: &dyn Relations, relid: Oid, tid: Tid) -> PgResult<[Datum; 6]> {
     let mut row = FetchBuf::default();
     let is_stored = tid != Tid::INVALID && relations.open(relid)?.heap.fetch_any(tid, &mut row)?;
@@ -61,32 +61,32 @@ pub fn system_columns_at(relations: &dyn Relations, relid: Oid, tid: Tid) -> PgR
 }
 
 impl<'a> Fired<'a> {
-    /// Without rows, as for a statement.
+    /// Creates a firing without rows, as for a statement trigger.
     pub fn new(trigger: &'a Arc<PgTrigger>, event: TriggerEvent) -> Self {
         Fired { trigger, event, assigned: &[], old: None, new: None, changed: None, places: RowPlaces::NONE }
     }
 
-    /// Runs an AFTER trigger for a change that `user` has made.
+    /// Runs an AFTER trigger for a change made by `user`.
     fn fire_queued(&self, relations: &dyn Relations, user: Oid) -> PgResult<()> {
         let user = Behavior::TriggersKeepRole.choose(user, relations.user());
         relations.as_user(user, &mut || relations.fire(self).map(drop))
     }
 
-    /// Whether the trigger is enabled and its condition holds.
+    /// Whether the trigger is enabled and its WHEN condition is true.
     ///
     /// # Errors
-    /// Those of the condition.
+    /// Returns any error from evaluating the condition.
     pub fn applies(&self, relations: &dyn Relations) -> PgResult<bool> {
         Ok(relations.is_enabled(self.trigger) && relations.condition_holds(self)?)
     }
 }
 
-/// The rows that a statement has changed in one table, as they were and as they are.
+/// The old and new transition tables of a statement for one table.
 #[derive(Debug, Default)]
 pub struct ChangedRows {
-    /// Deleted ones, and updated ones as they were.
+    /// The deleted rows, and the old versions of updated rows.
     pub old: TransitionTable,
-    /// Inserted ones, and updated ones as they are.
+    /// The inserted rows, and the new versions of updated rows.
     pub new: TransitionTable,
 }
 
@@ -97,41 +97,45 @@ impl ChangedRows {
     }
 }
 
-/// What a statement has to remember of one table for the triggers at its end.
+/// The state that a statement keeps for one table, for the triggers that fire at its end.
 pub(crate) struct Touched {
     rules: Arc<TableRules>,
-    /// The statement names it: triggers fire for the statement, not only for rows.
+    /// Whether the statement names this table, so that statement triggers fire as well as row triggers.
     is_named: bool,
-    /// What is done in it. An INSERT that may update does two things.
+    /// The events that the statement performs on the table. An INSERT with ON CONFLICT DO UPDATE has two.
     done: Vec<Done>,
-    /// The end of the event queue when its part of the statement ended: where its AFTER STATEMENT triggers belong.
+    /// The end of the event queue when this part of the statement ended, which is where its AFTER STATEMENT triggers
+    /// fire.
     ended_at: u64,
-    /// Those have fired. It stays so that a later action does not repeat the BEFORE STATEMENT triggers.
+    /// Whether the AFTER STATEMENT triggers have fired. The entry is kept so that a later action does not repeat the
+    /// BEFORE STATEMENT triggers.
     has_fired: bool,
-    /// Who makes the changes.
+    /// The user who makes the changes.
     user: Oid,
 }
 
-/// One event of a statement in a table.
+/// The state of one kind of event that a statement performs on a table.
 struct Done {
     event: TriggerEvent,
     /// The columns that the statement assigns.
     assigned: Arc<[i16]>,
     changed: ChangedRows,
-    /// Whether each AFTER STATEMENT trigger applied when the last part of the statement with this event ended.
+    /// For each AFTER STATEMENT trigger, whether it was due to fire when the last part of the statement with this event
+    /// ended.
     applies: Vec<(Oid, bool)>,
-    /// A row trigger has seen the rows. Further changes count as a new statement.
+    /// Whether a row trigger has seen the transition tables. Further changes then count as a new statement.
     is_closed: bool,
 }
 
-/// What ON CONFLICT assigns, and in which table. Partitions have the clause each; all of them assign the same.
+/// Returns the ON CONFLICT DO UPDATE clause and the table that it belongs to. Each partition has its own copy, with the
+/// same assignments.
 fn update_on_conflict(node: &ModifyTable) -> Option<(&ConflictUpdate, &ModifyTable)> {
     let leaf = node.routing.as_ref().and_then(|routing| routing.leaves.first());
     let place = leaf.map_or(node, |leaf| &leaf.node);
     Some((place.conflict.as_ref()?.update.as_ref()?, place))
 }
 
-/// The columns that a node assigns.
+/// Returns the columns that a node assigns.
 fn assigned(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
     if event != TriggerEvent::Update {
         return Arc::from([]);
@@ -143,7 +147,7 @@ fn assigned(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
         update.assigned.iter().filter_map(move |(column, _)| attno(*column))
     });
     let mut all: Vec<i16> = own.chain(of_conflict).collect();
-    // A generated column is updated with those that it is computed from, which a trigger may change too.
+    // A generated column is updated whenever its inputs are, and a trigger may change those too.
     let has_trigger = node.rules.triggers.iter().any(|trigger| trigger.is_before_row(event));
     for (attno, expr) in &node.rules.generated {
         if has_trigger
@@ -155,7 +159,7 @@ fn assigned(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
     all.into()
 }
 
-/// Whether a trigger is for an event at this time, and for the columns that are assigned (UPDATE OF).
+/// Whether a trigger matches an event, timing and level, and for UPDATE OF the assigned columns.
 fn is_wanted(
     trigger: &PgTrigger,
     event: TriggerEvent,
@@ -171,12 +175,12 @@ fn is_wanted(
             || trigger.tgattr.iter().any(|attno| assigned.contains(attno)))
 }
 
-/// What a node may do to rows.
+/// Returns the kinds of change that a node may make to rows.
 fn events_of(node: &ModifyTable) -> Vec<TriggerEvent> {
     let does = |operation, command| {
         node.operation == operation || node.merge.iter().any(|when| when.command == command)
     };
-    // One table of several does not have the clauses of its MERGE.
+    // The node for a partition or child table does not have the clauses of its MERGE.
     let updates = does(CommandType::Update, MergeCommand::Update)
         || !node.assigned.is_empty()
         || update_on_conflict(node).is_some();
@@ -188,10 +192,10 @@ fn events_of(node: &ModifyTable) -> Vec<TriggerEvent> {
     events.into_iter().flatten().collect()
 }
 
-/// A row with the columns of another table of the same tree, in their order.
+/// Converts a row to the column layout of another table in the same inheritance tree.
 pub(crate) fn row_as(row: &[Datum], from: &TupleDesc, to: &TupleDesc) -> Vec<Datum> {
     let place = |(at, column): (usize, &Attribute)| {
-        // Most tables of a tree are alike.
+        // Most tables in a tree have the same layout.
         let is_same = from.attrs.get(at).is_some_and(|own| own.name == column.name && !own.dropped);
         if is_same { Some(at) } else { from.position(&column.name) }
     };
@@ -205,14 +209,14 @@ pub(crate) fn row_as(row: &[Datum], from: &TupleDesc, to: &TupleDesc) -> Vec<Dat
 type EventRows<'f> = (Option<Cow<'f, [Datum]>>, Option<Cow<'f, [Datum]>>);
 
 impl<'a> Exec<'a> {
-    /// The columns that the statement assigns in a table with triggers.
+    /// Returns the columns that the statement assigns in a table with triggers.
     fn assigned_in(&self, node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
         let tables = self.touched.iter().rev().filter(|touched| Arc::ptr_eq(&touched.rules, &node.rules));
         let done = tables.flat_map(|touched| &touched.done).find(|done| done.event == event);
         done.map_or_else(|| Arc::from([]), |done| done.assigned.clone())
     }
 
-    /// Whether some trigger fires before each row of an event: an existing row has to be locked first.
+    /// Whether a BEFORE ROW trigger fires for an event, in which case an existing row must be locked first.
     pub(crate) fn has_before_row(&self, node: &ModifyTable, event: TriggerEvent) -> bool {
         let triggers = &node.rules.triggers;
         if triggers.is_empty() {
@@ -222,12 +226,12 @@ impl<'a> Exec<'a> {
         triggers.iter().any(|trigger| is_wanted(trigger, event, TriggerTiming::Before, true, &assigned))
     }
 
-    /// The row before and after an event, as far as there is one, with all their values.
+    /// Returns the old and new rows of an event, where they exist, with all values detoasted.
     pub(crate) fn rows_of(&self, node: &ModifyTable, event: TriggerEvent) -> PgResult<EventRows<'_>> {
         self.rows_with(node, event, &|_| true)
     }
 
-    /// The same with the values of some attributes.
+    /// Like `event_rows`, but detoasts only the attributes that `is_wanted` selects.
     pub(crate) fn rows_with(
         &self,
         node: &ModifyTable,
@@ -242,8 +246,9 @@ impl<'a> Exec<'a> {
         ))
     }
 
-    /// BEFORE ... FOR EACH STATEMENT, of the table that the statement names. An INSERT that may update fires for both.
-    /// WITH queries and actions of foreign keys are parts of one statement, and the first that does something in a table fires.
+    /// Fires the BEFORE STATEMENT triggers of the table that the statement names. An INSERT that may update fires them
+    /// for both events. WITH queries and foreign key actions are parts of one statement, and only the first part with a
+    /// given event on a table fires them.
     pub(crate) fn before_statement(&mut self, node: &ModifyTable) -> PgResult<()> {
         if node.rules.triggers.is_empty() {
             return Ok(());
@@ -268,14 +273,15 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// A row of one table of several is to be changed, the first one there.
+    /// Registers a partition or child table before its first row is changed.
     pub(crate) fn enter_table(&mut self, node: &ModifyTable) {
         if !node.rules.triggers.is_empty() {
             self.touched.push(Touched::new(node, false, self.ctx.storage.relations.user()));
         }
     }
 
-    /// BEFORE ... FOR EACH ROW. What the triggers make of the new row takes its place; false leaves the row alone.
+    /// Fires the BEFORE ROW triggers, and replaces the new row with their result. Returns false if the change must be
+    /// skipped.
     pub(crate) fn before_row(
         &mut self,
         node: &'a ModifyTable,
@@ -289,7 +295,7 @@ impl<'a> Exec<'a> {
         let (old, new) = self.rows_of(node, event)?;
         let (old, mut new) = (old.map(Cow::into_owned), new.map(Cow::into_owned));
         if let Some(new) = &mut new {
-            // They are computed later, of what the triggers leave.
+            // Generated columns are computed later, from the row that the triggers return.
             for (attno, _) in &node.rules.generated {
                 new[*attno as usize - 1] = Datum::Null;
             }
@@ -332,7 +338,8 @@ impl<'a> Exec<'a> {
         Ok(true)
     }
 
-    /// A partitioned table's triggers fire in the partition that the row was on its way to: it has to stay there.
+    /// Fails if a trigger has moved the row out of its partition. A partitioned table's triggers fire in the partition
+    /// that the row was routed to.
     fn check_stays(&mut self, node: &'a ModifyTable, trigger: &PgTrigger) -> PgResult<()> {
         if self.belongs_to_partition(node)? {
             return Ok(());
@@ -345,7 +352,8 @@ impl<'a> Exec<'a> {
         )))
     }
 
-    /// A part of the statement has changed its last row. The conditions of its AFTER STATEMENT triggers are tested now.
+    /// Called when a part of the statement has changed its last row. Evaluates the conditions of its AFTER STATEMENT
+    /// triggers.
     pub(crate) fn end_statement_part(&mut self, node: &ModifyTable) -> PgResult<()> {
         let is_it = |part: &Touched| {
             part.is_named && part.ended_at == u64::MAX && Arc::ptr_eq(&part.rules, &node.rules)
@@ -370,7 +378,7 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// Whether a user's trigger is to fire after the change of the current row.
+    /// Whether a user trigger must fire after the change of the current row.
     pub(crate) fn wants_after_row(
         &self,
         node: &ModifyTable,
@@ -386,13 +394,13 @@ impl<'a> Exec<'a> {
         self.ctx.storage.relations.condition_holds(&Fired { old, new, places, ..Fired::new(trigger, event) })
     }
 
-    /// Keeps a changed row if a trigger of the table that the statement names has asked for them.
+    /// Adds a changed row to the transition tables, if a trigger on the table named in the statement uses them.
     pub(crate) fn keep_for_transitions(&mut self, node: &ModifyTable, event: TriggerEvent) -> PgResult<()> {
         let named = node.named.as_ref().unwrap_or(&node.rules);
         let is_it = |touched: &Touched| touched.is_named && Arc::ptr_eq(&touched.rules, named);
         let Some(table) = self.touched.iter().rposition(is_it) else { return Ok(()) };
         let done = &self.touched[table].done;
-        // What goes from one partition to another is deleted and inserted there, and updated for the statement.
+        // A row moved between partitions is a delete and an insert there, but an update for the statement.
         let at = done.iter().position(|done| done.event == event).unwrap_or(0);
         let (mut wants_old, mut wants_new) = (false, false);
         for trigger in named.triggers.iter().filter(|trigger| trigger.is_for(done[at].event)) {
@@ -416,20 +424,21 @@ impl<'a> Exec<'a> {
 }
 
 impl Firing<'_> {
-    /// What the statement has done in a table that it names, and may add to.
+    /// Returns the state of an event on a table named in the statement, if rows can still be added to it.
     fn done_in(&mut self, table: Oid, event: TriggerEvent) -> Option<&mut Done> {
         let named =
             self.touched.iter_mut().filter(|touched| touched.is_named && touched.rules.relid == table);
         named.flat_map(|touched| &mut touched.done).find(|done| done.event == event && !done.is_closed)
     }
 
-    /// The transition tables for a row trigger: the oldest, as those of earlier events have gone with their statement triggers.
+    /// Closes and returns the transition tables for a row trigger. These are the oldest ones, since those of earlier
+    /// events were dropped with their statement triggers.
     fn close_transition_tables(&mut self, table: Oid, event: TriggerEvent) -> Option<&ChangedRows> {
         let is_it = |part: &Touched| {
             part.is_named && part.rules.relid == table && part.done.iter().any(|done| done.event == event)
         };
         let at = self.touched.iter().position(is_it)?;
-        // An action may still postpone the part's other events, so each gets an entry, in the order of firing.
+        // An action may still postpone the part's other events, so each gets its own entry, in firing order.
         while self.touched[at].done.len() > 1 {
             let part = &mut self.touched[at];
             let single = Touched { done: vec![part.done.remove(0)], rules: part.rules.clone(), ..*part };
@@ -440,7 +449,8 @@ impl Firing<'_> {
         Some(&done.changed)
     }
 
-    /// Takes over what a part of the statement has done: AFTER STATEMENT triggers fire once for a table and an event.
+    /// Merges in the state from one part of the statement, so that AFTER STATEMENT triggers fire once per table and
+    /// event.
     pub(crate) fn absorb(&mut self, tables: Vec<Touched>) -> PgResult<()> {
         let ctx = self.ctx;
         for mut touched in tables.into_iter().filter(|touched| touched.is_named) {
@@ -478,7 +488,7 @@ impl Firing<'_> {
         Ok(())
     }
 
-    /// AFTER ... FOR EACH ROW.
+    /// Fires an AFTER ROW trigger.
     pub(crate) fn fire_after_row(
         &mut self,
         trigger: &Arc<PgTrigger>,
@@ -498,8 +508,8 @@ impl Firing<'_> {
         Fired { trigger, event, old, new, changed, assigned: &[], places }.fire_queued(relations, user)
     }
 
-    /// AFTER ... FOR EACH STATEMENT, of the tables that the statement names.
-    /// They fire for the parts that had ended when the queue reached `position`.
+    /// Fires the AFTER STATEMENT triggers of the tables that the statement names, for the parts that had ended when the
+    /// queue reached `position`.
     pub(crate) fn after_statement(&mut self, position: u64) -> PgResult<()> {
         if self.touched.is_empty() {
             return Ok(());
@@ -510,7 +520,7 @@ impl Firing<'_> {
         ended.sort_by_key(|touched| touched.ended_at);
         for mut touched in ended.into_iter().filter(|touched| touched.is_named) {
             self.ctx.storage.txn.advance_command()?;
-            // What an INSERT has updated comes before what it has inserted.
+            // For an INSERT that also updates, the UPDATE triggers fire before the INSERT triggers.
             for Done { event, assigned, changed, applies, .. } in touched.done.iter().rev() {
                 for trigger in &touched.rules.triggers {
                     if !is_wanted(trigger, *event, TriggerTiming::After, false, assigned) {

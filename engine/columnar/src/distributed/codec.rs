@@ -1,5 +1,5 @@
-//! A task as bytes: a line of JSON with what all its nodes share, then the plan by `datafusion-proto`, in which our own
-//! nodes, conditions and aggregates are JSON again.
+//! Serialisation of tasks: one line of JSON with the state shared by all nodes, then the plan in `datafusion-proto`
+//! format, in which this crate's nodes, predicates and aggregates are embedded as JSON.
 
 use super::MeterExec;
 use super::peers::Peers;
@@ -74,7 +74,7 @@ enum Node {
     Repeat {
         intersects: bool,
     },
-    /// One of the library's, in its bytes.
+    /// A `datafusion-distributed` network node, in that library's encoding.
     Network(Vec<u8>),
 }
 
@@ -91,7 +91,7 @@ struct Scan {
     outputs: Vec<Output>,
 }
 
-/// For `#[serde(with)]`: a value as the heap stores it.
+/// For `#[serde(with)]`: serialises a datum in its heap encoding.
 pub(crate) mod stored {
     use redoubt_access::value::{Values, encode};
     use redoubt_functions::Datum;
@@ -116,7 +116,7 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     serde_json::from_slice(bytes).map_err(|error| DataFusionError::External(error.into()))
 }
 
-/// The library's codec of a [`TaskExec`].
+/// The codec through which `datafusion-distributed` sends a [`TaskExec`].
 pub(super) enum TaskCodec {
     Sending(Arc<Surroundings>),
     Receiving(Arc<Peers>),
@@ -163,7 +163,7 @@ impl PhysicalExtensionCodec for TaskCodec {
         let (TaskCodec::Receiving(peers), Some(end)) = (self, memchr::memchr(b'\n', bytes)) else {
             return internal_err!("no task has been received");
         };
-        // It waits for replay, and for the pages that say where tables are.
+        // This blocks on log replay, and on reading the pages that locate the tables.
         tokio::task::block_in_place(|| {
             let receiver = Arc::new(Receiver::new(peers, read(&bytes[..end])?)?);
             let codec = NodeCodec(Some(receiver.clone()));
@@ -174,13 +174,13 @@ impl PhysicalExtensionCodec for TaskCodec {
     }
 }
 
-/// What the nodes of a received task are made with.
+/// The state needed to build the nodes of a received task.
 struct Receiver {
     peers: Arc<Peers>,
     around: Arc<Surroundings>,
     snapshot: Snapshot,
     meters: ExecutionPlanMetricsSet,
-    /// By their numbers. One whose keys another task collects lets all rows pass.
+    /// The key filters by number. A filter whose keys are collected by another task passes all rows.
     key_filters: Mutex<HashMap<u64, Arc<KeyFilter>>>,
 }
 
@@ -239,7 +239,7 @@ impl Receiver {
     }
 }
 
-/// The codec of what is in a task.
+/// The codec for the plan nodes inside a task.
 struct NodeCodec(Option<Arc<Receiver>>);
 
 impl NodeCodec {

@@ -1,4 +1,5 @@
-//! The instance that has the client: it chooses readers, sends them their tasks, and runs the top stage itself.
+//! The coordinator is the instance that the client is connected to. It chooses readers, sends them their tasks, and
+//! runs the top stage itself.
 
 use super::codec::TaskCodec;
 use super::peers::{Peers, TERMS, Terms, url_of};
@@ -36,21 +37,22 @@ use url::Url;
 
 type Exec = Arc<dyn ExecutionPlan>;
 
-/// Rows that have come from one task and wait for their consumer.
+/// The buffer for rows received from one task and not yet consumed.
 const CONNECTION_BUFFER_BYTES: usize = 4 << 20;
 
-/// The readers of one query.
+/// The readers chosen to run one query.
 #[derive(Clone)]
 pub(crate) struct Team {
     peers: Arc<Peers>,
     pub readers: Vec<u64>,
     pub min_blocks: u32,
-    /// What has been counted here, and by the tasks that have ended.
+    /// The metrics from the coordinator and from finished tasks.
     pub meters: ExecutionPlanMetricsSet,
 }
 
 impl Team {
-    /// Nothing unless two readers or more see what the statement does. They know nothing of its own transaction.
+    /// Chooses the readers for a statement. Returns `None` unless at least two can see the same data as the statement;
+    /// readers cannot see its transaction's private state.
     pub(crate) fn of(sharing: &Sharing, ctx: &ExecContext<'_>) -> Option<Team> {
         let txn = ctx.storage.txn;
         let is_private =
@@ -80,7 +82,8 @@ impl Team {
         meter::stats(&self.meters.clone_inner(), node)
     }
 
-    /// Has the library number the stages of a plan that has been cut. Returns what runs it, and in which context.
+    /// Has `datafusion-distributed` number the stages of a split plan. Returns the executable plan and its task
+    /// context.
     pub(crate) fn prepare(
         &self,
         (plan, context): (Exec, &TaskContext),
@@ -91,7 +94,7 @@ impl Team {
         let (memory_bytes, file_bytes) = (executor.memory_bytes, executor.work.file_bytes);
         let terms = Terms { build: self.peers.build.clone(), memory_bytes, file_bytes };
         let query = Arc::new(Query { team: self.clone(), terms, snapshot });
-        // A reader gets the same share every time, and so finds it in its caches.
+        // A reader gets the same part of a table every time, so it finds the data in its caches.
         let urls: Vec<Url> = self.readers.iter().copied().map(url_of).collect();
         let route = move |stage: RouteTasksEvent<'_>| {
             Some(Ok(RouteTasksEventResponse::new(urls.iter().take(stage.task_count).cloned().collect())))
@@ -112,7 +115,7 @@ impl Team {
     }
 }
 
-/// The library takes plans from a planner only.
+/// A planner that returns a ready-made plan. `datafusion-distributed` accepts plans only from a planner.
 #[derive(Debug)]
 struct Planned(Exec);
 
@@ -138,7 +141,7 @@ impl ChannelResolver for Channels {
     }
 }
 
-/// Sends plans as [`TaskExec`]s, and keeps what these have counted.
+/// A worker channel that wraps plans in [`TaskExec`]s and collects their metrics.
 struct Channel {
     inner: Box<dyn WorkerChannel>,
     query: Arc<Query>,
@@ -157,7 +160,7 @@ impl WorkerChannel for Channel {
         let MaybeEncoded::Decoded(mut plan) = request.plan else {
             return internal_err!("a plan comes encoded");
         };
-        // The reader puts that node on top again, as its consumers ask.
+        // The reader adds this top node back, as its consumers request.
         if plan.is::<RepartitionExec>() || plan.is::<BroadcastExec>() {
             plan = plan.children()[0].clone();
         }

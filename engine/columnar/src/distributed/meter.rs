@@ -1,4 +1,4 @@
-//! Counts a plan node's rows and time under its number, so that EXPLAIN ANALYZE can add up what all readers have done.
+//! Records a plan node's row count and time under its node ID, so that EXPLAIN ANALYZE can sum them over all readers.
 
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -19,7 +19,7 @@ use std::time::Instant;
 pub(crate) struct MeterExec {
     pub node: NodeId,
     pub input: Arc<dyn ExecutionPlan>,
-    /// Shared by all nodes of a task.
+    /// The metrics set shared by all nodes of a task.
     pub meters: ExecutionPlanMetricsSet,
 }
 
@@ -27,7 +27,7 @@ fn names(node: NodeId) -> [String; 3] {
     ["loops", "rows", "nanoseconds"].map(|what| format!("{what} of {}", node.0))
 }
 
-/// What has been counted of a node. Each task that ran it is a loop.
+/// Returns a node's summed statistics. Each task that ran the node counts as one loop.
 pub(super) fn stats(meters: &MetricsSet, node: NodeId) -> NodeStats {
     let [loops, rows, nanoseconds] =
         names(node).map(|name| meters.sum_by_name(&name).map_or(0, |sum| sum.as_usize() as u64));

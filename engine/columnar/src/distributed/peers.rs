@@ -1,4 +1,4 @@
-//! An instance's gRPC connections: to each reader, and from each instance that has tasks for it.
+//! An instance's gRPC connections: outgoing to each reader, and incoming from each instance that sends it tasks.
 
 use super::Readers;
 use super::codec::TaskCodec;
@@ -26,13 +26,14 @@ use tokio::sync::mpsc;
 use tonic::transport::{Channel, Endpoint, Server};
 use url::Url;
 
-/// The header with a task's [`Terms`].
+/// The name of the header that carries a task's [`TaskOptions`].
 pub(super) const TERMS: &str = "redoubt-terms";
-/// HTTP/2's largest. With less, the streams of a client that does not read would hold up all others.
+/// The largest window that HTTP/2 allows. With a smaller one, the streams of a client that stops reading would block
+/// all others.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 
-/// What a reader has to know before it decodes a task.
+/// The options that a reader needs before it can decode a task.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Terms {
     pub build: String,
@@ -40,18 +41,18 @@ pub(super) struct Terms {
     pub file_bytes: Option<u64>,
 }
 
-/// An instance's side of the queries that are divided among readers.
+/// An instance's connections and resources for distributed queries.
 pub struct Peers {
     pub(super) readers: Arc<dyn Readers>,
-    /// Plans and the hashes that spread rows are the same only within one build.
+    /// Identifies the build. Plan encodings and partitioning hashes are compatible only within one build.
     pub(super) build: String,
     pub(super) engine: Arc<Engine>,
     pub(super) cache_bytes: usize,
     temporary_directory: PathBuf,
-    /// Names tasks' temporary files. Sessions have the positive numbers.
+    /// A counter for naming tasks' temporary files. It counts down, because sessions use the positive numbers.
     last_task: AtomicI32,
     channels: Mutex<HashMap<u64, Channel>>,
-    /// The server starts with its first connection.
+    /// Passes accepted sockets to the gRPC server, which starts on the first connection.
     incoming: OnceLock<mpsc::UnboundedSender<UnixStream>>,
 }
 
@@ -65,7 +66,7 @@ fn register(socket: UnixStream) -> io::Result<tokio::net::UnixStream> {
 }
 
 impl Peers {
-    /// For an instance of this `version` of the program, with a column cache of `cache_bytes`.
+    /// Creates the state for an instance running this `version` of the program, with a column cache of `cache_bytes`.
     pub fn new(
         readers: Arc<dyn Readers>,
         version: &str,
@@ -85,7 +86,7 @@ impl Peers {
         })
     }
 
-    /// Runs the tasks that come over a socket. The cluster has made sure that an instance is at its other end.
+    /// Runs the tasks received over a socket. The cluster has already verified that the peer is an instance.
     pub fn serve(self: &Arc<Self>, socket: UnixStream) {
         let Ok(runtime) = runtime() else { return };
         let incoming = self.incoming.get_or_init(|| {
@@ -103,7 +104,7 @@ impl Peers {
         let _closed_if_nobody_serves = incoming.send(socket);
     }
 
-    /// What one task runs in.
+    /// Builds the DataFusion session in which one task runs.
     fn session(self: &Arc<Self>, mut context: WorkerQueryContext) -> Result<SessionState> {
         let terms =
             context.headers.get(TERMS).and_then(|terms| serde_json::from_slice(terms.as_bytes()).ok());
@@ -120,7 +121,7 @@ impl Peers {
         Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(environment).build())
     }
 
-    /// It connects when it is first used, and again after a failure.
+    /// Returns the channel to a reader. It connects on first use, and reconnects after a failure.
     pub(super) fn channel(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
         let reader: u64 = url.path().parse().map_err(|_| exec_datafusion_err!("{url} names no reader"))?;
         let mut channels = self.channels.lock();
@@ -137,7 +138,7 @@ impl Peers {
     }
 }
 
-/// A task's way to the tasks that it reads from.
+/// Resolves the channels from a task to the tasks that it reads from.
 struct Channels(Arc<Peers>);
 
 #[async_trait]

@@ -1,7 +1,7 @@
-//! Where a plan's rows cross between instances.
+//! Splits a plan into stages at the points where rows cross between instances.
 //!
-//! Every reader can read every table. So a stage divides one input among its tasks, and each task has the other inputs
-//! whole: it reads them itself if they are small, and gets them by broadcast if not.
+//! Every reader can read every table. So a stage splits one input among its tasks, and each task gets the other inputs
+//! in full: it reads them itself if they are small, and receives them by broadcast otherwise.
 
 use super::MeterExec;
 use crate::heap_scan::HeapScanExec;
@@ -24,15 +24,15 @@ use std::sync::Arc;
 
 type Exec = Arc<dyn ExecutionPlan>;
 
-/// Who runs a node.
+/// Where a plan node runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
-    /// Whoever needs its rows: nothing in it has changed.
+    /// In whichever task needs its rows. The subtree is unchanged.
     Anywhere,
-    /// Every task, each for its share. It has several partitions, so that a node which needs all rows together has one
-    /// below it that merges them.
+    /// In every task, each processing its share. The node has several partitions, so any node that needs all rows
+    /// together has a merging node below it.
     Divided,
-    /// One task, which gets rows from others.
+    /// In a single task, which receives rows from other tasks.
     Gathered,
 }
 
@@ -43,7 +43,8 @@ pub(super) struct Stages {
 }
 
 impl Stages {
-    /// A plan of one partition with its boundaries; nothing if no scan is worth dividing.
+    /// Inserts network boundaries into a single-partition plan. Returns `None` if no scan is large enough to
+    /// distribute.
     pub(super) fn cut(self, plan: &Exec) -> Result<Option<Exec>> {
         let (plan, place) = self.place(plan)?;
         assert!(place != Place::Divided, "the top has one partition");
@@ -72,11 +73,12 @@ impl Stages {
         Ok(match place {
             Place::Anywhere => (node.clone(), place),
             Place::Gathered => (over(node, [input])?, place),
-            // Partial groups are few.
+            // Partial aggregation returns few rows, so they are gathered in one task.
             Place::Divided if node.is::<CoalescePartitionsExec>() || spreads_partial_groups(node) => {
                 (over(node, [self.gather(input)?])?, Place::Gathered)
             }
-            // Each task merges its own partitions: they share a buffer on their way, which one alone could fill.
+            // Each task merges its own partitions first. They share a network buffer, which a single partition could
+            // fill.
             Place::Divided if node.is::<SortPreservingMergeExec>() => {
                 (over(node, [self.gather(over(node, [input])?)?])?, Place::Gathered)
             }
@@ -91,7 +93,8 @@ impl Stages {
         Ok(Arc::new(NetworkCoalesceExec::try_new(divided, self.tasks, 1)?))
     }
 
-    /// A join may divide the side whose unmatched rows it delivers, or either if it delivers none.
+    /// Places a join. It may be distributed by the side whose unmatched rows it returns, or by either side if it
+    /// returns none.
     fn join(self, node: &Exec, kind: JoinType) -> Result<(Exec, Place)> {
         let (table, probe) = (node.children()[0], node.children()[1]);
         let (placed_probe, probe_place) = self.place(probe)?;
@@ -108,7 +111,7 @@ impl Stages {
         {
             return Ok((over(node, [table_of(table, rows)?, probe.clone()])?, Place::Divided));
         }
-        // The probing side's rows are not gathered: its scans could not drop them by the table's keys.
+        // The probe side's rows are not gathered, because its scans could then not filter by the build side's keys.
         let (probe, probe_place) = if probe_place == Place::Divided {
             (probe.clone(), Place::Anywhere)
         } else {
@@ -120,19 +123,19 @@ impl Stages {
         })
     }
 
-    /// A join's table, whole in every task.
+    /// Makes a join's build side available in full to every task.
     fn broadcast(self, table: &Exec) -> Result<Exec> {
         let (rows, place) = self.place(rows_of(table))?;
         if place == Place::Anywhere && is_repeatable(table) {
             return Ok(table.clone());
         }
         let producers = if place == Place::Divided { self.tasks } else { 1 };
-        // The library multiplies this by the tasks that read it.
+        // `datafusion-distributed` multiplies this count by the number of consuming tasks.
         let rows = Arc::new(BroadcastExec::new(rows, 1));
         table_of(table, Arc::new(NetworkBroadcastExec::try_new(rows, producers)?))
     }
 
-    /// With one input divided, all must be, or none.
+    /// Places a union. Either all of its inputs are distributed, or none.
     fn union(self, node: &Exec) -> Result<(Exec, Place)> {
         let placed =
             node.children().into_iter().map(|input| self.place(input)).collect::<Result<Vec<_>>>()?;
@@ -154,7 +157,8 @@ impl Stages {
         Ok((over(node, placed.into_iter().map(whole).collect::<Result<Vec<_>>>()?)?, Place::Gathered))
     }
 
-    /// Divides what only filters and projects a table, however small.
+    /// Distributes a subtree that only scans, filters and projects a table, however small. Returns `None` for other
+    /// subtrees.
     fn divide_scan(self, node: &Exec) -> Result<Option<Exec>> {
         if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
             return Ok(Some(Arc::new(scan.divided(self.tasks))));
@@ -184,13 +188,14 @@ fn is_wrapped(table: &Exec) -> bool {
     table.is::<ProgramExec>() || table.is::<RerunExec>()
 }
 
-/// A join's table before its partitions are merged and its keys computed.
+/// Returns a join's build input, below the nodes that merge its partitions and compute its keys.
 fn rows_of(table: &Exec) -> &Exec {
     let merged = if is_wrapped(table) { table.children()[0] } else { table };
     if merged.is::<CoalescePartitionsExec>() { merged.children()[0] } else { merged }
 }
 
-/// The table made of other rows. Its keys are collected in the join's task, whose scans filter by them.
+/// Rebuilds a join's build side over another input. Its keys are collected in the join's task, whose scans filter by
+/// them.
 fn table_of(table: &Exec, rows: Exec) -> Result<Exec> {
     let merged: Exec = Arc::new(CoalescePartitionsExec::new(rows));
     if is_wrapped(table) { over(table, [merged]) } else { Ok(merged) }
@@ -200,12 +205,12 @@ fn has(node: &Exec, is_such: fn(&Exec) -> bool) -> bool {
     is_such(node) || node.children().into_iter().any(|input| has(input, is_such))
 }
 
-/// Whether it can be sent to another instance.
+/// Whether a subtree can be sent to another instance.
 fn is_portable(node: &Exec) -> bool {
     !has(node, |node| node.is::<WindowExec>() || node.is::<StreamingTableExec>())
 }
 
-/// Whether every instance that ran it would get the same rows. A limit leaves open which.
+/// Whether a subtree returns the same rows on every instance. One with a limit might not.
 fn is_repeatable(node: &Exec) -> bool {
     is_portable(node) && !has(node, |node| node.is::<GlobalLimitExec>() || node.fetch().is_some())
 }

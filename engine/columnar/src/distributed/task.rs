@@ -1,4 +1,5 @@
-//! What one reader runs of a stage. The library sees a leaf: its own codec has no room for our expressions and aggregates.
+//! The part of a stage that one reader runs. It appears as a leaf to `datafusion-distributed`, whose own codec cannot
+//! encode this crate's expressions and aggregates.
 
 use crate::error::{for_coordinator, to_datafusion};
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -20,7 +21,8 @@ use std::task::{Poll, ready};
 
 #[derive(Debug)]
 pub(super) struct TaskExec {
-    /// One for each partition that has not begun. The library keeps this node for a while, and a plan its hash tables.
+    /// One plan reference per partition that has not started. They are released early because the library retains this
+    /// node for a while, and a plan retains its hash tables.
     plans: Mutex<Vec<Option<Arc<dyn ExecutionPlan>>>>,
     properties: Arc<PlanProperties>,
     snapshot: Snapshot,
@@ -79,7 +81,7 @@ impl ExecutionPlan for TaskExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (plan, snapshot) = (self.take_plan(partition)?, self.snapshot.clone());
-        // To the library a stream that has panicked has ended, and a part of the rows would pass for all.
+        // The library treats a panicked stream as finished, so a partial result would be taken as complete.
         let mut input = AssertUnwindSafe(plan.execute(partition, context)?).catch_unwind();
         let mut running = Some(plan);
         let batches = stream::poll_fn(move |context| {

@@ -1,4 +1,4 @@
-//! Rows in temporary files, by the hash of their keys.
+//! Partitions rows into temporary files by the hash of their keys.
 
 use crate::views::with_own_bytes;
 use arrow::array::{Array, ArrayRef, RecordBatch, UInt32Array};
@@ -23,10 +23,11 @@ use tokio::task::yield_now;
 
 pub(crate) type Batches = BoxStream<'static, Result<RecordBatch>>;
 
-/// Rows that agree in one hash must not agree in the next: those of tables, and of partitions, have other seeds.
+/// The hash seed for bucketing. It differs from those of hash tables and of repartitioning, so that rows which collide
+/// in one hash do not collide in the next.
 const SEED: u64 = 0x6275_636b_6574_7300;
 
-/// What rows are divided.
+/// Describes the rows to partition into buckets, and their keys.
 #[derive(Clone)]
 pub(super) struct Division {
     pub env: Arc<RuntimeEnv>,
@@ -37,7 +38,7 @@ pub(super) struct Division {
     pub time: Time,
 }
 
-/// Buckets that are being written, by any number of threads.
+/// A set of buckets that any number of threads can write to.
 pub(crate) struct Buckets {
     division: Division,
     state: RandomState,
@@ -53,7 +54,7 @@ struct Writing {
 #[derive(Clone)]
 pub(super) struct Bucket {
     manager: Arc<SpillManager>,
-    /// None without rows.
+    /// `None` if the bucket has no rows.
     file: Option<Arc<dyn SpillFile>>,
     pub rows: usize,
 }
@@ -62,24 +63,24 @@ pub(super) fn evaluate(exprs: &[PhysicalExprRef], batch: &RecordBatch) -> Result
     exprs.iter().map(|expr| expr.evaluate(batch)?.into_array(batch.num_rows())).collect()
 }
 
-/// The rows in which no key is NULL; nothing for all.
+/// Returns a mask of the rows in which no key is NULL, or `None` if that is true of all rows.
 pub(super) fn without_nulls(keys: &[ArrayRef]) -> Option<NullBuffer> {
     keys.iter().fold(None, |nulls, key| NullBuffer::union(nulls.as_ref(), key.nulls()))
 }
 
 impl Buckets {
-    /// `level` says how often the rows have been divided before.
+    /// Creates `count` buckets. `level` is the number of times that the rows have already been partitioned.
     pub(super) fn new(division: Division, level: u64, count: usize) -> Buckets {
         let files = (0..count).map(|_| Mutex::default()).collect();
         Buckets { division, state: RandomState::with_seed(SEED + level), files }
     }
 
-    /// One bucket, which keeps the order of its rows.
+    /// Creates a single bucket, which preserves the order of its rows.
     pub(crate) fn single(env: Arc<RuntimeEnv>, schema: SchemaRef, time: Time) -> Buckets {
         Buckets::new(Division { env, schema, keys: Vec::new(), spreads_nulls: false, time }, 0, 1)
     }
 
-    /// Writes an input, so many bytes at a time.
+    /// Writes a whole input, buffering `buffer_bytes` at a time.
     pub(crate) async fn add(
         &self,
         mut input: impl Stream<Item = Result<RecordBatch>> + Unpin,
@@ -119,7 +120,7 @@ impl Buckets {
         Ok(())
     }
 
-    /// The rows of each bucket.
+    /// Returns the row indices that belong to each bucket.
     fn divide(&self, batch: &RecordBatch) -> Result<Vec<Vec<u32>>> {
         let (keys, count) = (evaluate(&self.division.keys, batch)?, self.files.len());
         let (mut hashes, hashed) =
@@ -144,7 +145,7 @@ impl Buckets {
         })
     }
 
-    /// Ends the writing.
+    /// Finishes writing and returns the buckets.
     pub(super) fn finish(&self) -> Result<Vec<Bucket>> {
         let Division { env, schema, .. } = &self.division;
         let unread = SpillMetrics::new(&ExecutionPlanMetricsSet::new(), 0);
@@ -160,7 +161,7 @@ impl Buckets {
         self.files.iter().map(finish).collect()
     }
 
-    /// Ends the writing, and reads one bucket after the other.
+    /// Finishes writing and reads the buckets one after the other.
     pub(crate) fn into_batches(self) -> Result<Batches> {
         Ok(stream::iter(self.finish()?).flat_map(Bucket::read).boxed())
     }
@@ -171,7 +172,7 @@ impl Bucket {
         self.file.as_ref().and_then(|file| file.size()).unwrap_or(0) as usize
     }
 
-    /// Yields before each batch, so that a join without results can be stopped.
+    /// Reads the bucket. Yields before each batch, so that a join that produces no rows can still be cancelled.
     pub(super) fn read(self) -> Batches {
         let batches = self.file.map(|file| self.manager.read_spill_as_stream_unbuffered(file, None));
         let after_yield = |batch| async {

@@ -1,5 +1,5 @@
-//! A partition's groups. When the memory is used up, their states go to buckets and the table starts empty. At the end each
-//! bucket is grouped by itself in the same way.
+//! Hash aggregation of one partition. When memory is exhausted, the groups' states are spilled to buckets and the table
+//! is emptied. At the end, each bucket is aggregated separately in the same way.
 
 mod distinct;
 mod keys;
@@ -24,9 +24,9 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use keys::table_of;
 use std::sync::Arc;
 
-/// So many groups stay in the processor's cache.
+/// The number of groups that fit in the CPU cache.
 const FEW_GROUPS: usize = 1 << 15;
-/// So many are never divided: an empty table takes memory too.
+/// A table with at most this many groups is never spilled, since even an empty table takes memory.
 const MIN_GROUPS: usize = 256;
 const BUCKETS: usize = 32;
 
@@ -44,12 +44,12 @@ fn described(groups: &Exec) -> &AggregateExec {
     groups.downcast_ref().expect("an aggregate")
 }
 
-/// The groups in memory.
+/// The hash table of the groups in memory.
 struct Table {
     keys: Box<dyn GroupValues>,
-    /// Each with the number of its state's columns.
+    /// The accumulator of each aggregate call, with the number of columns in its state.
     calls: Vec<(Box<dyn GroupsAccumulator>, usize)>,
-    /// The group of each row of the last batch.
+    /// The group index of each row of the last batch.
     of_rows: Vec<usize>,
 }
 
@@ -78,7 +78,7 @@ impl Table {
         Ok(())
     }
 
-    /// The keys are followed by the states.
+    /// Merges a batch of partial states, whose columns are the keys followed by the states.
     fn add_states(&mut self, groups: &AggregateExec, batch: &RecordBatch) -> Result<()> {
         let (keys, mut states) = batch.columns().split_at(groups.group_expr().expr().len());
         self.keys.intern(keys, &mut self.of_rows)?;
@@ -93,13 +93,13 @@ impl Table {
         self.keys.size() + self.calls.iter().map(|(call, _)| call.size()).sum::<usize>()
     }
 
-    /// Whether most of the last rows are of groups that are new, as when keys are unique or lie together.
+    /// Whether most rows of the last batch belong to recently created groups, as when keys are unique or clustered.
     fn is_past_old_groups(&self) -> bool {
         let old = self.keys.len().saturating_sub(FEW_GROUPS);
         self.of_rows.iter().filter(|group| **group < old).count() * 2 < self.of_rows.len()
     }
 
-    /// Empties it: the keys, and what `emit` gives for each call.
+    /// Empties the table and returns the keys, followed by the columns that `emit` returns for each call.
     fn take(
         &mut self,
         schema: &SchemaRef,
@@ -123,7 +123,7 @@ struct Grouping {
     table: Table,
     states: Division,
     memory: MemoryReservation,
-    /// What is still to be grouped, and how often it has been divided.
+    /// The inputs still to be aggregated, each with the number of times it has been partitioned.
     inputs: Vec<(Batches, u64)>,
 }
 
@@ -155,7 +155,7 @@ impl Grouping {
         stream::try_unfold(Grouping { inputs, ..self }, Grouping::next).try_flatten().boxed()
     }
 
-    /// Some more of the results; nothing at the end.
+    /// Returns the next part of the results, or `None` at the end.
     async fn next(mut self) -> Result<Option<(Batches, Grouping)>> {
         self.memory.free();
         while let Some((input, level)) = self.inputs.pop() {
@@ -172,7 +172,7 @@ impl Grouping {
         Ok(None)
     }
 
-    /// Leaves an input's groups in the table, or else returns them in buckets.
+    /// Aggregates an input. Leaves its groups in the table if they fit, and otherwise returns them in buckets.
     async fn group(&mut self, mut input: Batches, level: u64) -> Result<Vec<Bucket>> {
         let has_states = level > 0 || *described(&self.run.node).mode() == AggregateMode::FinalPartitioned;
         let add = if has_states { Table::add_states } else { Table::add_rows };
@@ -221,7 +221,7 @@ impl Grouping {
     }
 }
 
-/// Copies, because a slice is charged for the whole.
+/// Splits a large batch by copying, because a slice would be charged for the memory of the whole batch.
 fn in_batches(all: RecordBatch) -> Batches {
     let count = all.num_rows();
     if count <= BATCH_ROWS {

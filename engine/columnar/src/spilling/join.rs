@@ -1,7 +1,7 @@
-//! A hash join.
+//! A hash join that can spill.
 //!
-//! The table's rows are collected first. If they fit, all partitions probe one hash table. If not, both sides go to
-//! files by the hash of their keys, and the partitions join those files pair by pair.
+//! The build side is collected first. If it fits in memory, all partitions probe one hash table. Otherwise both sides
+//! are partitioned into files by the hash of their keys, and the partitions join those files pair by pair.
 
 mod existence;
 mod spilled;
@@ -19,10 +19,10 @@ use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use table::{Size, Table, keys_of};
 
-/// Buckets for an input of unknown size.
+/// The number of buckets for an input of unknown size.
 const FIRST_BUCKETS: usize = 32;
 
-/// One thing for each partition, which takes it.
+/// One value per partition, which that partition takes exactly once.
 struct Handout<T>(Mutex<Vec<Option<T>>>);
 
 impl<T> Handout<T> {
@@ -36,7 +36,7 @@ impl<T> Handout<T> {
     }
 }
 
-/// Whichever partition is asked for rows does the work that comes before them.
+/// The shared future of the build phase. Whichever partition is polled for rows drives it.
 type Start = Shared<BoxFuture<'static, Result<Arc<Handout<Batches>>, Arc<DataFusionError>>>>;
 
 #[derive(Default)]
@@ -65,7 +65,7 @@ impl Run {
         MemoryConsumer::new("a hash join").register(self.context.memory_pool())
     }
 
-    /// For the table's side, 0, or for the other.
+    /// Creates buckets for the build side (`side` 0) or the probe side (`side` 1).
     fn buckets(&self, side: usize, level: u64, count: usize) -> Buckets {
         let (schema, keys) = (self.node.children()[side].schema(), keys_of(as_join(&self.node), side));
         let (env, time) = (self.context.runtime_env(), self.time());
@@ -78,7 +78,7 @@ impl Run {
         (0..self.partitions()).map(probe).collect()
     }
 
-    /// Reads the table's side, and if that spills the other one too. Returns the rows of each partition.
+    /// Reads the build side and, if that spills, the probe side too. Returns the output stream of each partition.
     async fn start(self: Arc<Self>) -> Result<Vec<Batches>> {
         let (join, memory) = (as_join(&self.node), self.reservation());
         let (mut input, mut table) =
@@ -108,7 +108,7 @@ impl Run {
         memory.free();
         tables.add(rest, buffer_bytes).await?;
         let tables = tables.finish()?;
-        // It may have been the table's own input that held the memory.
+        // The build side's own input may have been holding the memory, so try again now that it has ended.
         if self.holds(&memory, Size::of(&tables).table_bytes()) {
             let batches = stream::iter(tables).flat_map(|bucket| bucket.read()).boxed();
             return self.in_memory(batches, memory).await;

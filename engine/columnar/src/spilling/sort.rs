@@ -1,4 +1,4 @@
-//! A partition's sort: what fits is sorted and written as a run, and runs are merged.
+//! External sort of one partition: rows that fit in memory are sorted and written as a run, and the runs are merged.
 
 use super::buckets::{Batches, Bucket, Buckets};
 use super::{Run, holding, leaf};
@@ -17,18 +17,18 @@ use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeE
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::sync::Arc;
 
-/// So many runs are merged at once.
+/// The number of runs merged at once.
 const FAN_IN: usize = 32;
 const MIN_BATCH_ROWS: usize = 64;
-/// Sorting and merging take so many times the memory of the rows that they hold.
+/// Sorting and merging need this multiple of the memory that the rows themselves take.
 const COPIES: usize = 2;
 
-/// Sorted rows in a file.
+/// A run of sorted rows in a file.
 struct Sorted {
     rows: Bucket,
-    /// So few that a merge takes less memory than the run did.
+    /// The batch size, small enough that a merge needs less memory than sorting the run did.
     batch_rows: usize,
-    /// How often its rows have been merged.
+    /// The number of times that its rows have been merged.
     level: usize,
 }
 
@@ -36,7 +36,7 @@ pub(super) fn execute(input: Batches, run: Run) -> Batches {
     stream::once(run.sort(input)).try_flatten().boxed()
 }
 
-/// The same within another node, whose time it counts as.
+/// Sorts an input on behalf of another node, to whose metrics the time is added.
 pub(crate) fn sorted(
     (input, schema): (Batches, SchemaRef),
     order: LexOrdering,

@@ -1,5 +1,5 @@
-//! ANY and ALL by other operators than a hashed equality: each row of the subquery in turn is compared with those rows of
-//! a batch that no earlier one has decided.
+//! ANY and ALL with operators other than hashable equality. Each subquery row in turn is compared with the batch's rows
+//! whose result is still undecided.
 
 use super::{HashSet, Reading};
 use crate::choose::unsupported;
@@ -16,17 +16,17 @@ use redoubt_plan::program::Value;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The most different rows. A batch is compared with all of them before a cancel is looked at.
+/// The maximum number of distinct subquery rows. A batch is compared with all of them between interrupt checks.
 const MAX_ROWS: usize = 1000;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Compared {
-    /// The result of a comparison that decides: true for ANY, false for ALL.
+    /// The comparison result that short-circuits: true for ANY, false for ALL.
     deciding: bool,
     left_slots: Vec<Slot>,
     columns: Vec<Slot>,
     test: Value,
-    /// As the heap stores them.
+    /// The subquery's rows, in the heap encoding.
     rows: Vec<Vec<u8>>,
 }
 
@@ -82,7 +82,7 @@ impl Compared {
         Ok(Column::Each(Repr::Bool, Arc::new(truths)))
     }
 
-    /// The left sides, each with one row of the subquery.
+    /// Returns a batch that pairs each left-hand row with one subquery row.
     fn beside<'s>(
         &self,
         around: &'s Surroundings,

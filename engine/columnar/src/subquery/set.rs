@@ -1,7 +1,7 @@
-//! The rows that IN looks into.
+//! The hash set of a subquery's rows for IN.
 //!
-//! A row that is not among them may still be equal to one wherever neither has a NULL; then the answer is unknown. That
-//! is looked up as well: among the members as they are with NULL in the same places.
+//! A row that is not in the set may still equal a member in all columns where neither is NULL, in which case the result
+//! is NULL. That is also found by hash lookup, in a copy of the members with the same columns set to NULL.
 
 use super::{HashSet, Reading};
 use redoubt_error::PgResult;
@@ -10,33 +10,34 @@ use redoubt_plan::subplan::HashedKey;
 use serde::{Deserialize, Serialize};
 use std::sync::OnceLock;
 
-/// The most columns. Each choice of them can need a set of its own.
+/// The maximum number of columns. Each subset of them may need its own hash set.
 pub(crate) const MAX_KEYS: usize = 4;
-/// What a member takes beside its bytes.
+/// The memory overhead per member, in addition to its bytes.
 const MEMBER_BYTES: usize = 32;
-/// Before each column of a member: the length of its bytes, which a NULL does not have.
+/// The size of the length prefix before each column of a member. A NULL has length zero.
 const LENGTH_BYTES: usize = size_of::<u32>();
 
-/// A bit for each column that is NULL.
+/// A bitmask of the columns that are NULL.
 type Nulls = usize;
 type Members = HashSet<Box<[u8]>>;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Set {
-    /// What each column is compared as.
+    /// The type that each column is compared as.
     types: Vec<Oid>,
-    /// The members that are one integer.
+    /// The members that consist of a single integer.
     integers: HashSet<i64>,
     others: Members,
-    /// Where members have NULLs, each choice once.
+    /// The distinct NULL masks of the members.
     nulls: Vec<Nulls>,
-    /// The members with more NULLs, made when a row with those is asked for.
+    /// Copies of the members with further columns set to NULL, indexed by NULL mask. Each is built on the first lookup
+    /// of a row with that mask.
     #[serde(skip)]
     blanked: Box<[OnceLock<Members>; 1 << MAX_KEYS]>,
 }
 
 impl Set {
-    /// Nothing if there is no row.
+    /// Builds the set from a subquery's rows. Returns `None` if there are none.
     pub(super) fn of(keys: &[HashedKey], rows: &mut Reading<'_>) -> PgResult<Option<Set>> {
         let mut set = Set { types: keys.iter().map(|key| key.equality.type_oid).collect(), ..Set::default() };
         let (mut values, mut bytes, copies) = (Vec::new(), Vec::new(), (1 << keys.len()) - 1);
@@ -80,7 +81,7 @@ impl Set {
         Ok(if is_unknown { Datum::Null } else { Datum::Bool(false) })
     }
 
-    /// A row as a member, with some columns taken as NULL.
+    /// Encodes a row as a set member, treating the columns in `nulls` as NULL.
     fn encode(&self, values: &[Datum], nulls: Nulls, bytes: &mut Vec<u8>) -> PgResult<()> {
         bytes.clear();
         for (at, (value, type_oid)) in values.iter().zip(&self.types).enumerate() {
@@ -119,7 +120,7 @@ fn one_integer(values: &[Datum]) -> Option<i64> {
     if let [value] = values { integer(value) } else { None }
 }
 
-/// Integers of all widths are compared with each other.
+/// Converts an integer, date or timestamp to `i64`, so that integers of different widths can be compared.
 fn integer(datum: &Datum) -> Option<i64> {
     match *datum {
         Datum::Int2(value) => Some(value.into()),

@@ -1,5 +1,6 @@
-//! An aggregate without parts over frames that move. Rows enter and leave its state as in the row executor, so a sum of floats
-//! is rounded alike. Without an inverse function the state is built anew whenever a row leaves.
+//! Evaluates an aggregate that has no partial mode over moving window frames. Rows are added to and removed from the
+//! state as in the row executor, so float sums round identically. Without an inverse transition function, the state is
+//! rebuilt whenever a row leaves the frame.
 
 use super::{State, apply, call_of, direct_arguments, result, take_in};
 use crate::accumulate::passes;
@@ -18,12 +19,12 @@ pub(crate) struct Moving<'a> {
     call: &'a AggCall,
     readers: Vec<Reader<'a>>,
     filter: Option<&'a BooleanArray>,
-    /// Room for the state, then one row's arguments.
+    /// The argument buffer: a position for the state, then one row's arguments.
     args: Vec<Datum>,
     state: State,
-    /// The rows that the state is of, if they are consecutive.
+    /// The range of rows aggregated into the state, if they are consecutive.
     taken: Option<Range<usize>>,
-    /// How many of them count.
+    /// The number of those rows that were not skipped by FILTER or for a NULL argument.
     counted: usize,
 }
 
@@ -50,7 +51,7 @@ impl<'a> Moving<'a> {
         })
     }
 
-    /// One for each frame.
+    /// Returns one result per frame.
     pub(crate) fn results(
         mut self,
         frames: impl Iterator<Item = Runs>,
@@ -90,7 +91,7 @@ impl<'a> Moving<'a> {
         Ok(())
     }
 
-    /// False if the state has to be built anew.
+    /// Removes rows from the state with the inverse transition function. Returns false if the state must be rebuilt.
     fn take_out(&mut self, rows: Range<usize>) -> PgResult<bool> {
         let Some((inverse, site)) = self.call.inverse else { return Ok(rows.is_empty()) };
         let context = self.aggregate.around.context(site);
@@ -98,7 +99,7 @@ impl<'a> Moving<'a> {
             if !self.load(row)? {
                 continue;
             }
-            // No inverse leads back to the state without rows.
+            // The inverse function cannot restore the initial state, so reset it when the last row is removed.
             if self.counted == 1 {
                 self.clear();
                 continue;
@@ -116,7 +117,8 @@ impl<'a> Moving<'a> {
         (self.state, self.counted) = (State::new(self.call), 0);
     }
 
-    /// Reads a row's arguments, and says whether it counts.
+    /// Loads a row's arguments. Returns false if the row is skipped by FILTER, or by a strict function for a NULL
+    /// argument.
     fn load(&mut self, row: usize) -> PgResult<bool> {
         if !passes(self.filter, row) {
             return Ok(false);

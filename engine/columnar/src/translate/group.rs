@@ -1,4 +1,4 @@
-//! Grouping and aggregates.
+//! Translation of grouping and aggregates.
 
 use super::layout::type_name;
 use super::sort::Ordering;
@@ -29,9 +29,10 @@ use redoubt_plan::{NodeId, Plan, Slot};
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
-/// More groups than these are divided among the threads at once, and not first made by each thread for its own rows.
+/// Above this number of groups, rows are repartitioned among the threads directly, without partial aggregation in each
+/// thread.
 const MANY_GROUPS: f64 = 30_000.0;
-/// Grouping sets in a subtree.
+/// The maximum number of grouping sets in a subtree.
 const MAX_SETS: usize = 16;
 
 fn proc_oid(call: &AggCall) -> Oid {
@@ -54,7 +55,7 @@ pub(super) fn kind_of(plan: &Plan, node: NodeId, at: usize, call: &AggCall) -> K
     Kind::of_call(call, proc_oid(call), arg, node, at)
 }
 
-/// Whether a grouping's answer may depend on the order of its rows.
+/// Whether the result of an aggregation may depend on the order of its input.
 pub(crate) fn depends_on_order(plan: &Plan, node: NodeId, aggregation: &Aggregation) -> bool {
     !aggregation.keys.iter().all(|key| is_by_bytes(plan, key))
         || aggregation
@@ -64,7 +65,7 @@ pub(crate) fn depends_on_order(plan: &Plan, node: NodeId, aggregation: &Aggregat
             .any(|(at, call)| matches!(kind_of(plan, node, at, call), Kind::Call(..)))
 }
 
-/// Whether the order of its rows at most decides which of equal values a call shows.
+/// Whether input order can affect a call's result only in which of several equal values it returns.
 fn is_order_free(call: &AggCall) -> bool {
     const ALWAYS: &str = "count min max bool_and bool_or every bit_and bit_or bit_xor";
     let Expr::Aggregate(aggregate) = &call.expr else { return false };
@@ -73,7 +74,8 @@ fn is_order_free(call: &AggCall) -> bool {
         || ALWAYS.split(' ').any(|name| *aggregate.name == *name)
 }
 
-/// Whether equal values of a key are the same bytes. Those of a `char(n)` or `numeric(p,s)` are: one padding, one scale.
+/// Whether equal values of a key have identical bytes. This includes `char(n)` and `numeric(p,s)`, whose padding and
+/// scale are fixed.
 pub(super) fn is_by_bytes(plan: &Plan, key: &GroupKey) -> bool {
     match key.equality.type_oid {
         types::NUMERIC if is_whole_field(plan, &key.expr) => true,
@@ -84,7 +86,7 @@ pub(super) fn is_by_bytes(plan: &Plan, key: &GroupKey) -> bool {
     }
 }
 
-/// Whether it is an `extract` whose results have no fraction.
+/// Whether an expression is an `extract` of a field that has no fractional part.
 fn is_whole_field(plan: &Plan, expr: &Expr) -> bool {
     const EXTRACT: std::ops::RangeInclusive<Oid> = 6199..=6204;
     const WHOLE: &str =
@@ -99,7 +101,7 @@ fn is_whole_field(plan: &Plan, expr: &Expr) -> bool {
     EXTRACT.contains(&call.proc_oid) && WHOLE.split(' ').any(|whole| field.eq_ignore_ascii_case(whole))
 }
 
-/// An aggregate function and where its arguments are in the input.
+/// An aggregate call, with the positions of its arguments in the input.
 struct Call {
     kind: Kind,
     args: Vec<(usize, Repr)>,
@@ -108,17 +110,18 @@ struct Call {
     out: Option<Slot>,
 }
 
-/// What groups are made by, on the way to an AggregateExec.
+/// The keys, calls and input columns collected while building an `AggregateExec`.
 #[derive(Default)]
 struct Grouping {
     work: Vec<Work>,
     outputs: Vec<Output>,
-    /// Input columns to group by, and the slot that gets the value, if the column is the value.
+    /// The input columns to group by. If a column is the key value itself, it comes with the slot that receives the
+    /// value.
     keys: Vec<(usize, Option<(Slot, Repr)>)>,
     calls: Vec<Call>,
-    /// Columns of the input so far.
+    /// The number of input columns so far.
     width: usize,
-    /// See [`MANY_GROUPS`].
+    /// Whether more than [`MANY_GROUPS`] groups are expected.
     are_many: bool,
 }
 
@@ -129,7 +132,7 @@ impl Grouping {
         self.width - 1
     }
 
-    /// Groups by a slot; `out` gets the value of a group's first row.
+    /// Adds a grouping key. `out` receives its value from the group's first row.
     fn key(&mut self, plan: &Plan, key: &GroupKey, repr: Repr, out: Slot) -> Translated<()> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
             return refuse("grouping by an operator of its own");
@@ -147,7 +150,7 @@ impl Grouping {
         Ok(())
     }
 
-    /// The value of a group's first row.
+    /// Adds a call that returns a slot's value from the group's first row.
     fn first(&mut self, slot: Slot, repr: Repr, out: Slot) {
         let at = self.push(Output::Slot(slot, repr));
         self.calls.push(Call {
@@ -164,7 +167,8 @@ impl Translator<'_> {
     pub(super) fn aggregate(&mut self, id: NodeId, aggregation: &Aggregation) -> Translated<Built> {
         if let Some(sets) = &aggregation.sets {
             let grouped = self.grouping_sets(id, aggregation, sets)?;
-            // The planner counts on the order of a lone round, by all its keys: the sort below may leave some out.
+            // With a single sorted pass, the planner relies on the output being ordered by all of its keys. The sort
+            // below may omit some.
             let ([round], []) = (&sets.sorted[..], &sets.hashed[..]) else { return Ok(grouped) };
             let mut order = Vec::new();
             for (key, number) in round.sort.iter().zip(&round.keys) {
@@ -175,7 +179,7 @@ impl Translator<'_> {
         let is_sorted = aggregation.strategy == AggStrategy::Sorted;
         let order = if is_sorted { self.sort_below(aggregation.child)?.1 } else { &[] };
         let mut order = order.iter().map(Ordering::of).collect::<Translated<Vec<_>>>()?;
-        // The groups are sorted afterwards. The sort's key may be another column that equals the group's.
+        // The groups are sorted afterwards. The sort key may be a different column that equals the grouping key.
         let mut others = Vec::new();
         for key in &mut order {
             match aggregation.keys.iter().position(|group| group.slot == key.slot) {
@@ -187,7 +191,8 @@ impl Translator<'_> {
         self.in_order(grouped, &order)
     }
 
-    /// The groups by those keys that are in `set`, with their first rows' values of `other_sort_keys`.
+    /// Groups by the keys that are in `set`, and also returns the values of `other_sort_keys` from each group's first
+    /// row.
     fn group_by(
         &mut self,
         id: NodeId,
@@ -226,7 +231,7 @@ impl Translator<'_> {
             self.call(id, at, call, &mut grouping)?;
         }
         if grouping.keys.is_empty() && grouping.calls.is_empty() {
-            // The one row needs a column.
+            // The single output row needs at least one column.
             grouping.calls.push(Call {
                 kind: Kind::CountRows,
                 args: Vec::new(),
@@ -238,7 +243,7 @@ impl Translator<'_> {
         self.grouped(built, grouping, set.contains(&true))
     }
 
-    /// Each set reads the input for itself.
+    /// Translates grouping sets. Each set reads the input separately.
     fn grouping_sets(
         &mut self,
         id: NodeId,
@@ -276,8 +281,8 @@ impl Translator<'_> {
         Ok(Built { exec: self.union(inputs)?, columns })
     }
 
-    /// INTERSECT and EXCEPT: the least and the greatest flag of a group say which inputs have its row. With ALL,
-    /// the number of flags and their sum say how often.
+    /// Translates INTERSECT and EXCEPT. A group's minimum and maximum flag show which inputs contain its row. With ALL,
+    /// the count and sum of the flags show how often.
     pub(super) fn set_operation(&mut self, node: &SetOperationNode) -> Translated<Built> {
         if !node.hashed || node.keys.is_empty() {
             return refuse("this form of INTERSECT and EXCEPT");
@@ -317,7 +322,7 @@ impl Translator<'_> {
         Ok(Built { exec: Arc::new(exec), columns })
     }
 
-    /// Checks an aggregate call, and gives its arguments.
+    /// Checks that an aggregate call can be translated, and returns its arguments.
     pub(super) fn arguments(&mut self, call: &AggCall) -> Translated<Vec<(Slot, Repr)>> {
         let Expr::Aggregate(aggregate) = &call.expr else { return refuse("an aggregate without a name") };
         if !is_built_in(aggregate.proc_oid) {
@@ -357,7 +362,7 @@ impl Translator<'_> {
         Ok(args)
     }
 
-    /// One aggregate call: checked, and its arguments added to the input.
+    /// Checks an aggregate call, and adds it and its argument columns to `grouping`.
     fn call(&mut self, id: NodeId, at: usize, call: &AggCall, grouping: &mut Grouping) -> Translated<()> {
         let Expr::Aggregate(aggregate) = &call.expr else { return refuse("an aggregate without a name") };
         let (kind, mut args) = (kind_of(self.plan, id, at, call), self.arguments(call)?);
@@ -389,11 +394,12 @@ impl Translator<'_> {
         Ok(())
     }
 
-    /// Drops duplicates of sorted rows: groups by the keys, with the other columns of each group's first row.
+    /// Translates duplicate removal on sorted rows: groups by the keys, and takes the other columns from each group's
+    /// first row.
     pub(super) fn unique(&mut self, sort: NodeId, keys: &[GroupKey]) -> Translated<Built> {
         let order = self.sort_below(sort)?.1.iter().map(Ordering::of).collect::<Translated<Vec<_>>>()?;
         let is_key = |slot: Slot| keys.iter().any(|key| key.slot == slot);
-        // DISTINCT ON takes the first row in the order of keys that are not compared.
+        // DISTINCT ON takes the first row according to the remaining sort keys.
         let built = self.rows_to_group(sort, !order.iter().all(|key| is_key(key.slot)))?;
         let mut grouping = Grouping::default();
         for key in keys {
@@ -426,7 +432,7 @@ impl Translator<'_> {
             let function = PgAggregate::new(call.kind, reprs, call.result, self.around.clone());
             let mut args: Vec<Arc<dyn PhysicalExpr>> = call.args.iter().map(|(at, _)| column(*at)).collect();
             if args.is_empty() {
-                // Rows are counted by an argument that always has a value.
+                // `count(*)` is computed over an argument that is never NULL.
                 args.push(Arc::new(Literal::new(ScalarValue::Boolean(Some(true)))));
             }
             let function = AggregateExprBuilder::new(Arc::new(AggregateUDF::new_from_impl(function)), args)

@@ -1,4 +1,5 @@
-//! Joins. DataFusion builds its table from the left input; ours from the inner one, so sides are swapped.
+//! Translation of joins. DataFusion builds its hash table from the left input and the row executor from the inner one,
+//! so the sides are swapped.
 
 use super::order::is_sorted;
 use super::{Built, Translated, Translator, one_partition, refuse};
@@ -22,13 +23,13 @@ use redoubt_plan::program::{Step, Value};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
-/// From so many inner rows on, a nested loop would keep its thread too long for a whole batch of outer rows.
+/// With this many inner rows or more, a nested loop would occupy its thread too long for a whole batch of outer rows.
 const MANY_INNER_ROWS: f64 = 256.0;
 
-/// One side of a join: its columns, the keys behind them.
+/// One input of a join, with its key columns after its other columns.
 struct Side {
     built: Built,
-    /// Where the keys begin.
+    /// The index of the first key column.
     first_key: usize,
 }
 
@@ -65,7 +66,7 @@ impl Translator<'_> {
             .collect();
         let filter = self.join_filter(join.condition.as_ref(), &table.built, &probing.built)?;
         let (table, probing) = (table.built.exec.clone(), probing.built.exec.clone());
-        // Of the row that a semi join has found, the keys are known.
+        // The inner keys of a semi join's matching row are known, since they equal the outer keys.
         for (at, key) in join.keys.iter().enumerate().filter(|_| join.join == JoinType::Semi) {
             let repr = self.layout_or_any(key.inner.slot);
             if repr.is_integer() && repr == self.layout_or_any(key.outer.slot) {
@@ -85,7 +86,8 @@ impl Translator<'_> {
         Ok(Built { exec: SpillingExec::over(Arc::new(exec)), columns })
     }
 
-    /// Has the scans of the probing side drop rows by the table's keys. Returns what collects those.
+    /// Makes the probe side's scans filter rows by the build side's keys. Returns the operations that collect those
+    /// keys.
     fn ask_scans(&mut self, join: &HashJoin, is_turned: bool) -> Vec<Work> {
         let drops_unmatched =
             is_turned || matches!(join.join, JoinType::Inner | JoinType::Semi | JoinType::Right);
@@ -108,7 +110,7 @@ impl Translator<'_> {
         keys.filter_map(ask).collect()
     }
 
-    /// The slots that a node's own filter and projection read, and those that are wanted of it.
+    /// Returns the slots that a node's own filter and projection read, and those that its parents need.
     fn read_above(&self, id: NodeId) -> SlotSet {
         let node = self.plan_node(id);
         let mut reads = node.live.iter().copied().collect();
@@ -137,7 +139,7 @@ impl Translator<'_> {
         Ok(Built { exec: Arc::new(exec), columns })
     }
 
-    /// What a join delivers.
+    /// Returns the output columns of a join.
     fn joined_columns(
         &self,
         id: NodeId,
@@ -148,7 +150,7 @@ impl Translator<'_> {
         if !matches!(kind, JoinType::Semi | JoinType::Anti) {
             return Ok(inner.columns.iter().chain(&outer.columns).copied().collect());
         }
-        // The row executor leaves the row that it has found in its slots.
+        // In the row executor, the matching inner row stays in its slots, where parent nodes can read it.
         let has = |side: &Built, slot: Slot| side.columns.iter().flatten().any(|(known, _)| *known == slot);
         if self.plan_node(id).live.iter().any(|slot| has(inner, *slot) && !has(outer, *slot)) {
             return refuse("a column of the row that a semi join has found");
@@ -164,7 +166,7 @@ impl Translator<'_> {
         Ok(repr)
     }
 
-    /// An input with its keys behind what is wanted of it.
+    /// Appends key columns to the columns that are needed from a join input.
     fn with_keys(&mut self, id: NodeId, built: Built, work: Vec<Work>, keys: Vec<Output>) -> Side {
         let wanted = self.live(self.plan_node(id));
         let first_key = wanted.len();
@@ -202,7 +204,8 @@ impl Translator<'_> {
     }
 }
 
-/// The scan and the column that a node's slot comes from, if dropping a row there only drops rows with that value here.
+/// Traces a node's slot back to the scan and column that it comes from, provided that dropping a row at the scan only
+/// drops rows with that value here.
 fn scan_of(plan: &Plan, code: &Code, id: NodeId, mut slot: Slot) -> Option<(NodeId, Slot)> {
     let node = &plan.nodes[id.index()];
     let mut writers = node.project.steps.iter().filter(move |step| steps::slots(code, step).1 == Some(slot));
@@ -223,7 +226,7 @@ fn scan_of(plan: &Plan, code: &Code, id: NodeId, mut slot: Slot) -> Option<(Node
             JoinType::Left | JoinType::Semi | JoinType::Anti => scan_of(plan, code, join.outer, slot),
             JoinType::Right | JoinType::Full => None,
         },
-        // With calls, a group that has lost some of its rows might fail in an expression.
+        // With aggregate calls, a group that has lost some of its rows might cause an error in an expression.
         NodeKind::Aggregate(groups) if groups.calls.is_empty() && groups.sets.is_none() => scan_of(
             plan,
             code,
@@ -234,7 +237,7 @@ fn scan_of(plan: &Plan, code: &Code, id: NodeId, mut slot: Slot) -> Option<(Node
     }
 }
 
-/// How a key is compared: as it lies, widened, or by the bytes that order it.
+/// Chooses how a join key is compared: in its own layout, widened to 64 bits, or as a normalised key.
 fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> Translated<Output> {
     let slot = value.slot;
     let is_float = |repr| matches!(repr, Repr::Float4 | Repr::Float8);
@@ -242,7 +245,7 @@ fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> Translat
     if mine.is_integer() && other.is_integer() {
         return Ok(if mine == other { Output::Slot(slot, mine) } else { Output::Wide(slot) });
     }
-    // Integers of two widths, and floats, have an equality function of their own that means just that.
+    // Integers of different widths, and floats, have their own equality functions, which mean ordinary equality.
     if key.equality.collator.is_some() {
         return refuse("a join under a nondeterministic collation");
     }
@@ -252,7 +255,7 @@ fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> Translat
     if mine == other && mine.is_identity() && !padded {
         return Ok(Output::Slot(slot, mine));
     }
-    // Floats of both widths have the same bytes; of other types both sides must be of one.
+    // Floats of both widths have the same key bytes. For other types, both sides must have the same type.
     if key.outer_type != key.inner_type && !(is_float(mine) && is_float(other)) {
         return refuse("a join of columns of different types");
     }
@@ -260,7 +263,7 @@ fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> Translat
     Ok(Output::equality_key(slot, type_oid, true))
 }
 
-/// With the outer input on DataFusion's right.
+/// Converts a join type, given that the outer input is DataFusion's right side.
 fn join_type(join: JoinType) -> DataFusionJoin {
     match join {
         JoinType::Inner => DataFusionJoin::Inner,

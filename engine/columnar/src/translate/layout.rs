@@ -1,4 +1,4 @@
-//! Which layout each slot has, and whether a program's steps all have a counterpart.
+//! Infers the layout of each slot, and checks that all steps of a program can be translated.
 
 use super::{Refusal, Translated, Translator, refuse};
 use crate::repr::Repr;
@@ -9,7 +9,7 @@ use redoubt_functions::{Oid, builtin_type_name, types};
 use redoubt_plan::program::{CallSite, FastOp, Program, SiteId, Step, Value};
 use redoubt_plan::{Slot, can_relabel};
 
-/// A type's name for a message.
+/// Returns a type's name for an error message.
 pub(crate) fn type_name(type_oid: Oid) -> String {
     match builtin_type_name(type_oid, None) {
         Ok(Some(name)) => format!("type {name}"),
@@ -18,7 +18,7 @@ pub(crate) fn type_name(type_oid: Oid) -> String {
 }
 
 impl Translator<'_> {
-    /// Notes a slot's layout. A slot has one over the whole subtree.
+    /// Records a slot's layout, which must be the same throughout the subtree.
     pub(super) fn set_layout(&mut self, slot: Slot, repr: Repr) -> Translated<()> {
         match self.layouts.insert(slot, repr) {
             Some(known) if known != repr => refuse("a value that has one type here and another there"),
@@ -26,17 +26,17 @@ impl Translator<'_> {
         }
     }
 
-    /// A slot's layout: known from a program or scan, or that of the value it is started with.
+    /// Returns a slot's layout, as recorded for a program or scan, or else that of its initial value.
     pub(super) fn layout(&self, slot: Slot) -> Option<Repr> {
         self.layouts.get(&slot).copied().or_else(|| Repr::of_datum(&self.around.frame[slot.index()]))
     }
 
-    /// As [`Translator::layout`]; what is always NULL lies as a stored form.
+    /// Like [`Translator::layout`], but returns the heap-encoded layout for a slot that is always NULL.
     pub(super) fn layout_or_any(&self, slot: Slot) -> Repr {
         self.layout(slot).unwrap_or(Repr::Encoded)
     }
 
-    /// Gives a slot another's layout. What is always NULL stays without one: its users choose by its type.
+    /// Copies one slot's layout to another. A slot that is always NULL gets none; its consumers choose one by its type.
     pub(super) fn copy_layout(&mut self, from: Slot, to: Slot) -> Translated<Repr> {
         if let Some(repr) = self.layout(from) {
             self.set_layout(to, repr)?;
@@ -44,12 +44,13 @@ impl Translator<'_> {
         Ok(self.layout_or_any(to))
     }
 
-    /// As [`repr_of`], for values that are only compared and passed on: they may be of a domain or an enum.
+    /// Like [`repr_of`], for values that are only compared and passed on, which may be of a domain or enum type.
     pub(super) fn base_repr(&self, type_oid: Oid) -> Translated<Repr> {
         repr_of(base_type(&self.plan.base_types, type_oid))
     }
 
-    /// The layout of an array that is made here. Without the catalog, its keys would count a domain's trailing blanks.
+    /// Returns the layout of an array constructed in the subtree. Arrays of a domain over `character` are rejected:
+    /// without the catalog, their keys would include trailing spaces.
     pub(super) fn array_repr(&self, element: Oid) -> Translated<Repr> {
         if element != types::BPCHAR && base_type(&self.plan.base_types, element) == types::BPCHAR {
             return refuse("arrays of a domain over character");
@@ -57,13 +58,13 @@ impl Translator<'_> {
         self.base_repr(element).map(|_| Repr::Encoded)
     }
 
-    /// Checks a value's program and gives its layout.
+    /// Checks a value's program and returns its layout.
     pub(super) fn learn_value(&mut self, value: &Value) -> Translated<Repr> {
         self.learn(&value.program)?;
         Ok(self.layout_or_any(value.slot))
     }
 
-    /// Checks a program's steps, and notes the layouts of what it computes.
+    /// Checks that a program's steps can be translated, and records the layouts of the slots that it computes.
     pub(super) fn learn(&mut self, program: &Program) -> Translated<()> {
         program.steps.iter().try_for_each(|step| self.learn_step(step, program))
     }
@@ -130,7 +131,7 @@ impl Translator<'_> {
                 name => format!("function {name}"),
             });
         }
-        // A literal that is passed for "any" has no type, and is a text.
+        // A literal passed for "any" has type unknown, and is stored as text.
         site.arg_types
             .iter()
             .filter(|type_oid| **type_oid != types::UNKNOWN && !OF_ENUMS.contains(&site.proc_oid))
@@ -139,7 +140,7 @@ impl Translator<'_> {
 
     fn call_repr(&mut self, site: SiteId) -> Translated<Repr> {
         if let Some(repr) = relabelled(&self.plan.call_sites[site.0 as usize]) {
-            // Its function has no name by which readers could find it.
+            // The function has no name by which readers could look it up, so the query cannot be distributed.
             self.team = None;
             return Ok(repr);
         }
@@ -148,7 +149,7 @@ impl Translator<'_> {
     }
 }
 
-/// The layout of the result, if a call is a cast that keeps a value's bits, as from `integer` to `oid`.
+/// Returns the result layout if a call is a binary-compatible cast, such as from `integer` to `oid`.
 fn relabelled(site: &CallSite) -> Option<Repr> {
     let (0, "", &[from]) = (site.proc_oid, &*site.name, &*site.arg_types) else { return None };
     Repr::of_type(from).and(Repr::of_type(site.result_type)).filter(|_| can_relabel(from, site.result_type))

@@ -1,22 +1,23 @@
-//! Where the order of rows counts. The planner leaves a sort out if rows come sorted already, and counts on nested loops and
-//! Append to keep them so. DataFusion's nested loop does not, and its union only when it is read in one partition.
+//! Determines where row order matters. The planner omits a sort if the rows are already sorted, and relies on nested
+//! loops and Append to preserve that order. DataFusion's nested loop does not, and its union does so only when read in
+//! a single partition.
 
 use super::group::{self, depends_on_order};
 use redoubt_plan::aggregate::AggStrategy;
 use redoubt_plan::window::WindowFunction;
 use redoubt_plan::{NodeId, NodeKind, Plan};
 
-/// Whether a subtree runs in one partition, in the row executor's order.
+/// Whether a subtree must run in a single partition, in the row executor's order.
 pub(super) fn is_read_in_order(plan: &Plan, root: NodeId) -> bool {
     needs_order(plan, root) || !reorders(plan, root) || is_sorted(plan, root) && !keeps_order(plan, root)
 }
 
-/// Whether a node's translation has whatever order the planner counts on, also in several partitions.
+/// Whether a node's translation preserves any order that the planner relies on, even with several partitions.
 pub(super) fn keeps_order(plan: &Plan, id: NodeId) -> bool {
     !matches!(origin_of_order(plan, id), NodeKind::NestedLoop(_) | NodeKind::Append { .. })
 }
 
-/// Whether a sort shows in the order of a node's rows.
+/// Whether the order of a node's rows results from a sort.
 pub(super) fn is_sorted(plan: &Plan, id: NodeId) -> bool {
     match origin_of_order(plan, id) {
         NodeKind::NestedLoop(join) => is_sorted(plan, join.outer),
@@ -25,7 +26,7 @@ pub(super) fn is_sorted(plan: &Plan, id: NodeId) -> bool {
     }
 }
 
-/// What is below the nodes that pass on the order of their one input.
+/// Returns the node that determines the row order, skipping nodes that preserve the order of their single input.
 fn origin_of_order(plan: &Plan, id: NodeId) -> &NodeKind {
     let child = match &plan.nodes[id.index()].kind {
         NodeKind::SubqueryScan { child, .. }
@@ -42,14 +43,14 @@ fn origin_of_order(plan: &Plan, id: NodeId) -> &NodeKind {
     origin_of_order(plan, child)
 }
 
-/// Whether the answer of a subtree can depend on the order in which its rows are read.
+/// Whether a subtree's result can depend on the order in which its rows are read.
 fn needs_order(plan: &Plan, root: NodeId) -> bool {
     let node = &plan.nodes[root.index()];
     let here = match &node.kind {
         NodeKind::Aggregate(aggregation) => depends_on_order(plan, root, aggregation),
         NodeKind::Unique { .. } | NodeKind::Group { .. } => true,
         NodeKind::SetOp(operation) => !operation.keys.iter().all(|key| group::is_by_bytes(plan, key)),
-        // Rows that are written in the query are numbered alike in every run.
+        // Rows written as literals in the query must get the same row numbers in every run.
         NodeKind::Window(_) if !has_tables(plan, root) => true,
         NodeKind::Window(window) => window.calls.iter().enumerate().any(|(at, call)| {
             matches!(&call.function, WindowFunction::Aggregate(call) if !group::kind_of(plan, root, at, call).has_parts())
@@ -59,7 +60,7 @@ fn needs_order(plan: &Plan, root: NodeId) -> bool {
     here || redoubt_plan::children(&node.kind).into_iter().any(|child| needs_order(plan, child))
 }
 
-/// Whether nobody would expect a subtree's rows in the order of its table.
+/// Whether a subtree contains a node that reorders rows, so that table order is not expected of its output.
 fn reorders(plan: &Plan, root: NodeId) -> bool {
     let kind = &plan.nodes[root.index()].kind;
     matches!(

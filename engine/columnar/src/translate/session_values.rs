@@ -1,4 +1,5 @@
-//! Which steps the session can answer for (`crate::session_values`). Readers are not told its answers.
+//! Finds the steps whose values the session can provide in advance (`crate::session_values`). These values are not sent
+//! to readers, so such queries are not distributed.
 
 use super::layout::repr_of;
 use super::{Translated, Translator, refuse};
@@ -8,11 +9,11 @@ use redoubt_functions::{Oid, ScalarFn, types};
 use redoubt_plan::Slot;
 use redoubt_plan::program::{Program, SiteId, Step};
 
-/// It could change a setting or the role between two rows.
+/// The OID of `set_config`, which could change a setting or the role between two rows.
 const SET_CONFIG: Oid = 2078;
 
 impl Translator<'_> {
-    /// Checks a call of a function that needs the session, and gives the layout of its result.
+    /// Checks and registers a call that the session must evaluate, and returns the layout of its result.
     pub(super) fn ask_call(
         &mut self,
         (function, id): (ScalarFn, SiteId),
@@ -31,7 +32,8 @@ impl Translator<'_> {
         repr_of(site.result_type)
     }
 
-    /// Checks a type that is cast to or from text, and gives its layout.
+    /// Checks a type that is cast to or from text, and returns its layout. For an enum, requests its labels from the
+    /// session.
     pub(super) fn ask_text_form(&mut self, type_oid: Oid) -> Translated<Repr> {
         if self.plan.base_types.get(&type_oid) != Some(&types::ANYENUM) {
             return repr_of(type_oid);
@@ -41,7 +43,7 @@ impl Translator<'_> {
         Ok(Repr::Enum)
     }
 
-    /// The slot of the constant or parameter that an argument is.
+    /// Returns the slot of the constant or parameter that an argument refers to, or `None` if the argument is computed.
     fn constant_in(&self, arg: Slot, program: &Program) -> Option<Slot> {
         let mut writers =
             program.steps.iter().filter(|step| steps::slots(&self.around.code, step).1 == Some(arg));

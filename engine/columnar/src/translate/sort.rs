@@ -1,4 +1,4 @@
-//! Sorting and limiting.
+//! Translation of Sort and Limit.
 
 use super::{Built, Translated, Translator, one_partition, refuse};
 use crate::program_exec::Output;
@@ -22,10 +22,10 @@ use redoubt_plan::program::{Program, Step, Value};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
-/// Up to so many first rows are kept in a heap, which does not spill.
+/// The largest limit for which a top-N heap is used. The heap cannot spill.
 const MAX_HEAP_ROWS: usize = 1 << 16;
 
-/// A key to sort by: a slot and how it orders.
+/// A sort key: a slot and how its values are ordered.
 pub(super) struct Ordering {
     pub slot: Slot,
     pub order: ValueOrder,
@@ -44,7 +44,7 @@ impl Ordering {
 }
 
 impl<'a> Translator<'a> {
-    /// The input and the keys of the sort that brings a grouping's equal rows together.
+    /// Returns the input and keys of the Sort node below a sort-based grouping.
     pub(super) fn sort_below(&self, sort: NodeId) -> Translated<(NodeId, &'a [SortKey])> {
         match &self.plan_node(sort).kind {
             NodeKind::Sort { child, keys, bound: None } => Ok((*child, keys)),
@@ -52,7 +52,8 @@ impl<'a> Translator<'a> {
         }
     }
 
-    /// What such a sort delivers, with its keys. Groups are made by hashing, so it only runs if they see the order of their rows.
+    /// Translates the Sort node below a grouping, keeping its key columns. Grouping is done by hashing, so the sort
+    /// itself runs only if the result depends on row order (`sees_order`).
     pub(super) fn rows_to_group(&mut self, sort: NodeId, sees_order: bool) -> Translated<Built> {
         let ((child, keys), node) = (self.sort_below(sort)?, self.plan_node(sort));
         let built = if sees_order { self.sort(child, keys, None)? } else { self.node(child)? };
@@ -72,7 +73,7 @@ impl<'a> Translator<'a> {
         bound: Option<&Bound>,
     ) -> Translated<Built> {
         let built = self.node(child)?;
-        // The sort's own projection reads what the child delivers.
+        // The sort's own projection reads the child's output columns.
         let live = self.plan_node(child).live.clone();
         let keys: Vec<Ordering> = keys.iter().map(Ordering::of).collect::<Translated<_>>()?;
         let fetch = match bound {
@@ -82,7 +83,7 @@ impl<'a> Translator<'a> {
                     None => Some(0),
                     Some(offset) => Some(self.row_count(offset)?.unwrap_or(0)),
                 };
-                // A negative count is the limit's to complain about.
+                // The Limit node reports a negative count.
                 match (self.row_count(&bound.count)?, offset) {
                     (Some(count), Some(offset)) => usize::try_from(count)
                         .ok()
@@ -92,11 +93,11 @@ impl<'a> Translator<'a> {
                 }
             }
         };
-        // DataFusion's sort wants to keep a row at least.
+        // DataFusion's sort requires a limit of at least one row.
         self.sorted(built, &keys, fetch.map(|rows| rows.max(1)), &live)
     }
 
-    /// Sorts what a node delivers.
+    /// Sorts the output of a translated node.
     pub(super) fn sorted(
         &mut self,
         built: Built,
@@ -115,7 +116,7 @@ impl<'a> Translator<'a> {
             order.push(PhysicalSortExpr::new(Arc::new(Column::new(&format!("c{at}"), at)), options));
             columns.push(None);
         }
-        // Where the order of ties is open anyway, each thread sorts its own rows.
+        // If the order of ties is unspecified anyway, each thread sorts its own rows.
         let exec =
             self.program(if self.in_order { one_partition(built) } else { built }, Vec::new(), outputs);
         let Some(order) = LexOrdering::new(order) else { return Ok(one_partition(Built { exec, columns })) };
@@ -131,8 +132,8 @@ impl<'a> Translator<'a> {
         Ok(Built { exec: Arc::new(SortPreservingMergeExec::new(order, sort).with_fetch(fetch)), columns })
     }
 
-    /// Columns that Arrow orders as PostgreSQL does sort as they are, all others by their key bytes, in which direction
-    /// and NULLs are already.
+    /// Returns the column to sort by for a key. Values that Arrow orders as PostgreSQL does are sorted directly. Others
+    /// are sorted by their normalised key, which already encodes the direction and NULL ordering.
     pub(super) fn sort_column(&self, key: &Ordering) -> (Output, SortOptions) {
         let &Ordering { slot, order, descending, nulls_first } = key;
         let repr = self.layout_or_any(slot);
@@ -147,8 +148,8 @@ impl<'a> Translator<'a> {
         if limit.ties.is_some() {
             return refuse("FETCH FIRST ... WITH TIES");
         }
-        // Batches are computed whole: rows beyond the limit might fail that the row executor never computes.
-        // A sort that knows the limit delivers no more than it.
+        // Batches are computed in full, so rows beyond the limit, which the row executor never computes, might raise
+        // errors. A bounded sort is safe, since it returns no rows beyond the limit.
         let child = &self.plan_node(limit.child).kind;
         if !matches!(child, NodeKind::Sort { bound: Some(_), .. }) && !only_copies(self.plan, limit.child) {
             return refuse("LIMIT without ORDER BY over computed rows");
@@ -175,7 +176,7 @@ impl<'a> Translator<'a> {
         }
     }
 
-    /// A LIMIT or OFFSET that is known when the subtree starts.
+    /// Returns the value of a LIMIT or OFFSET, which must be known when the subtree starts.
     fn row_count(&self, value: &Value) -> Translated<Option<i64>> {
         if !value.program.steps.is_empty() {
             return refuse("a computed LIMIT or OFFSET");
@@ -188,7 +189,7 @@ impl<'a> Translator<'a> {
     }
 }
 
-/// Whether a node computes nothing after its first row, so that none of its later rows can fail.
+/// Whether a node computes nothing after returning its first row, so that no later row can raise an error.
 pub(crate) fn only_copies(plan: &Plan, id: NodeId) -> bool {
     let node = &plan.nodes[id.index()];
     let copies = |program: &Program| program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));

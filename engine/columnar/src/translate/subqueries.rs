@@ -1,4 +1,4 @@
-//! Which subqueries in expressions can run before the subtree that has them (`crate::subquery`).
+//! Determines which subqueries in expressions can run before the subtree that contains them (`crate::subquery`).
 
 use super::{Translated, Translator, refuse};
 use crate::repr::Repr;
@@ -7,13 +7,13 @@ use redoubt_plan::node::KeyEquality;
 use redoubt_plan::subplan::{HashedKey, SubPlanId, SubPlanKind};
 use redoubt_plan::{NodeId, NodeKind, Plan};
 
-/// Whether a subtree reads nothing from outside but the statement's parameters.
+/// Whether a subtree reads no outer values other than the statement's parameters.
 pub(crate) fn is_independent(plan: &Plan, root: NodeId) -> bool {
     plan.nodes[root.index()].external.iter().all(|slot| plan.params.contains(&Some(slot)))
 }
 
 impl Translator<'_> {
-    /// Checks a subquery, and gives the layout of its value.
+    /// Checks that a subquery can be translated, and returns the layout of its value.
     pub(super) fn learn_subquery(&mut self, id: SubPlanId) -> Translated<Option<Repr>> {
         let subplan = &self.plan.subplans[id.index()];
         if !is_independent(self.plan, subplan.root) {
@@ -22,7 +22,7 @@ impl Translator<'_> {
         let around = self.around.clone();
         let mut inner = Translator::new(&around, None, None, 1);
         inner.translate(subplan.root)?;
-        // No row might come to it, and the row executor cannot go on after an error of its own.
+        // The subquery might never be needed, but an error in the row executor cannot be deferred.
         let is_bare =
             |id: &u32| matches!(self.plan_node(NodeId(*id)).kind, NodeKind::Result { once: None, .. });
         if !inner.supplied.keys().all(is_bare) {
@@ -55,7 +55,7 @@ impl Translator<'_> {
         }
     }
 
-    /// Whether two values are equal if they are as integers, or if their bytes as keys are.
+    /// Whether a key's equality can be tested by comparing integers or normalised key bytes.
     fn is_by_key(&self, key: &HashedKey, left: Option<Repr>, right: Option<Repr>) -> bool {
         let KeyEquality { type_oid, function, collator } = &key.equality;
         let are_integers = [left, right].into_iter().all(|repr| repr.is_some_and(Repr::is_integer));

@@ -1,5 +1,5 @@
-//! Which nodes the row executor may run ahead of their subtree (`crate::supplied`). It may have to run them again, so they
-//! must have no effects.
+//! Determines which nodes the row executor may run before their subtree starts (`crate::supplied`). It may have to run
+//! them again, so they must have no side effects.
 
 use super::{Built, Translated, Translator, refuse};
 use crate::program_exec::Output;
@@ -31,19 +31,19 @@ impl Translator<'_> {
             self.set_layout(slot, repr)?;
             columns.push((slot, repr));
         }
-        // Each grouping set comes here.
+        // A node is translated once per grouping set, and the copies share its rows.
         let rows =
             self.supplied.entry(id.0).or_insert_with(|| Arc::new(Supplied::new(id, columns.clone()))).clone();
         let exec = StreamingTableExec::try_new(rows.schema().clone(), vec![rows], None, [], false, None)?;
         let outputs = columns.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
         let columns: Vec<_> = columns.into_iter().map(Some).collect();
-        // It counts the rows, and looks for interrupts.
+        // The program node counts the rows and checks for interrupts.
         let exec =
             self.program(Built { exec: Arc::new(exec), columns: columns.clone() }, Vec::new(), outputs);
         Ok(Built { exec, columns })
     }
 
-    /// The node's range, and the slots of those of its columns that are read.
+    /// Returns the node's range table index, and the position and slot of each column that is read.
     fn supplied_columns(&self, kind: &NodeKind) -> Translated<(usize, Vec<(usize, Slot)>)> {
         let verify = |program: &Program| Translator::new(&self.around, None, None, 1).learn(program);
         match kind {
@@ -63,7 +63,7 @@ impl Translator<'_> {
                 })?;
                 Ok((scan.range, scan.columns.to_vec()))
             }
-            // Its store is filled once, whoever reads it.
+            // A CTE's tuple store is filled only once, however many scans read it.
             NodeKind::CteScan(scan) => match &self.plan.ctes[scan.cte] {
                 Some(cte) if cte.command == CommandType::Select => Ok((scan.range, scan.columns.to_vec())),
                 _ => refuse("statements that change rows"),

@@ -1,4 +1,4 @@
-//! Window functions.
+//! Translation of window functions.
 
 use super::group::{is_by_bytes, kind_of};
 use super::order::keeps_order;
@@ -18,12 +18,12 @@ use redoubt_plan::window::{Bound, BuiltinWindow, WindowFunction, Windowing};
 use redoubt_plan::{NodeId, NodeKind, Slot};
 use std::sync::Arc;
 
-/// What a window's input computes for it.
+/// The input columns to compute for a window node.
 #[derive(Default)]
 struct Input {
     work: Vec<Work>,
     outputs: Vec<Output>,
-    /// Columns so far: a call's arguments are several.
+    /// The number of columns so far. One output can yield several, for a call's arguments.
     width: usize,
 }
 
@@ -71,7 +71,7 @@ impl Translator<'_> {
         let window = Arc::new(Window { passed, sort, keys, partition_keys, frame, functions, backend });
         let exec = one_partition(Built { exec, columns: Vec::new() }).exec;
         let built = Built { exec: Arc::new(WindowExec::new(exec, window)), columns: columns.clone() };
-        // That of a window below another is in the upper one's filter.
+        // The run condition of a lower window is part of the top window's filter.
         let Some(condition) = node.run_condition.as_ref().filter(|_| node.is_top) else { return Ok(built) };
         self.learn(&condition.program)?;
         let outputs = columns.iter().flatten().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
@@ -81,7 +81,7 @@ impl Translator<'_> {
         })
     }
 
-    /// A column whose values are the same bytes where the keys are equal.
+    /// Returns a column whose bytes are identical for equal keys.
     fn equality_column(&self, key: &GroupKey) -> Translated<Output> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
             return refuse("a window by an operator of its own");
@@ -114,7 +114,7 @@ impl Translator<'_> {
             let Datum::Int8(count) = offset else { unreachable!("rows and groups are counted by a bigint") };
             return Ok(counted(if precedes { -count } else { count }));
         };
-        // Adding the offset might fail for a row that the row executor does not come to.
+        // Adding the offset might fail for a row that the row executor never reaches.
         if node.run_condition.is_some() {
             return refuse("RANGE with an offset in a window that ends early");
         }
@@ -147,7 +147,7 @@ impl Translator<'_> {
         let (call, first) = (&node.calls[at], input.width);
         let result = self.base_repr(call.result_type)?;
         let copies = |program: &Program| program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));
-        // Arguments are computed for all rows, and must not fail where the row executor does not look.
+        // Arguments are computed for all rows, so they must not fail for rows that the row executor would skip.
         let require = |program: &Program, is_run_for_all: bool| {
             if copies(program) || is_run_for_all && node.run_condition.is_none() {
                 Ok(())
@@ -174,7 +174,7 @@ impl Translator<'_> {
             require(program, frame.has_current_row())?;
         }
         let (kind, args) = (kind_of(self.plan, id, at, aggregate), self.arguments(aggregate)?);
-        // Each row would keep a copy of a result of any size.
+        // Each row would store its own copy of a result of unbounded size.
         if !kind.has_parts() && !frame.is_partition() && (collects(aggregate) || result == Repr::Text) {
             return refuse("this aggregate over a part of a partition");
         }

@@ -1,4 +1,4 @@
-//! Partitions, peers and frames of sorted rows.
+//! Partitions, peer groups and frames over sorted rows.
 
 use super::reach::Reach;
 use arrow::array::ArrayRef;
@@ -7,19 +7,19 @@ use arrow::error::ArrowError;
 use redoubt_analyze::query::FrameExclude;
 use std::ops::Range;
 
-/// One end of a frame.
+/// The start or end bound of a window frame.
 pub(crate) enum Edge {
-    /// The partition's.
+    /// The start or end of the partition.
     Unbounded,
-    /// So many rows after the current one; before it if negative.
+    /// This many rows after the current row, or before it if negative.
     Rows(i64),
-    /// The same in groups of peers.
+    /// This many peer groups after the current row's group, or before it if negative.
     Groups(i64),
-    /// At a distance from the current row's key.
+    /// An offset from the current row's ORDER BY key.
     Range(Reach),
 }
 
-/// A frame. From row to row, neither of its ends moves back.
+/// A window frame definition. Neither bound moves backward from one row to the next.
 pub(crate) struct Frame {
     pub start: Edge,
     pub end: Edge,
@@ -45,20 +45,20 @@ impl Frame {
     }
 }
 
-/// The rows of a frame: those before what EXCLUDE leaves out, the current row among its excluded ties, and those behind.
-/// Each of the three moves forward only.
+/// The rows of a frame, as three ranges: those before the rows that EXCLUDE removes, the current row if only its ties
+/// are excluded, and those after. Each range only moves forward.
 pub(crate) type Runs = [Range<usize>; 3];
 
-/// The frames of sorted rows.
+/// Computes the frame of each sorted row.
 pub(super) struct Frames<'a> {
     pub frame: &'a Frame,
     pub peers: &'a Peers,
-    /// For the start and for the end, if it is an [`Edge::Range`]: its row for each group of peers.
+    /// For the start and the end bound, if it is a [`FrameEdge::Range`], its row for each peer group.
     pub reached: [Vec<u32>; 2],
 }
 
 impl Frames<'_> {
-    /// Of all rows, in order.
+    /// Returns the frames of all rows, in order.
     pub(super) fn all(&self) -> impl Iterator<Item = Runs> {
         self.peers.places().map(|place| self.of(&place))
     }
@@ -77,7 +77,7 @@ impl Frames<'_> {
         [start..excluded.start, kept, excluded.end..end]
     }
 
-    /// The start, 0, or the end, which lies one further than what its edge names.
+    /// Returns the row at the frame's start (`side` 0) or its exclusive end (`side` 1).
     fn edge(&self, place: &Place<'_>, edge: &Edge, side: usize) -> usize {
         let (all, starts) = (place.partition_rows(), place.starts);
         let moved = |from: usize, by: i64| (from + side).saturating_add_signed(by as isize);
@@ -92,26 +92,26 @@ impl Frames<'_> {
     }
 }
 
-/// Where partitions and groups of peers begin.
+/// The boundaries of partitions and peer groups.
 pub(super) struct Peers {
-    /// The first row of each group; then the number of rows.
+    /// The first row of each peer group, followed by the total number of rows.
     group_starts: Vec<usize>,
-    /// The groups of each partition.
+    /// The range of peer groups in each partition.
     partitions: Vec<Range<usize>>,
 }
 
-/// Where a row stands.
+/// A row's position within its partition and peer group.
 pub(super) struct Place<'a> {
     pub row: usize,
-    /// The numbers of its partition, and of its group in there.
+    /// The index of the row's partition, and of its peer group within that partition.
     pub partition: usize,
     pub group: usize,
-    /// [`Peers::group_starts`] of its partition.
+    /// The part of [`PeerGroups::group_starts`] for the row's partition.
     starts: &'a [usize],
 }
 
 impl Peers {
-    /// Of sorted keys, the first of which are the partitions'.
+    /// Finds the boundaries in sorted key columns, of which the first `partition_keys` are the PARTITION BY keys.
     pub(super) fn new(keys: &[ArrayRef], partition_keys: usize, rows: usize) -> Result<Peers, ArrowError> {
         let runs = |keys: &[ArrayRef]| match (keys, rows) {
             (_, 0) => Ok(Vec::new()),
@@ -137,12 +137,12 @@ impl Peers {
         self.group_starts.last().copied().unwrap_or(0)
     }
 
-    /// For each partition: the first row of each of its groups, then its end.
+    /// Returns, for each partition, the first row of each of its peer groups, followed by the partition's end.
     pub(super) fn starts(&self) -> impl Iterator<Item = &[usize]> {
         self.partitions.iter().map(|groups| &self.group_starts[groups.start..=groups.end])
     }
 
-    /// Of all rows, in order.
+    /// Returns the positions of all rows, in order.
     pub(super) fn places(&self) -> impl Iterator<Item = Place<'_>> {
         self.starts().enumerate().flat_map(|(partition, starts)| {
             starts.windows(2).enumerate().flat_map(move |(group, ends)| {

@@ -1,4 +1,4 @@
-//! One window function's results for all rows, from its arguments in the rows' order.
+//! Computes one window function for all rows, from its argument columns in sort order.
 
 use super::frame::{Frames, Peers, Place, Runs};
 use super::sliding::slide;
@@ -22,10 +22,10 @@ use redoubt_plan::window::BuiltinWindow;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A call.
+/// A window function call.
 pub(crate) struct Function {
     what: What,
-    /// Its arguments in the input; with a FILTER, the last says whether a row counts.
+    /// The input columns of its arguments. With a FILTER, the last column says whether each row passes.
     pub columns: Range<usize>,
     pub result: Repr,
 }
@@ -108,7 +108,7 @@ fn builtin(kind: BuiltinWindow, args: &[ArrayRef], frames: &Frames<'_>) -> Resul
         }
         BuiltinWindow::CumeDist => shares(|peers, all| (peers.end - all.start) as f64 / all.len() as f64),
         BuiltinWindow::Ntile => {
-            // Counting begins in the partition's first row whose argument is not NULL.
+            // Counting starts at the partition's first row whose argument is not NULL.
             let mut first = 0;
             let tiles = peers.places().map(|place| {
                 if first < place.partition_rows().start || !args[0].is_valid(first) {
@@ -145,7 +145,7 @@ fn tile(place: &Place<'_>, first: usize, buckets: Option<isize>) -> PgResult<Opt
         }
     };
     let all = place.partition_rows();
-    // The first buckets have one row more.
+    // The first buckets get one extra row each.
     let (row, size, larger) = (place.row - first, all.len() / buckets, all.len() % buckets);
     let bucket = if row < larger * (size + 1) { row / (size + 1) } else { (row - larger) / size };
     Ok(Some(bucket as i32 + 1))
@@ -164,7 +164,7 @@ fn nth([before, own, behind]: Runs, number: Option<isize>) -> PgResult<Option<u3
     }
 }
 
-/// `lag` and `lead`.
+/// Computes `lag` or `lead`.
 fn shifted(args: &[ArrayRef], peers: &Peers, direction: isize) -> Result<ArrayRef> {
     const NULL: (usize, usize) = (0, 0);
     let null = new_null_array(args[0].data_type(), 1);
@@ -210,7 +210,7 @@ fn extremes(
     Ok(take(values, &UInt32Array::from(rows), None)?)
 }
 
-/// Counts, and sums and averages of exact numbers.
+/// Computes `count`, or `sum` or `avg` of exact numbers, over each frame.
 fn sums(
     kind: Kind,
     values: Option<&ArrayRef>,

@@ -1,4 +1,4 @@
-//! RANGE with an offset: which keys are near enough, as their type's `in_range` function says.
+//! RANGE frames with an offset. The key type's `in_range` function decides which rows are within the offset.
 
 use super::frame::Peers;
 use crate::evaluate::Surroundings;
@@ -9,20 +9,20 @@ use redoubt_functions::{Datum, ScalarFn};
 use redoubt_plan::program::SiteId;
 use std::sync::Arc;
 
-/// How far one end of a frame is from the current row.
+/// The distance of one frame bound from the current row's key.
 pub(crate) struct Reach {
     pub around: Arc<Surroundings>,
     pub in_range: (ScalarFn, SiteId),
     pub offset: Datum,
     pub precedes: bool,
-    /// The key of ORDER BY in the input.
+    /// The input column of the ORDER BY key.
     pub column: usize,
     pub repr: Repr,
     pub descending: bool,
 }
 
 impl Reach {
-    /// For each group of peers, the first row of its frame or the row behind it.
+    /// Returns, for each peer group, the first row of its frame or, for an end bound, the row after its last.
     pub(super) fn rows(&self, keys: &ArrayRef, peers: &Peers, is_start: bool) -> PgResult<Vec<u32>> {
         let (reader, (in_range, site)) = (Reader::new(self.repr, keys), self.in_range);
         let (subtracts, is_less) = (self.precedes != self.descending, is_start == self.descending);
@@ -30,7 +30,7 @@ impl Reach {
             [Datum::Null, Datum::Null, self.offset.clone(), Datum::Bool(subtracts), Datum::Bool(is_less)];
         let (context, mut rows) = (self.around.context(site), Vec::new());
         for starts in peers.starts() {
-            // The NULLs are the first group or the last. They are near each other only.
+            // NULLs form the first or last peer group, and are in range only of each other.
             let (groups, mut edge) = (starts.len() - 1, usize::from(keys.is_null(starts[0])));
             for group in starts.windows(2) {
                 args[1] = reader.get(group[0])?;

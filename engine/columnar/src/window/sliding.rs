@@ -1,10 +1,10 @@
-//! An aggregate over a frame that moves forward, without an inverse: two stacks, so that each row is combined twice.
+//! Sliding-window aggregation without an inverse function. It uses two stacks, so that each row is combined only twice.
 
 use super::frame::Runs;
 use redoubt_error::PgResult;
 use std::ops::Range;
 
-/// Calls `emit` with the combination of each frame's rows. `combine` adds later rows to earlier ones.
+/// Calls `emit` with the combined state of each frame's rows. `combine` adds later rows to earlier ones.
 pub(super) fn slide<S: Clone + Default>(
     frames: impl Iterator<Item = Runs>,
     of_row: impl Fn(usize) -> PgResult<S>,
@@ -26,7 +26,7 @@ pub(super) fn slide<S: Clone + Default>(
     Ok(())
 }
 
-/// `front[n]` has the n + 1 rows before `middle`, `back` those from there up to `end`.
+/// The two stacks. `front[n]` combines the n + 1 rows before `middle`, and `back` the rows from `middle` to `end`.
 #[derive(Default)]
 struct Stacks<S> {
     front: Vec<S>,

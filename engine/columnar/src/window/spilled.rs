@@ -1,5 +1,5 @@
-//! A window whose rows do not fit in memory. They are sorted in files, and computed some partitions at a time. A partition
-//! has to fit.
+//! Window functions over rows that do not fit in memory. The rows are sorted externally and then processed a few
+//! partitions at a time. Each single partition must fit in memory.
 
 use super::{Run, needed_bytes};
 use crate::memory::limit_of;
@@ -14,9 +14,10 @@ use futures_util::TryStreamExt;
 use std::sync::Arc;
 
 impl Run {
-    /// A later partition may not fit, and the row executor takes over only before the first row. So all results wait in a file.
+    /// Computes the window using an external sort. All results are buffered in a file first, because a later partition
+    /// may not fit, and falling back to the row executor is possible only before the first row.
     pub(super) async fn spilled(self, input: Batches) -> Result<Batches> {
-        // Before the sort takes all of it.
+        // Reserve memory before the sort takes all of it.
         let room_bytes = limit_of(&**self.context.memory_pool()) / 4;
         self.memory.resize(room_bytes);
         let file = Buckets::single(self.context.runtime_env(), self.schema.clone(), self.time.clone());
@@ -48,7 +49,7 @@ impl Run {
         sorted((input, self.input_schema.clone()), order, self.context.clone(), self.metrics.clone())
     }
 
-    /// The last row of a batch that follows another partition's.
+    /// Returns the last row of the batch that starts a new partition, if any.
     fn last_start(&self, before: Option<&RecordBatch>, batch: &RecordBatch) -> Result<Option<usize>> {
         let previous = before.map_or_else(|| batch.slice(0, 1), |rows| rows.slice(rows.num_rows() - 1, 1));
         let keys = self.window.keys.clone().take(self.window.partition_keys);

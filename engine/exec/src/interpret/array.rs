@@ -8,10 +8,10 @@ use redoubt_plan::Slot;
 use redoubt_plan::program::{ArrayCast, ArrayOp, SubscriptOp};
 use std::sync::Arc;
 
-/// ARRAY[...].
+/// Builds the value of an `ARRAY[...]` expression.
 ///
 /// # Errors
-/// `2202E` for arrays of different dimensions.
+/// `2202E` for sub-arrays with different dimensions.
 pub fn make(elements: &[Datum], element_type: u32, multidim: bool) -> PgResult<Datum> {
     if !multidim {
         return Ok(Datum::Array(Arc::new(ArrayValue::from_elems(element_type, elements.to_vec()))));
@@ -51,10 +51,10 @@ pub fn make(elements: &[Datum], element_type: u32, multidim: bool) -> PgResult<D
     Ok(Datum::Array(Arc::new(ArrayValue::with_dims(element_type, &dims, elems)?)))
 }
 
-/// `a[i]`, `a[i:j]`.
+/// Evaluates `a[i]` or `a[i:j]`.
 ///
 /// # Errors
-/// `0A000` for a slice of what is no array.
+/// `0A000` for a slice of a value that is not an array.
 pub fn subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum) -> PgResult<Datum> {
     let container = value_of(op.container);
     let array = match container {
@@ -107,7 +107,7 @@ pub fn subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum) -> 
     Ok(array.get(&subscripts).cloned().unwrap_or(Datum::Null))
 }
 
-/// `j['a'][0]`: NULL where the path leads nowhere.
+/// Evaluates `j['a'][0]`. Returns NULL if the path does not exist.
 fn jsonb_subscript<'v>(
     value: &Jsonb,
     op: &SubscriptOp,
@@ -126,12 +126,12 @@ fn jsonb_subscript<'v>(
     Ok(found.clone().into_datum())
 }
 
-/// `0A000`, in PostgreSQL's words.
+/// Returns the `0A000` error for slicing a fixed-length array, with PostgreSQL's message.
 pub(super) fn no_fixed_slices() -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, "slices of fixed-length arrays not implemented")
 }
 
-/// `scalar op ANY|ALL (array)`.
+/// Evaluates `scalar op ANY|ALL (array)`.
 pub(super) fn compare(
     op: &ArrayOp,
     context: &CallContext<'_>,
@@ -145,7 +145,7 @@ pub(super) fn compare(
     compare_with_elements(op, context, scalar, array, set)
 }
 
-/// Casts every element.
+/// Casts every element of an array.
 pub(super) fn cast<'a>(interpreter: &mut impl Interpreter<'a>, cast: &ArrayCast) -> PgResult<Datum> {
     let array = match &interpreter.frame_and_caches().0[cast.arg.index()] {
         Datum::Null => return Ok(Datum::Null),
@@ -160,7 +160,7 @@ pub(super) fn cast<'a>(interpreter: &mut impl Interpreter<'a>, cast: &ArrayCast)
     }
     Ok(Datum::Array(Arc::new(ArrayValue {
         elem_type: cast.element_type,
-        // An empty `oidvector` has a dimension; an empty array has none.
+        // An empty `oidvector` has one dimension, but an empty array has none.
         dims: if elems.is_empty() { Default::default() } else { array.dims.clone() },
         elems,
     })))

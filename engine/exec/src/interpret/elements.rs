@@ -1,4 +1,5 @@
-//! `scalar op ANY|ALL (array)`, for both executors. A long array that stays the same from row to row is hashed.
+//! Evaluates `scalar op ANY|ALL (array)` for both executors. A long array that stays the same from row to row is
+//! hashed.
 
 use crate::keys::hash_keys;
 use redoubt_error::PgResult;
@@ -6,21 +7,21 @@ use redoubt_functions::{ArrayValue, CallContext, Datum, Oid};
 use redoubt_plan::program::ArrayOp;
 use std::sync::Arc;
 
-/// Shorter arrays are searched from end to end.
+/// Arrays with fewer elements than this are searched linearly.
 const MIN_ELEMENTS: usize = 9;
-/// How often an array is searched before hashing it pays.
+/// The number of searches of the same array after which it is hashed.
 const MIN_SEARCHES: u32 = 8;
 
-/// The elements of an array by their hashes.
+/// An index of an array's elements by hash.
 #[derive(Debug)]
 pub struct ElementSet {
     type_oid: Oid,
-    /// Hash and place of the elements that are not NULL, sorted.
+    /// The hash and index of each non-NULL element, sorted.
     hashes: Vec<(u64, usize)>,
 }
 
 impl ElementSet {
-    /// Hashes the elements as values of this type; `None` for a short array.
+    /// Hashes the elements as values of this type. Returns `None` for a short array.
     pub fn new(type_oid: Oid, array: &ArrayValue) -> Option<ElementSet> {
         if array.elems.len() < MIN_ELEMENTS {
             return None;
@@ -31,7 +32,7 @@ impl ElementSet {
         Some(ElementSet { type_oid, hashes })
     }
 
-    /// The places of the elements that may equal a value.
+    /// Returns the indices of the elements that may equal a value.
     fn places(&self, value: &Datum) -> impl Iterator<Item = usize> {
         let wanted = hash(self.type_oid, value);
         let first = self.hashes.partition_point(|(hash, _)| *hash < wanted);
@@ -43,7 +44,7 @@ fn hash(type_oid: Oid, value: &Datum) -> u64 {
     hash_keys(std::iter::once((type_oid, value)))
 }
 
-/// The array that an expression met last.
+/// The array that an expression searched most recently, with its hash set once that is built.
 #[derive(Debug)]
 pub(crate) struct ArrayCache {
     array: Arc<ArrayValue>,
@@ -52,7 +53,7 @@ pub(crate) struct ArrayCache {
 }
 
 impl ArrayCache {
-    /// The set of an array that has been met often enough in a row.
+    /// Records a search of `array`, and returns its hash set if it has been searched often enough in succession.
     pub(super) fn meet<'c>(
         cache: &'c mut Option<Self>,
         type_oid: Oid,
@@ -69,10 +70,11 @@ impl ArrayCache {
     }
 }
 
-/// Compares by SQL's three-valued logic. `set` is that of `array`, for an operator that is hashed.
+/// Compares a scalar with an array's elements, using SQL's three-valued logic. `set` is the hash set of `array`, if the
+/// operator is hashable.
 ///
 /// # Errors
-/// Those of the operator.
+/// Returns any error from the operator.
 pub fn compare_with_elements(
     op: &ArrayOp,
     context: &CallContext<'_>,

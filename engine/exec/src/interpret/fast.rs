@@ -1,5 +1,5 @@
-//! Operators that are computed in place. Each does what its function in the library does; a test
-//! holds them together.
+//! Operators that the interpreter computes inline. Each behaves like its function in the library, which a test
+//! verifies.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, compare};
@@ -62,7 +62,7 @@ fn compared(comparison: Comparison, order: Ordering) -> Datum {
 
 #[inline]
 fn holds(comparison: Comparison, order: Ordering) -> bool {
-    // A bit each for less, equal and greater: a table, and no jump.
+    // One bit each for less, equal and greater, so that this is a table lookup and not a branch.
     let passing: u8 = match comparison {
         Comparison::Eq => 0b010,
         Comparison::Ne => 0b101,
@@ -74,8 +74,8 @@ fn holds(comparison: Comparison, order: Ordering) -> bool {
     passing >> (order as i8 + 1) & 1 != 0
 }
 
-/// Applies an operator to two slots and writes the third. Nothing is done for NULL, for an error and for rare operands,
-/// which are left to [`apply`].
+/// Applies an operator to two slots and writes the result to a third. Returns `None` without writing for NULLs, errors
+/// and uncommon operand types, which [`apply`] handles.
 #[inline(always)]
 pub(super) fn apply_in_frame(op: FastOp, frame: &mut [Datum], [left, right, out]: [Slot; 3]) -> Option<()> {
     let (left, right) = (&frame[left.index()], &frame[right.index()]);
@@ -106,7 +106,7 @@ pub(super) fn apply_in_frame(op: FastOp, frame: &mut [Datum], [left, right, out]
     Some(())
 }
 
-/// An integer of any width.
+/// Returns an integer of any width as `i64`.
 #[inline(always)]
 fn word(value: &Datum) -> Option<i64> {
     match *value {
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
     use redoubt_functions::{CallContext, PlainEnv, builtin, types};
 
-    /// The functions with a step of their own, by OID and C symbol, over samples of these kinds.
+    /// The functions that have a fast step, by OID and C symbol, with the kinds of sample operands to test.
     const COVERED: &[(u32, &str, Kind, Kind)] = &[
         (65, "int4eq", Kind::Int4, Kind::Int4),
         (66, "int4lt", Kind::Int4, Kind::Int4),

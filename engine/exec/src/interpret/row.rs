@@ -1,4 +1,4 @@
-//! Composite values.
+//! Operations on composite values.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid, RecordValue, types};
@@ -6,8 +6,8 @@ use redoubt_plan::Slot;
 use redoubt_plan::program::MakeRow;
 use std::sync::Arc;
 
-/// IS NULL (all fields are NULL) or, negated, IS NOT NULL (no field is). Fields that are rows
-/// themselves count by whether they are NULL as a whole.
+/// Evaluates IS NULL (all fields are NULL) or, if `negated`, IS NOT NULL (no field is). Nested rows are not examined
+/// field by field.
 pub(super) fn is_null(value: &Datum, negated: bool) -> bool {
     match value {
         Datum::Record(record) => record
@@ -20,7 +20,7 @@ pub(super) fn is_null(value: &Datum, negated: bool) -> bool {
     }
 }
 
-/// Copies a field that is there and of the type that the plan takes it for; false, with nothing done, otherwise.
+/// Copies a field if it exists and has the type that the plan expects. Otherwise does nothing and returns false.
 #[inline(never)]
 pub(super) fn copy_field(frame: &mut [Datum], row: Slot, field: i16, ty: (Oid, i32), out: Slot) -> bool {
     let Ok([Datum::Record(row), out]) = frame.get_disjoint_mut([row.index(), out.index()]) else {
@@ -32,7 +32,7 @@ pub(super) fn copy_field(frame: &mut [Datum], row: Slot, field: i16, ty: (Oid, i
     true
 }
 
-/// A field by attribute number.
+/// Returns a field by attribute number.
 pub(super) fn field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env) -> PgResult<Datum> {
     match value {
         Datum::Null => Ok(Datum::Null),
@@ -50,8 +50,8 @@ pub(super) fn field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env) ->
     }
 }
 
-/// A migration may come between the making of a row and the planning of its reader, in either order. NULL would be a wrong
-/// value for a column that it has dropped or replaced.
+/// Fails if a column was dropped or replaced between the creation of a row and the planning of the expression that
+/// reads it, in either order. Returning NULL for such a column would be wrong.
 #[inline]
 pub(crate) fn check_not_dropped(row: &RecordValue, at: usize, env: &dyn Env) -> PgResult<()> {
     let own = row.desc.attrs.get(at);
@@ -68,7 +68,7 @@ pub(crate) fn check_not_dropped(row: &RecordValue, at: usize, env: &dyn Env) -> 
     Err(PgError::new(code::DATATYPE_MISMATCH, message))
 }
 
-/// Builds a row.
+/// Builds a row value from its fields' slots.
 pub(super) fn make(make: &MakeRow, frame: &[Datum]) -> Datum {
     let fields = &frame[make.args.index()..make.args.index() + make.count as usize];
     let mut fields: Vec<Datum> = fields.to_vec();

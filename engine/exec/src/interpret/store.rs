@@ -1,4 +1,4 @@
-//! Assignments to a part of a value: elements, slices, fields.
+//! Assignments to part of a value: an element, a slice or a field.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{
@@ -9,10 +9,11 @@ use redoubt_plan::Slot;
 use redoubt_plan::program::{Container, StoreOp, StoredPart};
 use std::sync::Arc;
 
-/// Subscripts as the program has them: slots of lower and upper bounds.
+/// The subscripts of an assignment, as the slots of their lower and upper bounds.
 type Indexes = [(Option<Slot>, Option<Slot>)];
 
-/// The value with its part replaced. A NULL becomes a row of NULLs, an empty array or an empty `jsonb` first.
+/// Returns the value with one part replaced. A NULL value first becomes a row of NULLs, an empty array or an empty
+/// `jsonb`.
 pub(super) fn store(op: &StoreOp, frame: &[Datum], env: &dyn Env) -> PgResult<Datum> {
     let (old, new) = (&frame[op.old.index()], &frame[op.new.index()]);
     match &op.part {
@@ -46,7 +47,7 @@ pub(super) fn store(op: &StoreOp, frame: &[Datum], env: &dyn Env) -> PgResult<Da
                 if *slice {
                     return Err(super::array::no_fixed_slices());
                 }
-                // They have no place for a NULL.
+                // Fixed-length arrays cannot store NULLs.
                 if old.is_null() || new.is_null() {
                     return Ok(old.clone());
                 }
@@ -92,7 +93,7 @@ fn in_slice(old: &Datum, element: u32, indexes: &Indexes, new: &Datum, frame: &[
         indexes.iter().map(|(lower, upper)| Ok((bound(*lower, frame)?, bound(*upper, frame)?))).collect();
     let bounds = bounds?;
     let source = match new {
-        // There is nothing to take the elements from.
+        // A NULL source has no elements to assign.
         Datum::Null if old.is_null() => return Ok(Datum::Array(Arc::new(ArrayValue::empty(element)))),
         Datum::Null => return Ok(old.clone()),
         Datum::Array(source) => source,
@@ -106,10 +107,10 @@ fn in_slice(old: &Datum, element: u32, indexes: &Indexes, new: &Datum, frame: &[
     Ok(Datum::Array(Arc::new(changed)))
 }
 
-/// A `jsonb` with the part under these subscripts, integers or texts, replaced.
+/// Returns a `jsonb` value with the part at these integer or text subscripts replaced.
 ///
 /// # Errors
-/// `22004` for a NULL subscript, `22023` for a path that leads through a scalar.
+/// `22004` for a NULL subscript, `22023` for a path that passes through a scalar.
 pub fn store_in_jsonb<'k>(
     old: &Datum,
     keys: impl Iterator<Item = &'k Datum>,

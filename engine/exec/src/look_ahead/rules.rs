@@ -1,4 +1,4 @@
-//! When rows may be computed before their turn.
+//! The conditions under which rows may be computed ahead of time.
 
 use crate::context::Relations;
 use crate::exec::Exec;
@@ -21,7 +21,7 @@ pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
     let kind = &plan.nodes[consumer.index()].kind;
     let input = children(kind)[0];
     let is_writing = |kind: &NodeKind| matches!(kind, NodeKind::LockRows(_) | NodeKind::ModifyTable(_));
-    // The top node is the only one that is sure to lie above the input.
+    // Only the root node is certain to be above the input.
     let writes_below =
         (0..).zip(&plan.nodes).any(|(at, node)| NodeId(at) != plan.root && is_writing(&node.kind));
     let is_foreign =
@@ -34,11 +34,12 @@ pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
         for program in programs_of(node).chain([&plan.nodes[consumer.index()].project]) {
             is_sole_caller &= has_no_subquery(program) && !calls_generator(x, program)?;
         }
-        // The other commands compute a row again after a concurrent update.
+        // Commands other than INSERT recompute a row after a concurrent update.
         let allows_generators = is_sole_caller && node.operation == CommandType::Insert;
         return are_calls_order_free(plan, x.ctx.storage.relations, allows_generators);
     }
-    // A loop's rows may never all be wanted. The others must not cost much, nor leave a lock or a half-filled store.
+    // Not all of a loop's rows may be fetched. The extra rows must be cheap, and must not leave a lock or a partly
+    // filled CTE store behind.
     Ok(matches!(kind, NodeKind::NestedLoop(join) if !join.params.is_empty())
         && x.ctx.storage.txn.isolation() != Isolation::Serializable
         && plan.ctes.iter().all(Option::is_none)
@@ -46,27 +47,27 @@ pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
         && is_order_free(x)?)
 }
 
-/// Whether it makes no difference when and how often the plan's expressions are computed.
+/// Whether the result is independent of when and how often the plan's expressions are evaluated.
 pub(crate) fn is_order_free(x: &Exec<'_>) -> PgResult<bool> {
     are_calls_order_free(x.plan, x.ctx.storage.relations, false)
 }
 
-/// Whether the plan changes one target, and none of its expressions can run SQL that would see the changes.
+/// Whether the plan modifies a single target, and none of its expressions can run SQL that would see the changes.
 pub(crate) fn runs_no_other_statement(x: &Exec<'_>) -> PgResult<bool> {
     let changes = x.plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::ModifyTable(_)));
     Ok(changes.count() == 1 && are_calls_order_free(x.plan, x.ctx.storage.relations, true)?)
 }
 
-/// Whether a query changes nothing, and none of its expressions can see where its rows go.
+/// Whether a query is read-only, and none of its expressions can see the table that its rows are written to.
 ///
 /// # Errors
-/// Those of reading the catalogs.
+/// Fails if the catalogs cannot be read.
 pub fn is_self_contained(plan: &Plan, relations: &dyn Relations) -> PgResult<bool> {
     Ok(plan.read_only && are_calls_order_free(plan, relations, true)?)
 }
 
 fn are_calls_order_free(plan: &Plan, relations: &dyn Relations, allows_generators: bool) -> PgResult<bool> {
-    // A trigger may change a setting, or ask for a sequence's last value.
+    // A trigger may change a setting, or read a sequence's last value.
     let has_triggers = plan.nodes.iter().any(|node| match &node.kind {
         NodeKind::ModifyTable(node) => tables_of(node).any(|table| {
             table
@@ -84,7 +85,7 @@ fn are_calls_order_free(plan: &Plan, relations: &dyn Relations, allows_generator
         let is_free = match function.effect {
             Effect::RunsQueries => false,
             _ if function.is_immutable() => true,
-            // `json_populate_record` and its like check the domains of their result.
+            // `json_populate_record` and similar functions check the domain constraints of their result.
             _ if returns_users_type(site) => false,
             Effect::Independent => true,
             Effect::Generates => !has_triggers && allows_generators,
@@ -102,7 +103,7 @@ fn returns_users_type(site: &CallSite) -> bool {
     columns.chain([site.result_type]).any(|type_oid| !is_built_in(type_oid))
 }
 
-/// Whether all rows of a node are asked for as soon as one is.
+/// Whether all rows of a node are fetched once the first one is.
 fn is_read_to_end(x: &Exec<'_>, id: NodeId) -> bool {
     let Some((at, parent)) = (0..).zip(&x.plan.nodes).find(|(_, node)| children(&node.kind).contains(&id))
     else {
@@ -120,7 +121,7 @@ fn is_read_to_end(x: &Exec<'_>, id: NodeId) -> bool {
     }
 }
 
-/// Whether the next row is never far: no scan skips rows on the way to it.
+/// Whether each next row takes little work to find, because no scan or join below discards rows.
 fn is_steady(plan: &Plan, id: NodeId) -> bool {
     let node = &plan.nodes[id.index()];
     match &node.kind {
@@ -148,7 +149,7 @@ fn is_steady(plan: &Plan, id: NodeId) -> bool {
     }
 }
 
-/// A subquery keeps state, which belongs to the row whose turn it is.
+/// Whether a program has no subquery. A subquery has state, which belongs to the current row.
 pub(crate) fn has_no_subquery(program: &Program) -> bool {
     !program.steps.iter().any(|step| matches!(step, Step::SubPlan { .. }))
 }
@@ -169,13 +170,13 @@ fn calls_generator(x: &Exec<'_>, program: &Program) -> PgResult<bool> {
     Ok(false)
 }
 
-/// The target and its partitions or children.
+/// Returns the target table and its partitions or children.
 fn tables_of(node: &ModifyTable) -> impl Iterator<Item = &ModifyTable> {
     let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
     leaves.chain(node.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node)).chain([node])
 }
 
-/// What a ModifyTable computes for a row, as far as it may be volatile.
+/// Returns the programs that a ModifyTable runs for a row and that may be volatile.
 fn programs_of(node: &ModifyTable) -> impl Iterator<Item = &Program> {
     tables_of(node).flat_map(|table| {
         let update = table.conflict.iter().flat_map(|conflict| &conflict.update);

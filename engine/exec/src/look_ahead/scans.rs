@@ -1,4 +1,4 @@
-//! The searches with which a subtree will begin.
+//! Finds the index searches that a subtree will start with.
 
 use super::has_no_subquery;
 use crate::exec::Exec;
@@ -11,7 +11,8 @@ use redoubt_plan::node::MergeAppend;
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 use redoubt_plan::{NodeId, NodeKind, children};
 
-/// Adds those whose keys follow from the slots as they are. The subtree is not in the middle of a scan.
+/// Adds the subtree's initial searches whose keys can be computed from the current slots. The subtree must not be in
+/// the middle of a scan.
 pub(crate) fn add_first_scans(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookups) -> PgResult<()> {
     let inputs = match &x.plan.nodes[id.index()].kind {
         NodeKind::IndexScan(node) => {
@@ -30,7 +31,7 @@ pub(crate) fn add_first_scans(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookup
             x.unpruned(pruning)?.into_iter().map(|at| children[at]).collect()
         }
         NodeKind::NestedLoop(node) => vec![node.outer],
-        // A Material may have left its input halfway, to go on later.
+        // A Material node may have read only part of its input, and continue later.
         NodeKind::Offload { .. } | NodeKind::Material(_) => Vec::new(),
         other => children(other),
     };

@@ -11,7 +11,7 @@ use redoubt_functions::Datum;
 use redoubt_plan::aggregate::{AggStrategy, Aggregation, GroupingSets};
 use redoubt_plan::{NodeId, NodeKind, Plan};
 
-/// The state of an aggregate node.
+/// Builds the state of an aggregate node for its strategy.
 pub(crate) fn build(_: &Plan, id: NodeId, node: &Aggregation, child: PlanState) -> Box<dyn Node> {
     if node.sets.as_ref().is_some_and(|sets| !sets.sorted.is_empty()) {
         return Box::new(rollup::RollupState::new(id, child));
@@ -22,7 +22,7 @@ pub(crate) fn build(_: &Plan, id: NodeId, node: &Aggregation, child: PlanState) 
     }
 }
 
-/// Writes the results of GROUPING() for a set that has these keys.
+/// Writes the results of GROUPING() for the grouping set whose keys are marked in `members`.
 fn write_groupings(x: &mut Exec<'_>, sets: &GroupingSets, members: &[bool]) {
     for (keys, slot) in &sets.groupings {
         let mask = keys.iter().fold(0, |mask, &key| mask << 1 | i32::from(!members[key]));
@@ -30,7 +30,7 @@ fn write_groupings(x: &mut Exec<'_>, sets: &GroupingSets, members: &[bool]) {
     }
 }
 
-/// The node's part of the plan.
+/// Returns the plan of an aggregate node.
 fn aggregation<'a>(x: &Exec<'a>, id: NodeId) -> &'a Aggregation {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::Aggregate(node) => node,

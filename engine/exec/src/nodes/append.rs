@@ -1,4 +1,4 @@
-//! Append: the rows of each child in turn.
+//! The Append node, which returns the rows of each child in turn.
 
 use crate::exec::Exec;
 use crate::look_ahead::{add_first_scans, hint, is_order_free};
@@ -11,18 +11,18 @@ use redoubt_plan::node::MergeAppend;
 use redoubt_plan::prune::Pruning;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
-/// The children of an Append or MergeAppend. A scan costs nothing for those that it leaves out.
+/// The children of an Append or MergeAppend. Pruned children cost nothing during a scan.
 pub(super) struct Members {
     pub states: Vec<PlanState>,
-    /// The places of those that this scan reads.
+    /// The indices of the children that the current scan reads.
     pub chosen: Vec<usize>,
-    /// Of a node that prunes: all slots that have ever changed, for a child may have missed several scans.
+    /// With run-time pruning, all slots that have ever changed, since a child may have been skipped by several scans.
     changed: Option<SlotSet>,
     ahead: ReadAhead,
 }
 
 impl<'a> Exec<'a> {
-    /// The places of the children that have to be read for the values in the slots.
+    /// Returns the indices of the children that survive pruning for the current slot values.
     pub(crate) fn unpruned(&mut self, pruning: &'a Pruning) -> PgResult<Vec<usize>> {
         let env = self.ctx.env;
         pruning.choose(|operand| self.value(operand).cloned(), env)
@@ -34,7 +34,7 @@ impl Members {
         Members { chosen: (0..states.len()).collect(), states, changed: None, ahead: ReadAhead::default() }
     }
 
-    /// Before a scan's first row.
+    /// Applies run-time pruning and rescans the remaining children. Called before a scan's first row.
     pub(super) fn choose<'a>(&mut self, x: &mut Exec<'a>, pruning: Option<&'a Pruning>) -> PgResult<()> {
         let Some(pruning) = pruning else { return Ok(()) };
         self.chosen = x.unpruned(pruning)?;
@@ -42,7 +42,7 @@ impl Members {
         self.chosen.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
     }
 
-    /// Before the first row of the child at this place among the chosen. The later ones have not begun either.
+    /// Prefetches the first pages of the chosen children from index `place` on. None of them may have started yet.
     pub(super) fn read_ahead(&mut self, x: &mut Exec<'_>, place: usize) -> PgResult<()> {
         let window = self.ahead.step(x.ctx.storage.engine.pool());
         if window > 0 && is_order_free(x)? {
@@ -55,7 +55,7 @@ impl Members {
         Ok(())
     }
 
-    /// As [`Node::reset`]. Many children would keep too much memory.
+    /// See [`Node::reset`]. Returns false if there are many children, since they would retain too much memory.
     pub(super) fn reset(&mut self, plan: &Plan) -> bool {
         const MAX_KEPT_CHILDREN: usize = 8;
         if self.states.len() > MAX_KEPT_CHILDREN {
@@ -69,7 +69,7 @@ impl Members {
     pub(super) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.ahead = ReadAhead::default();
         self.changed.iter_mut().for_each(|all| all.union_with(changed));
-        // With pruning too: a scan that was left halfway gives up its page.
+        // This is needed with pruning too, so that an unfinished scan releases its page.
         self.chosen.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
     }
 }
@@ -77,7 +77,7 @@ impl Members {
 pub(crate) struct AppendState {
     id: NodeId,
     members: Members,
-    /// The place among the chosen; nothing before the first row.
+    /// The index of the current child among the chosen ones. `None` before the first row.
     current: Option<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! BitmapHeapScan over BitmapIndexScan, BitmapAnd and BitmapOr: rows in the order of the table's pages.
+//! BitmapHeapScan over BitmapIndexScan, BitmapAnd and BitmapOr. It returns rows in the order of the table's pages.
 
 use super::index_scan::{self, Element, KEPT_BYTES, KeyRanges, Recheck, compared};
 use crate::bitmap::Bitmap;
@@ -26,26 +26,26 @@ pub(crate) struct BitmapScanState {
     table: Option<TableReader>,
     bitmap: Option<Bitmap>,
     search: Search,
-    /// For the rows that the bitmap names one by one. Those of lossy pages always need it.
+    /// Whether rows of exact pages need a recheck. Rows of lossy pages always do.
     recheck: Recheck,
-    /// What the bitmap has of the current page, how much of that has been fetched, and the rows fetched last.
+    /// The bitmap's TIDs for the current page, how many of them have been fetched, and the most recently fetched rows.
     tids: Vec<Tid>,
     fetched_tids: usize,
     rows: BlockRows,
     pages_read: usize,
-    /// The current page, when it is read as a whole.
+    /// The scan of the current page, if it is lossy and so is read in full.
     whole: Option<Box<HeapScan>>,
     lossy_ahead: ReadAhead,
     buf: FetchBuf<Partial>,
 }
 
-/// What a BitmapIndexScan keeps from one search to the next.
+/// The state that a BitmapIndexScan reuses from one search to the next.
 #[derive(Default)]
 struct Search {
     tally: Option<ScanTally>,
     ranges: KeyRanges,
     scan: Option<BTreeScan>,
-    /// In an inverted index: the rows that it has named one by one surely satisfy its conditions.
+    /// For a GIN index, whether the rows on exact pages are certain to satisfy the conditions.
     is_exact: bool,
 }
 
@@ -93,7 +93,7 @@ impl BitmapScanState {
         self.rows.clear();
     }
 
-    /// Fills `rows` or `whole`; false at the end.
+    /// Fetches the next rows into `rows`, or starts `lossy_scan`. Returns false at the end.
     #[inline(never)]
     fn fetch(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let (Some(bitmap), Some(table)) = (&mut self.bitmap, &self.table) else { return Ok(false) };
@@ -137,7 +137,7 @@ fn note_page(x: &mut Exec<'_>, id: NodeId, lossy: bool) {
     });
 }
 
-/// Makes the bitmap of a node, settled.
+/// Builds the bitmap of a node and normalises it.
 fn make(x: &mut Exec<'_>, id: NodeId, search: &mut Search) -> PgResult<Bitmap> {
     let plan = x.plan;
     let started = x.meter.as_ref().map(|meter| meter.start());
@@ -179,7 +179,7 @@ fn make(x: &mut Exec<'_>, id: NodeId, search: &mut Search) -> PgResult<Bitmap> {
             for child in children {
                 match &mut all {
                     None => all = Some(make(x, *child, &mut Search::default())?),
-                    // Nothing can be added any more.
+                    // The intersection is already empty.
                     Some(all) if all.is_empty() => break,
                     Some(all) => all.intersect(&make(x, *child, &mut Search::default())?),
                 }
@@ -196,12 +196,12 @@ fn make(x: &mut Exec<'_>, id: NodeId, search: &mut Search) -> PgResult<Bitmap> {
         }
         _ => unreachable!("only bitmap nodes make bitmaps"),
     };
-    // PostgreSQL counts no rows of these.
+    // PostgreSQL reports no row counts for BitmapAnd and BitmapOr.
     x.note_loop(id, 0, started);
     Ok(bitmap)
 }
 
-/// Searches once, or for each element of the first list among the conditions. Adds up what the searches count.
+/// Searches once, or once per element of the first array condition. Returns the sum of the searches' row counts.
 fn search_each<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
@@ -222,7 +222,8 @@ fn search_each<'a>(
     search(x, None)
 }
 
-/// Adds the rows that a B-tree finds, and counts them and its searches.
+/// Adds the rows found in a B-tree to `bitmap`. Returns their number, and sets `searches` to the number of index
+/// searches.
 fn search_btree<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
@@ -267,7 +268,7 @@ fn search_btree<'a>(
     Ok(found)
 }
 
-/// The same for a GiST index.
+/// Adds the rows found in a GiST index to `bitmap`, and returns their number.
 fn search_gist<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
@@ -290,7 +291,7 @@ fn search_gist<'a>(
     Ok(found)
 }
 
-/// The same for an inverted index.
+/// Adds the rows found in a GIN index to `bitmap`, and returns their number.
 fn search_gin<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
@@ -327,7 +328,7 @@ fn search_gin<'a>(
     Ok(found)
 }
 
-/// Adds the pages that a block range index finds.
+/// Adds the pages found by a BRIN index to `bitmap`.
 fn search_brin<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
@@ -335,7 +336,7 @@ fn search_brin<'a>(
     element: Element<'_>,
     bitmap: &mut Bitmap,
 ) -> PgResult<u64> {
-    /// What EXPLAIN counts for a page, as in PostgreSQL.
+    /// The number of rows that EXPLAIN reports per page, as in PostgreSQL.
     const ROWS_PER_PAGE: u64 = 10;
 
     let mut wanted = Vec::with_capacity(node.conditions.len());

@@ -1,5 +1,5 @@
-//! ForeignScan. Rows are fetched as far as they are needed, into a store that spills beyond `work_mem`.
-//! A rescan reads the store again, unless the values in the remote query may have changed.
+//! ForeignScan. Rows are fetched on demand into a tuple store that spills beyond `work_mem`. A rescan rereads the
+//! store, unless the remote query's parameters may have changed.
 
 use crate::exec::Exec;
 use crate::foreign::{ForeignProgress, ForeignRead, permission_for};
@@ -15,14 +15,14 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 const CTID: i16 = -1;
 const TABLEOID: i16 = -6;
-/// A row that is going to be changed ends with its remote `tableoid` and `ctid`.
+/// The number of extra columns at the end of a row that will be modified: its remote `tableoid` and `ctid`.
 const PLACE_COLUMNS: usize = 2;
 
 pub(crate) struct ForeignScanState {
     id: NodeId,
-    /// The rows so far, or `None` before the scan starts. Those of a remote query are kept as text.
+    /// The rows fetched so far, or `None` before the scan starts. Rows of a remote query are stored as text.
     rows: Option<TupleStore>,
-    /// The number of the wrapper's open cursor.
+    /// The ID of the wrapper's open cursor.
     cursor: Option<u64>,
     progress: ForeignProgress,
     next_row: usize,
@@ -127,7 +127,7 @@ fn table_of(plan: &Plan, range: usize) -> (Oid, &TupleDesc) {
     (*relid, desc)
 }
 
-/// Computes the values of a remote query.
+/// Evaluates the parameters of a remote query.
 fn bind<'a>(x: &mut Exec<'a>, query: &'a RemoteQuery, uses_cursor: bool) -> PgResult<RemoteStatement<'a>> {
     let mut values = Vec::with_capacity(query.values.len());
     for (value, expr) in query.values.iter().zip(&query.value_exprs) {
@@ -153,7 +153,7 @@ fn parse(x: &Exec<'_>, column: &RemoteColumn, text: &Datum) -> PgResult<Datum> {
     })
 }
 
-/// Writes a table's row to the scan's slots.
+/// Writes a foreign table's row to the scan's slots.
 fn deliver(x: &mut Exec<'_>, scan: &ScanColumns, row: &[Datum]) -> PgResult<()> {
     let (_, desc) = table_of(x.plan, scan.range);
     for &(attno, slot) in &scan.columns {
@@ -162,7 +162,7 @@ fn deliver(x: &mut Exec<'_>, scan: &ScanColumns, row: &[Datum]) -> PgResult<()> 
     for &(attno, slot) in &scan.system {
         let value = match attno {
             TABLEOID => Datum::Oid(scan.relid),
-            // ModifyTable cannot fetch the row again, so all of it travels in the place of its ctid.
+            // ModifyTable cannot refetch the row, so the whole row is encoded into the ctid column.
             CTID if row.len() > desc.len() => {
                 let mut bytes = Vec::new();
                 row.iter().try_for_each(|value| redoubt_access::value::encode(value, &mut bytes))?;

@@ -1,4 +1,4 @@
-//! FunctionScan: functions in FROM, run side by side; the shorter ones are padded with NULLs.
+//! FunctionScan: functions in FROM, run in lockstep. Shorter results are padded with NULLs.
 
 use crate::exec::Exec;
 use crate::node::Node;
@@ -13,16 +13,17 @@ pub(crate) struct FunctionScanState {
     id: NodeId,
     calls: Vec<CallState>,
     row: usize,
-    /// Whether it may be scanned more than once. Only volatile functions ask.
+    /// Whether the node may be scanned more than once. Computed lazily, and only for volatile functions.
     may_rescan: Option<bool>,
 }
 
 #[derive(Default)]
 struct CallState {
     started: bool,
-    /// `None` when it has no more rows.
+    /// The source of the remaining rows. `None` when there are no more.
     source: Option<Source>,
-    /// The rows so far, of a volatile function: it runs once, however often it is scanned with the same arguments.
+    /// The rows returned so far by a volatile function, which runs only once however often it is scanned with the same
+    /// arguments.
     kept: TupleStore,
     keeps_rows: bool,
     slots: Vec<redoubt_plan::Slot>,
@@ -31,7 +32,7 @@ struct CallState {
 enum Source {
     Set(Rows),
     Value(Datum),
-    /// The store that the function has handed over, with all of its rows.
+    /// A tuple store that the function returned, containing all of its rows.
     Stored(Datum),
 }
 
@@ -81,7 +82,8 @@ impl Node for FunctionScanState {
 }
 
 impl CallState {
-    /// Writes a row, counted from 0, into the function's columns; false, and NULLs, behind the last.
+    /// Writes row number `row` (0-based) into the function's columns. Past the last row, writes NULLs and returns
+    /// false.
     fn fetch<'a>(&mut self, x: &mut Exec<'a>, function: &'a ScanFunction, row: usize) -> PgResult<bool> {
         if row < self.kept.len() {
             return self.kept.load(x, &self.slots, row).map(|()| true);
@@ -122,7 +124,8 @@ impl CallState {
     }
 }
 
-/// Whether a node is in a part of the plan that may run more than once. If not, a function's rows need no second store.
+/// Whether a node is in a part of the plan that may run more than once. If not, a function's rows need not be stored
+/// for rescans.
 fn may_rescan(plan: &Plan, id: NodeId) -> bool {
     let repeated = plan.nodes.iter().zip(0..).filter_map(|(node, at)| match &node.kind {
         NodeKind::NestedLoop(join) => Some(join.inner),
@@ -135,7 +138,7 @@ fn may_rescan(plan: &Plan, id: NodeId) -> bool {
     !roots.is_empty() && plan.subtrees(roots)[id.index()]
 }
 
-/// Writes a function's value into its columns.
+/// Writes a function's value into its output columns.
 fn deliver(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Datum>) -> PgResult<()> {
     if function.composite
         && function.expected.is_empty()
@@ -150,8 +153,8 @@ fn deliver(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Datum>) 
     match value {
         Some(Datum::Record(record)) if function.composite => {
             check_row(x, function, &record)?;
-            // A named type's columns keep their places when one of them is dropped; a row that describes itself
-            // has what it shows.
+            // A named composite type keeps its column positions when a column is dropped. An anonymous record has only
+            // its visible columns.
             let keeps_places = function.expected.is_empty();
             let fields = record.fields.iter().zip(record.desc.attrs.iter());
             let fields = fields.filter(|(_, attr)| keeps_places || !attr.dropped);
@@ -166,13 +169,13 @@ fn deliver(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Datum>) 
                 x.set(*slot, value);
             }
         }
-        // No row any more, or a NULL composite.
+        // There are no more rows, or the composite value is NULL.
         _ => function.columns.iter().flatten().for_each(|slot| x.set(*slot, Datum::Null)),
     }
     Ok(())
 }
 
-/// Whether a row that describes itself is what the query expects (`tupledesc_match`).
+/// Checks that an anonymous record matches the row type that the query expects (`tupledesc_match`).
 fn check_row(x: &Exec<'_>, function: &ScanFunction, record: &RecordValue) -> PgResult<()> {
     if function.expected.is_empty() {
         return Ok(());

@@ -1,7 +1,7 @@
-//! HashJoin: the inner input in a hash table, probed by the outer rows.
+//! HashJoin: builds a hash table from the inner input and probes it with the outer rows.
 //!
-//! Rows of one bucket are met in the reverse of the order in which they came, as in PostgreSQL. What does not fit
-//! into memory is divided into parts, see [`batches`].
+//! The rows of a bucket are visited in reverse insertion order, as in PostgreSQL. If the inner input does not fit in
+//! memory, it is split into batches; see [`batches`].
 
 mod batches;
 mod table;
@@ -24,14 +24,14 @@ pub(crate) struct HashJoinState {
     outer: PlanState,
     inner: PlanState,
     table: Option<Table>,
-    /// The parts, once the inner rows did not fit into memory.
+    /// The spilled batches, if the inner rows did not fit in memory.
     batches: Option<Box<Batches>>,
-    /// The outer slots hold a row; the next candidate in its chain.
+    /// Whether the outer slots contain a row that is being matched, and the next candidate in its hash chain.
     open: bool,
     candidate: u32,
     keys: Vec<Datum>,
     matched: bool,
-    /// The outer input is used up: unmatched inner rows are delivered from here.
+    /// Once the outer input is exhausted, the index from which to return unmatched inner rows.
     unmatched: Option<usize>,
 }
 
@@ -56,7 +56,7 @@ impl HashJoinState {
         Table::new(&x.ctx.storage.work, hash_join(x, self.id).keys.len(), width)
     }
 
-    /// Reads the inner input: into the table, and what does not fit into the parts.
+    /// Reads the inner input into the hash table, spilling rows that do not fit to later batches.
     #[inline(never)]
     fn build(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         let node = hash_join(x, self.id);
@@ -70,7 +70,8 @@ impl HashJoinState {
             for key in &node.keys {
                 row.push(x.value(&key.inner)?.clone());
             }
-            // The table drops repeated keys too, but those of a later part would first go through its file.
+            // The hash table also drops duplicate keys, but duplicates for a later batch would first be written to its
+            // file.
             if self.batches.is_some() && needs_only_keys(node) {
                 if are_identical(&row, &last_keys) {
                     continue;
@@ -85,7 +86,7 @@ impl HashJoinState {
                     .zip(&row),
             )?;
             if row.iter().any(Datum::is_null) {
-                // NULL equals nothing; the row only counts if it comes out unmatched, of whichever part.
+                // NULL equals nothing, so the row is needed only to be returned as unmatched, from any batch.
                 if !keeps_unmatched {
                     continue;
                 }
@@ -99,7 +100,8 @@ impl HashJoinState {
         Ok(())
     }
 
-    /// Keeps an inner row, its keys and then its values, in the table or, if it is of a later part, in the file.
+    /// Stores an inner row (its keys, then its values) in the hash table or, if it belongs to a later batch, in the
+    /// file.
     fn keep_inner(&mut self, x: &Exec<'_>, hash: u64, row: &mut Vec<Datum>) -> PgResult<()> {
         let table = self.table.as_mut().expect("being built");
         if let Some(batches) = &mut self.batches
@@ -115,7 +117,8 @@ impl HashJoinState {
         if table.bytes() > x.ctx.storage.work.hash_bytes { self.divide(x) } else { Ok(()) }
     }
 
-    /// The table is too large: doubles the parts, and writes out what is of a later one now.
+    /// Doubles the number of batches because the table is too large, and spills the rows that now belong to later
+    /// batches.
     #[cold]
     fn divide(&mut self, x: &Exec<'_>) -> PgResult<()> {
         let work = &x.ctx.storage.work;
@@ -141,7 +144,7 @@ impl HashJoinState {
         Ok(())
     }
 
-    /// Goes to the next part: fills the table with its inner rows. False if there is none.
+    /// Advances to the next batch and loads its inner rows into the table. Returns false if there is none.
     #[inline(never)]
     fn next_batch(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let Some(batches) = &mut self.batches else { return Ok(false) };
@@ -176,7 +179,7 @@ impl HashJoinState {
         });
     }
 
-    /// Fetches an outer row of the current part and looks its chain up; false at the end.
+    /// Fetches an outer row of the current batch and looks up its hash chain. Returns false at the end.
     fn next_outer(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let hash = loop {
             let first = self.batches.as_ref().is_none_or(|batches| batches.is_first());
@@ -197,7 +200,8 @@ impl HashJoinState {
         Ok(true)
     }
 
-    /// The outer input's next row and the hash of its keys, none if one is NULL. Nothing at the end.
+    /// Fetches the outer input's next row and returns the hash of its keys, or `Some(None)` if a key is NULL. Returns
+    /// `None` at the end.
     fn fetch_outer(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
         if !self.outer.next(x)? {
             return Ok(None);
@@ -215,7 +219,7 @@ impl HashJoinState {
         Ok(Some(Some(hash_collated(x, node.keys.iter().map(|key| key.equality.order()).zip(&self.keys))?)))
     }
 
-    /// As [`Self::fetch_outer`], of the rows kept for the current part.
+    /// Like [`Self::fetch_outer`], but reads the spilled outer rows of the current batch.
     fn fetch_kept(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Option<u64>>> {
         let slots = &x.plan.nodes[self.outer.id().index()].live;
         let batches = self.batches.as_mut().expect("rows were kept");
@@ -227,7 +231,7 @@ impl HashJoinState {
         Ok(Some(Some(hash)))
     }
 
-    /// The next inner row that matches the outer row, loaded into its slots.
+    /// Finds the next inner row that matches the outer row, and loads it into its slots.
     fn next_match(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = hash_join(x, self.id);
         let table = self.table.as_mut().expect("built");
@@ -255,7 +259,7 @@ impl HashJoinState {
         Ok(false)
     }
 
-    /// The next inner row of the current part that nothing matched, from `row` on.
+    /// Loads the current batch's next unmatched inner row, starting at `row`. Returns false if there is none.
     fn next_unmatched(&mut self, x: &mut Exec<'_>, mut row: usize) -> bool {
         let table = self.table.as_ref().expect("built");
         while row < table.len() && table.matched[row] {
@@ -271,14 +275,14 @@ impl HashJoinState {
         true
     }
 
-    /// Whether an empty table says that there is nothing to deliver, whatever the outer rows are.
+    /// Whether the hash table is empty and the join therefore returns no rows, whatever the outer input is.
     fn is_over(&self, join: JoinType) -> bool {
         let empty = self.table.as_ref().is_some_and(|table| table.len() == 0);
         empty && self.batches.is_none() && matches!(join, JoinType::Inner | JoinType::Semi | JoinType::Right)
     }
 }
 
-/// Whether the join only asks if an inner row with some keys exists, so that one such row is enough.
+/// Whether the join only tests for the existence of an inner row with given keys, so that one row per key is enough.
 fn needs_only_keys(node: &HashJoin) -> bool {
     matches!(node.join, JoinType::Semi | JoinType::Anti) && node.condition.is_none()
 }
@@ -310,7 +314,7 @@ impl Node for HashJoinState {
                 }
             }
             if !self.open && !self.next_outer(x)? {
-                // Only these joins want the rows that nothing matched; the others are done with the part.
+                // Only right and full joins return unmatched inner rows. Other joins are done with this batch.
                 let rows = self.table.as_ref().map_or(0, Table::len);
                 self.unmatched = Some(if fills_inner { 0 } else { rows });
                 continue;
@@ -348,7 +352,7 @@ impl Node for HashJoinState {
         let depends =
             self.inner.depends_on(x, changed) || hash_join(x, self.id).inner_key_reads.intersects(changed);
         match &mut self.table {
-            // The table still holds all inner rows.
+            // The table still contains all inner rows, so it can be reused.
             Some(table) if !depends && self.batches.is_none() => {
                 table.matched.iter_mut().for_each(|matched| *matched = false);
                 if self.is_over(hash_join(x, self.id).join) {
@@ -359,7 +363,7 @@ impl Node for HashJoinState {
                 (self.table, self.batches) = (None, None);
                 self.inner.rescan(x, changed)?;
             }
-            // The scan before did not get to build it, but nodes below may keep rows of an earlier one.
+            // The previous scan never built the table, but nodes below may still have rows from an earlier one.
             None if depends => self.inner.rescan(x, changed)?,
             None => {}
         }

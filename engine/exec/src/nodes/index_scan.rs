@@ -1,9 +1,8 @@
-//! IndexScan: rows in the order of a B-tree, within the range that the conditions leave; of a hash index, those that
-//! have the hash code that is looked for; of a GiST index, those that a search comes to.
+//! IndexScan. For a B-tree it returns rows in index order, within the ranges that the conditions allow. For a hash
+//! index it returns the rows with the requested hash code, and for GiST those that the search finds.
 //!
-//! Equalities on leading columns, then a range on the next, bound what is read; what other
-//! conditions ask is tested on the rows, and on the keys first.
-//! Lists of values are read one after the other.
+//! Equalities on leading columns, followed by a range on the next column, bound the scan. Other conditions are tested
+//! on the index keys first and then on the rows. The values of an array condition are searched one after the other.
 
 mod column_range;
 mod nearest;
@@ -35,12 +34,13 @@ use redoubt_plan::scan::IndexScan;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use redoubt_txn::Isolation;
 
-/// The first visit to a page fetches at most so many rows, since one may be all that is wanted. Each visit that reaches its
-/// limit multiplies it by the same number.
+/// The first visit to a heap page fetches at most this many rows, since only one may be needed. Each visit that reaches
+/// its limit multiplies the limit by the same factor.
 const VISIT_GROWTH: usize = 6;
-/// Entries that are copied beyond those a LIMIT is expected to want, for dead rows and poor estimates.
+/// The number of index entries copied beyond those that a LIMIT is expected to need, to allow for dead rows and poor
+/// estimates.
 const SPARE_ENTRIES: usize = 12;
-/// The most bytes of copied entries, and of ranges, that a scan keeps between runs.
+/// The maximum buffer size, for copied entries and for ranges, that a scan retains between runs.
 pub(super) const KEPT_BYTES: usize = 2048;
 
 pub(crate) struct IndexScanState {
@@ -48,21 +48,21 @@ pub(crate) struct IndexScanState {
     tally: ScanTally,
     table: Option<TableReader>,
     scan: Option<BTreeScan>,
-    /// The scan is in one of the ranges.
+    /// Whether the scan is positioned in one of the ranges.
     is_in_range: bool,
-    /// In place of a scan, in an index that is searched.
+    /// The GiST search, which is used instead of `scan` for a GiST index.
     search: Option<Box<search::Searching>>,
     nearest: Option<Box<NearestSearch>>,
     ranges: KeyRanges,
     ahead: ReadAhead,
     filter: Vec<ColumnFilter>,
     recheck: Recheck,
-    /// What is decoded of each row under that, before the filter.
+    /// The columns decoded from each row before the filter, which depend on `recheck`.
     columns: Vec<(i16, Slot)>,
     started: bool,
-    /// The rows of the entries up to the scan's current one.
+    /// The heap rows fetched for the entries up to the scan's current one.
     rows: BlockRows,
-    /// The most rows that the next visit to a page fetches, and that any does.
+    /// The maximum number of rows for the next visit to a heap page, and for any visit.
     visit_rows: usize,
     max_visit_rows: usize,
     buf: FetchBuf<Partial>,
@@ -108,7 +108,7 @@ impl IndexScanState {
         Ok(())
     }
 
-    /// Computes the ranges and goes to the first.
+    /// Computes the key ranges and starts the first.
     #[inline(never)]
     fn start<'a>(&mut self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<()> {
         self.open_table(x, node)?;
@@ -120,7 +120,8 @@ impl IndexScanState {
             self.only.iter_mut().for_each(|only| only.choose(node, &self.columns));
         }
         self.only.iter_mut().for_each(IndexOnly::forget);
-        // A row that is fetched early would be locked though nobody reads it, or show stamps that have changed since.
+        // A row fetched early would be predicate-locked although it is never read, or show outdated `xmax`, `cmin` or
+        // `cmax` values.
         let goes_singly = !self.filter.is_empty()
             || x.ctx.storage.txn.isolation() == Isolation::Serializable
             || node.scan.system.iter().any(|(attno, _)| (-5..=-3).contains(attno));
@@ -134,7 +135,7 @@ impl IndexScanState {
         self.next_range(x, node)
     }
 
-    /// Goes to the next range, if there is one.
+    /// Starts the next key range, if there is one.
     fn next_range(&mut self, x: &mut Exec<'_>, node: &IndexScan) -> PgResult<()> {
         if self.ranges.left().len() > 1
             && let window @ 1.. = self.ahead.step(x.ctx.storage.engine.pool())
@@ -173,7 +174,7 @@ impl IndexScanState {
         Ok(())
     }
 
-    /// Goes on in the index. Gives the answer of [`Node::next`], or nothing if it has filled `rows`.
+    /// Advances in the index. Returns the result for [`Node::next`], or `None` if it has filled `rows` instead.
     #[inline(never)]
     fn next_entries<'a>(&mut self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<Option<bool>> {
         match &node.index.form {

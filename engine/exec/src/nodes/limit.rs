@@ -1,4 +1,4 @@
-//! Limit: OFFSET and LIMIT, computed when the node starts; rows are fetched only as far as needed.
+//! The Limit node. OFFSET and LIMIT are evaluated when it starts, and it fetches only as many rows as needed.
 
 use crate::exec::Exec;
 use crate::keys::same_key;
@@ -13,9 +13,9 @@ pub(crate) struct LimitState {
     id: NodeId,
     child: PlanState,
     phase: Phase,
-    /// Rows still to deliver; `None` is no limit.
+    /// The number of rows still to return. `None` means no limit.
     left: Option<u64>,
-    /// WITH TIES: the last row's keys.
+    /// For WITH TIES, the keys of the last row.
     last: Vec<Datum>,
 }
 
@@ -23,7 +23,7 @@ pub(crate) struct LimitState {
 enum Phase {
     Start,
     Running,
-    /// Only rows that tie with the last one.
+    /// The limit has been reached. Only rows that tie with the last one are returned.
     Ties,
     Done,
 }
@@ -53,7 +53,7 @@ impl LimitState {
     }
 }
 
-/// The node's part of the plan.
+/// Returns the plan of a Limit node.
 fn limit_of<'a>(x: &Exec<'a>, id: NodeId) -> &'a Limit {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::Limit(node) => node,

@@ -1,4 +1,4 @@
-//! LockRows: FOR UPDATE and its kin.
+//! The LockRows node, for FOR UPDATE and the other locking clauses.
 
 use crate::context::OpenTable;
 use crate::exec::Exec;
@@ -15,19 +15,19 @@ use redoubt_txn::{Isolation, LockWait, RowLockMode};
 pub(crate) struct LockRowsState {
     id: NodeId,
     child: PlanState,
-    /// The child's row as it came, while a newer version takes its place.
+    /// The child's original row, saved while a newer version is in the slots.
     original: Option<Vec<Datum>>,
-    /// For each lock, the table of its last row.
+    /// For each lock, the open table of the last row that it locked.
     tables: Vec<Option<(Oid, OpenTable)>>,
 }
 
-/// What came of locking one of a row's tables.
+/// The outcome of locking the row of one table.
 enum Locked {
-    /// It is locked as it was found, or there is nothing to lock.
+    /// The version that was read is locked, or there is nothing to lock.
     AsIs,
-    /// A newer version is locked.
+    /// A newer version was locked.
     Newer(Candidate),
-    /// The row is to be left out.
+    /// The row must be skipped.
     Skip,
 }
 
@@ -36,7 +36,7 @@ impl LockRowsState {
         LockRowsState { id, child, original: None, tables: Vec::new() }
     }
 
-    /// Locks the current row; false if it is to be left out.
+    /// Locks the current row. Returns false if it must be skipped.
     fn lock_row(&mut self, x: &mut Exec<'_>, node: &LockRows) -> PgResult<bool> {
         let mut newer = Vec::new();
         self.tables.resize(node.locks.len(), None);
@@ -55,7 +55,7 @@ impl LockRowsState {
 }
 
 fn lock_table_row(x: &Exec<'_>, lock: &RowLock, open: &mut Option<(Oid, OpenTable)>) -> PgResult<Locked> {
-    // Null-extended by an outer join.
+    // The table's row was null-extended by an outer join.
     let Datum::Tid(place) = x.get(lock.ctid) else { return Ok(Locked::AsIs) };
     let tid = Tid::new(place.block, place.slot);
     let relid = lock.tree.as_ref().map_or(Ok(lock.relid), |tree| x.get(tree.tableoid).as_oid())?;
@@ -87,7 +87,8 @@ fn lock_table_row(x: &Exec<'_>, lock: &RowLock, open: &mut Option<(Oid, OpenTabl
             code::LOCK_NOT_AVAILABLE,
             format!("could not obtain lock on row in relation \"{}\"", table.name),
         )),
-        // Changed by this transaction since the statement began or the cursor was opened: gone, as far as it is concerned.
+        // This transaction has changed the row since the statement began or the cursor was opened, so it is treated as
+        // deleted.
         TmResult::SelfModified { .. } | TmResult::Invisible => Ok(Locked::Skip),
         TmResult::Updated { .. } | TmResult::Deleted { .. } if repeatable => Err(PgError::new(
             code::T_R_SERIALIZATION_FAILURE,
@@ -100,7 +101,7 @@ fn lock_table_row(x: &Exec<'_>, lock: &RowLock, open: &mut Option<(Oid, OpenTabl
 impl Node for LockRowsState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::LockRows(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        // As one that writes, the command counts.
+        // Mark the command ID as used, as for a command that writes.
         x.ctx.storage.txn.command_for_write();
         loop {
             if let Some(values) = self.original.take() {

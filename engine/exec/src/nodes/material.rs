@@ -1,4 +1,4 @@
-//! Material: keeps its input's rows, so that a rescan need not compute them again.
+//! The Material node, which stores its input's rows so that a rescan need not recompute them.
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};

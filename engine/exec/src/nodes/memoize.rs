@@ -1,4 +1,4 @@
-//! Memoize: caches its input's rows by the outer values that they depend on. A full cache is emptied.
+//! The Memoize node, which caches its input's rows by the outer values that they depend on. A full cache is emptied.
 
 use crate::exec::Exec;
 use crate::keys::hash_keys;
@@ -15,11 +15,11 @@ use rustc_hash::FxHashMap;
 pub(crate) struct MemoizeState {
     id: NodeId,
     child: PlanState,
-    /// Complete results by the hash of their key.
+    /// The complete results, keyed by the hash of their cache key.
     cache: FxHashMap<u64, Entry>,
     held: Option<Reservation>,
     scan: Scan,
-    /// The child has run, and must start over before it is asked again.
+    /// Whether the child has run, and so must be rescanned before it is called again.
     used: bool,
     counts: CacheCounts,
 }
@@ -39,7 +39,7 @@ enum Scan {
         hash: u64,
         entry: Entry,
     },
-    /// The rows do not fit.
+    /// The rows do not fit in the cache, and are passed through.
     Passing,
 }
 
@@ -64,7 +64,7 @@ impl MemoizeState {
     fn start(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         let values = self.keys(x).iter().map(|key| (key.equality.type_oid, x.get(key.slot)));
         let hash = hash_keys(values.clone());
-        // Equal is not enough: the subquery may tell 1.0 from 1.00.
+        // The keys must be identical, not just equal: the subquery may distinguish 1.0 from 1.00.
         let is_same = |entry: &Entry| {
             values.clone().zip(&entry.key).all(|((type_oid, a), b)| same_datum(type_oid, a, b))
         };
@@ -102,7 +102,7 @@ impl MemoizeState {
         self.held = None;
     }
 
-    /// The result that is being read is complete.
+    /// Adds the current result to the cache, once it is complete.
     fn finish(&mut self, x: &mut Exec<'_>) {
         if let Scan::Filling { hash, entry } = std::mem::replace(&mut self.scan, Scan::Passing) {
             self.cache.insert(hash, entry);

@@ -1,6 +1,6 @@
-//! MergeAppend: the rows of sorted children in their common order.
+//! The MergeAppend node, which merges the rows of sorted children.
 //!
-//! The children write the same slots, so that the next row of each is kept aside until its turn comes.
+//! All children write the same slots, so each child's next row is buffered until it is returned.
 
 use super::append::Members;
 use crate::exec::Exec;
@@ -15,10 +15,10 @@ use std::cmp::Ordering;
 pub(crate) struct MergeAppendState {
     id: NodeId,
     members: Members,
-    /// Each chosen child's next row; `None` when it has no more.
+    /// The next row of each chosen child, or `None` if it has no more.
     rows: Vec<Option<Kept>>,
     started: bool,
-    /// The child whose row was delivered last, and whose next one has to be fetched.
+    /// The child whose row was returned last, and whose next row must be fetched.
     taken: Option<usize>,
 }
 

@@ -1,10 +1,10 @@
-//! MergeJoin: two inputs sorted by the keys.
+//! The MergeJoin node, which joins two inputs sorted by the join keys.
 //!
-//! Inner rows with equal keys are gathered into a group, which is gone through for each outer row
-//! with those keys; nothing is read twice. A row with a NULL key matches nothing.
+//! Inner rows with equal keys are collected into a group, which is scanned for each outer row with those keys, so no
+//! input is read twice. A row with a NULL key matches nothing.
 //!
-//! An input that is a join counts on finding its last row in the slots when it goes on. Rows of the group and NULLs are
-//! written over it, so it is put back first.
+//! An input that is itself a join expects its last row to be in the slots when it resumes. Group rows and NULLs
+//! overwrite that row, so it is restored first.
 
 use super::nested_loop::null_slots;
 use crate::exec::Exec;
@@ -25,17 +25,17 @@ pub(crate) struct MergeJoinState {
     inner: PlanState,
     phase: Phase,
     outer_keys: Vec<Datum>,
-    /// The outer row, kept while unmatched inner rows are delivered in between.
+    /// The outer row, saved while unmatched inner rows are returned.
     outer_row: RowStore,
     matched: bool,
-    /// The next inner row, read ahead.
+    /// The next inner row, which has been read ahead.
     ahead: Option<Row>,
     inner_done: bool,
-    /// Inner rows with equal keys, and those keys.
+    /// The current group of inner rows with equal keys, and those keys.
     group: TupleStore,
     group_keys: Vec<Datum>,
     group_matched: Vec<bool>,
-    /// Where in the group the outer row is, or where its unmatched rows are being delivered.
+    /// The position in the group, while matching the outer row or returning unmatched rows.
     at: usize,
 }
 
@@ -48,13 +48,13 @@ struct Row {
 enum Phase {
     /// Fetch an outer row.
     NextOuter,
-    /// The group has the outer row's keys.
+    /// Match the outer row against the group, which has the same keys.
     Group,
-    /// Deliver the group's unmatched rows, then seek.
+    /// Return the group's unmatched rows, then seek.
     FlushGroup,
-    /// Move the inner side up to the outer row.
+    /// Advance the inner side to the outer row's keys.
     Seek,
-    /// The outer side is used up: deliver what is left of the inner one.
+    /// The outer side is exhausted: return the remaining inner rows.
     Drain,
 }
 
@@ -77,7 +77,7 @@ impl MergeJoinState {
         }
     }
 
-    /// Reads an inner row ahead, if none is.
+    /// Reads the next inner row ahead, unless one is already buffered.
     fn fill_ahead(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         if self.ahead.is_some() || self.inner_done {
             return Ok(());
@@ -97,7 +97,7 @@ impl MergeJoinState {
         Ok(())
     }
 
-    /// Fetches an outer row and decides what to do with it; false at the end.
+    /// Fetches an outer row and chooses the next phase. Returns false at the end.
     fn next_outer(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         if !self.outer.next(x)? {
             return Ok(false);
@@ -122,7 +122,7 @@ impl MergeJoinState {
         Ok(true)
     }
 
-    /// The next row of the group that matches the outer row.
+    /// Loads the group's next row that matches the outer row. Returns false if there is none.
     fn next_in_group(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = merge_join(x, self.id);
         while self.at < self.group.len() {
@@ -142,7 +142,8 @@ impl MergeJoinState {
         Ok(false)
     }
 
-    /// The next inner row of the finished group that matched nothing, if such rows are wanted.
+    /// Loads the finished group's next unmatched row, if the join returns such rows. Otherwise clears the group and
+    /// returns false.
     fn next_flushed(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = merge_join(x, self.id);
         while fills_inner(node.join) && self.at < self.group.len() {
@@ -160,9 +161,9 @@ impl MergeJoinState {
         Ok(false)
     }
 
-    /// Looks for the outer row's group. True if a row is to be delivered on the way.
+    /// Searches for the outer row's group. Returns true if an unmatched row must be returned first.
     fn seek(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        // Nothing equals a key with a NULL.
+        // A key that contains a NULL matches nothing.
         if !self.outer_keys.iter().any(Datum::is_null)
             && let Some(delivers) = self.bring_up(x)?
         {
@@ -177,7 +178,8 @@ impl MergeJoinState {
         Ok(false)
     }
 
-    /// Brings the inner side up to the outer row, and says whether that delivers a row; nothing if no inner row fits.
+    /// Advances the inner side to the outer row's keys, and returns whether that produced an output row. Returns `None`
+    /// if no inner row matches.
     fn bring_up(&mut self, x: &mut Exec<'_>) -> PgResult<Option<bool>> {
         let node = merge_join(x, self.id);
         loop {
@@ -232,7 +234,7 @@ impl MergeJoinState {
         Ok(())
     }
 
-    /// Puts the outer row back after unmatched inner rows were delivered in its place.
+    /// Restores the outer row to its slots, after unmatched inner rows have been returned.
     fn restore_outer(&self, x: &mut Exec<'_>) {
         if self.outer_row.len() == 1 {
             let slots = &x.plan.nodes[self.outer.id().index()].live;
@@ -274,7 +276,7 @@ fn load(x: &mut Exec<'_>, id: NodeId, values: &[Datum]) {
     }
 }
 
-/// Compares an outer row's keys with an inner row's, in the order of the inputs.
+/// Compares an outer row's keys with an inner row's, in the inputs' sort order.
 fn compare_keys(x: &Exec<'_>, keys: &[MergeKey], outer: &[Datum], inner: &[Datum]) -> PgResult<Ordering> {
     for (key, (outer, inner)) in keys.iter().zip(outer.iter().zip(inner)) {
         let (order, is_reversed) = match (outer.is_null(), inner.is_null()) {
@@ -288,7 +290,7 @@ fn compare_keys(x: &Exec<'_>, keys: &[MergeKey], outer: &[Datum], inner: &[Datum
     Ok(Ordering::Equal)
 }
 
-/// Compares values of one operator family.
+/// Compares an outer and an inner value whose types belong to one operator family.
 fn compare_sides(x: &Exec<'_>, key: &MergeKey, outer: &Datum, inner: &Datum) -> PgResult<Ordering> {
     if let Some(operators) = &key.operators {
         let pair = [outer.clone(), inner.clone()];

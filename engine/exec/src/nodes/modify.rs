@@ -1,4 +1,4 @@
-//! ModifyTable: INSERT, UPDATE, DELETE.
+//! The ModifyTable node, for INSERT, UPDATE, DELETE and MERGE.
 
 mod change;
 mod conflict;
@@ -33,53 +33,53 @@ use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 
 pub use feed::{Feed, RowSource};
 
-/// The most that a buffer of an idle execution keeps.
+/// The maximum buffer size that an idle execution retains.
 const KEPT_BUFFER_BYTES: usize = 1024;
 
 pub(crate) struct ModifyTableState {
     id: NodeId,
     child: LookAhead,
     target: Option<Box<Target>>,
-    /// The tables of an inheritance tree, those that a row was met of.
+    /// The tables of an inheritance tree, each opened when its first row is reached.
     tables: Vec<Option<Box<Target>>>,
-    /// The same for foreign tables.
+    /// The indices of the tree's foreign tables for which a row has been reached.
     foreign_tables: std::collections::BTreeSet<usize>,
     has_begun: bool,
     done: bool,
-    /// Partitions that rows have gone to.
+    /// The partitions that rows have been routed to.
     leaves: Vec<Option<Box<Target>>>,
-    /// The child's row as it came, while another version of it takes its place.
+    /// The child's original row, saved while another version of it is in the slots.
     original: Option<Vec<Datum>>,
-    /// MERGE: why the last row could not be changed.
+    /// For MERGE, why the last row could not be changed.
     missed: Option<merge::Missed>,
-    /// MERGE: which clauses the child's row is for.
+    /// For MERGE, the kind of WHEN clauses that apply to the child's row.
     match_kind: MatchKind,
-    /// MERGE: the source's row has lost its match, and is still to be handled.
+    /// For MERGE, whether the source row has lost its match and must still be processed as unmatched.
     has_lone_source: bool,
 }
 
-/// The target, open for writing.
+/// The target table and its indexes, open for writing.
 pub(crate) struct Target {
     table: TableReader,
-    /// In step with `ModifyTable::indexes`.
+    /// The open indexes, parallel to `ModifyTable::indexes`.
     indexes: Vec<OpenIndex>,
-    /// The same.
+    /// The leaf hint for each index.
     leaf_hints: Vec<LeafHint>,
-    /// All columns, and the old row's slots for them.
+    /// The attribute number and old-row slot of every column.
     old_columns: Vec<(i16, Slot)>,
-    /// See [`change::is_blind`].
+    /// See [`update_delete::is_blind_write`].
     is_blind: bool,
-    /// Where new rows are made.
+    /// The buffer in which new tuples are formed.
     tuple: Vec<u8>,
-    /// Where old rows are fetched.
+    /// The buffer into which old tuples are fetched.
     old: FetchBuf<Partial>,
-    /// Where they are fetched when they are locked.
+    /// The buffer into which old tuples are fetched when they are locked.
     locked: FetchBuf,
-    /// Where index keys are made.
+    /// The buffer in which index keys are built.
     key: Vec<u8>,
-    /// Where what is stored along with them is.
+    /// The buffer in which index payloads are built.
     payload: Vec<u8>,
-    /// Where GIN entries wait, if they may.
+    /// The pending GIN entries, if batching them is allowed.
     gin_batch: Option<GinBatch>,
 }
 
@@ -114,7 +114,8 @@ impl Target {
         x.ctx.storage.txn.note_target(heap.table(), storage.chain([heap.node()]));
     }
 
-    /// Ends a run; says whether it can serve the next. An index of vectors has settings and nodes of this one.
+    /// Ends a run, and returns whether the target can be reused. It cannot with a vector index, which retains this
+    /// run's settings and nodes.
     fn reset(&mut self) -> bool {
         self.old.reset();
         self.locked.reset();
@@ -146,7 +147,7 @@ impl ModifyTableState {
         }
     }
 
-    /// Goes to the child's next row; false at the end.
+    /// Fetches the child's next row. Returns false at the end.
     fn next_source_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = modify_table(x, self.id);
         loop {
@@ -165,7 +166,7 @@ impl ModifyTableState {
         }
     }
 
-    /// Handles the child's current row; says whether a row was changed.
+    /// Applies `operation` to the child's current row. Returns whether a row was changed.
     fn change_row<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -198,12 +199,12 @@ fn modify_table<'a>(x: &Exec<'a>, id: NodeId) -> &'a ModifyTable {
     }
 }
 
-/// A row has been changed: counts it, and lets views check it. Says whether RETURNING delivers it.
+/// Counts a changed row and checks it against views' CHECK OPTION. Returns whether RETURNING outputs it.
 fn finish_row<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
     finish_action(x, node, node.operation)
 }
 
-/// The same for one of several things that a statement does.
+/// Like `finish_row`, for one of several actions that a statement can perform.
 fn finish_action<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandType) -> PgResult<bool> {
     x.processed += u64::from(node.sets_tag);
     if action != CommandType::Delete {
@@ -229,7 +230,7 @@ fn deliver_system_of(x: &mut Exec<'_>, node: &ModifyTable, tid: Tid, tuple: Part
     }
 }
 
-/// The child's ctid column.
+/// Returns the TID in the child's ctid column.
 fn row_place(x: &Exec<'_>, node: &ModifyTable) -> PgResult<Tid> {
     let slot = node.ctid.ok_or_else(|| PgError::internal("UPDATE and DELETE know their rows by ctid"))?;
     match x.get(slot) {
@@ -246,7 +247,7 @@ impl Node for ModifyTableState {
         let node = modify_table(x, self.id);
         if !self.has_begun {
             self.has_begun = true;
-            // The command counts even if it finds no row, as rows' `cmin` shows.
+            // The command ID is consumed even if no row is found, which later rows' `cmin` reveals.
             x.ctx.storage.txn.command_for_write();
             x.before_statement(node)?;
             if let Some(kept) = &self.target {
@@ -266,7 +267,7 @@ impl Node for ModifyTableState {
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        // Every field is named, so that none outlives its run unnoticed.
+        // The pattern lists every field, so that a new one cannot be left out of the reset.
         #[rustfmt::skip]
         let Self {
             id: _, child, target, tables, foreign_tables, has_begun, done, leaves, original, missed, match_kind, has_lone_source,
@@ -281,7 +282,7 @@ impl Node for ModifyTableState {
 }
 
 impl ModifyTableState {
-    /// Changes rows until one is to be returned; false at the end.
+    /// Changes rows until one has to be returned. Returns false at the end.
     fn next_changed<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         if node.operation == CommandType::Merge {
             return self.next_merged(x, node);
@@ -307,7 +308,7 @@ impl ModifyTableState {
             Some(target) => target,
             None => Target::open(x, node)?,
         };
-        // Without RETURNING, this call sees all rows.
+        // Without RETURNING, this one call processes all rows.
         if node.operation == CommandType::Insert
             && !node.returning
             && node.conflict.is_none()

@@ -1,4 +1,4 @@
-//! NestedLoop.
+//! The NestedLoop node.
 
 use crate::exec::Exec;
 use crate::look_ahead::{LookAhead, add_first_scans, is_order_free};
@@ -13,12 +13,12 @@ pub(crate) struct NestedLoopState {
     id: NodeId,
     outer: LookAhead,
     inner: PlanState,
-    /// The outer slots hold a row whose inner rows are being read.
+    /// Whether the outer slots contain a row whose inner rows are being read.
     open: bool,
     matched: bool,
-    /// The inner input has been read before and must start over.
+    /// Whether the inner input has been read before, and so must be rescanned.
     used: bool,
-    /// What changed outside since the inner input last started.
+    /// The outer slots that have changed since the inner input was last started.
     changed: SlotSet,
 }
 
@@ -41,7 +41,7 @@ fn add_lookups(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookups) -> PgResult<
     add_first_scans(x, node.inner, lookups)
 }
 
-/// Whether an inner input without rows stays so, and nothing would show that the other outer rows are not read.
+/// Whether an empty inner input will stay empty, and skipping the remaining outer rows has no observable effect.
 fn ends_with_empty(x: &Exec<'_>, inner: NodeId) -> PgResult<bool> {
     Ok(matches!(x.plan.nodes[inner.index()].kind, NodeKind::Material(_))
         && x.plan.read_only
@@ -111,7 +111,7 @@ impl Node for NestedLoopState {
     }
 }
 
-/// Makes all columns that a node delivers NULL: its side of an outer join has no match.
+/// Sets all of a node's output columns to NULL, because its side of an outer join has no match.
 pub(crate) fn null_slots(x: &mut Exec<'_>, id: NodeId) {
     for slot in &x.plan.nodes[id.index()].live {
         x.frame[slot.index()].set(Datum::Null);

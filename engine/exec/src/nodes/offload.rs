@@ -1,4 +1,4 @@
-//! Offload: a subtree that another executor runs.
+//! The Offload node, whose subtree is run by another executor.
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState, build};
@@ -9,16 +9,16 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 pub(crate) struct OffloadState {
     id: NodeId,
     rows: Option<Rows>,
-    /// A row has been delivered, or a node has failed here: the subtree cannot run again.
+    /// Whether falling back is no longer possible, because a row has been returned or a row executor node has failed.
     is_final: bool,
     done: bool,
 }
 
-/// Who runs the subtree.
+/// The executor that is running the subtree.
 enum Rows {
-    /// The other executor.
+    /// The rows of the executor that the subtree was offloaded to.
     There(Box<dyn OffloadedRows>),
-    /// The subtree's own nodes, because the other one could not.
+    /// The row executor's own nodes, after the other executor has failed.
     Here(PlanState),
 }
 
@@ -32,7 +32,7 @@ impl OffloadState {
         child
     }
 
-    /// Starts the other executor, and asks it for the first row.
+    /// Starts the other executor and fetches the first row.
     fn start(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let (Some(executor), Some(plan)) = (x.ctx.storage.offload, x.shared_plan) else {
             return Err(PgError::internal("a plan has a part for an executor that is not there"));
@@ -56,7 +56,7 @@ impl OffloadState {
         found
     }
 
-    /// The next row; false at the end.
+    /// Fetches the next row, falling back to the row executor if necessary. Returns false at the end.
     fn step(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let child = self.child(x);
         let found = match &mut self.rows {
@@ -69,7 +69,7 @@ impl OffloadState {
         if self.is_final || !may {
             return Err(error);
         }
-        // The other executor ends first, and gives back what it holds.
+        // Stop the other executor first, so that it releases its resources.
         self.rows = None;
         let mut node = PlanState::new(x.plan, child);
         let found = node.next(x);

@@ -1,4 +1,4 @@
-//! Nodes that only pass rows on.
+//! Nodes that pass their child's rows through.
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
@@ -6,7 +6,7 @@ use crate::table::TableRow;
 use redoubt_error::PgResult;
 use redoubt_plan::{Plan, SlotSet};
 
-/// A node that adds nothing but a filter: SubqueryScan, Hash.
+/// The state of a node that at most filters its child's rows: SubqueryScan or Hash.
 pub(crate) struct PassState {
     child: PlanState,
 }

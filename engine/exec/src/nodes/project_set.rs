@@ -1,4 +1,4 @@
-//! ProjectSet: set-returning functions in the target list, in lock step.
+//! The ProjectSet node, which evaluates the target list's set-returning functions in lockstep.
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
@@ -10,7 +10,7 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 pub(crate) struct ProjectSetState {
     id: NodeId,
     child: PlanState,
-    /// The rows of each call for the current input row; `None` when used up.
+    /// The remaining rows of each call for the current input row. `None` once exhausted.
     rows: Vec<Option<Rows>>,
     active: bool,
 }
@@ -64,7 +64,7 @@ impl Node for ProjectSetState {
     }
 }
 
-/// Takes the next value of a set. If the function has handed over its store, the set continues with that store's rows.
+/// Returns the next value of a set. If the function returned a tuple store, the set continues with that store's rows.
 #[inline]
 fn next_value(rows: &mut Rows) -> Option<PgResult<Datum>> {
     match rows.next() {

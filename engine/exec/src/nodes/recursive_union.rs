@@ -1,5 +1,5 @@
-//! RecursiveUnion: the recursive term over and over, each time on the rows that the last time
-//! yielded, until there are none.
+//! The RecursiveUnion node. It runs the recursive term repeatedly on the rows of the previous iteration, until an
+//! iteration returns none.
 
 use crate::exec::Exec;
 use crate::keys::{hash_collated, same_key};
@@ -15,9 +15,9 @@ pub(crate) struct RecursiveUnionState {
     start: PlanState,
     step: PlanState,
     recursing: bool,
-    /// The rows of this round, which the next works on.
+    /// The rows of this iteration, which become the next one's working table.
     next_table: TupleStore,
-    /// UNION: all rows so far.
+    /// For UNION, all rows returned so far.
     seen: Option<RowSet>,
 }
 
@@ -33,7 +33,7 @@ impl RecursiveUnionState {
         }
     }
 
-    /// Whether the current row is new; remembers it.
+    /// Whether the current row has not been seen before. Records it as seen.
     fn is_new(&mut self, x: &Exec<'_>, node: &RecursiveUnion) -> PgResult<bool> {
         let Some(keys) = &node.distinct else { return Ok(true) };
         let work = &x.ctx.storage.work;
@@ -70,7 +70,7 @@ impl Node for RecursiveUnionState {
                 }
                 continue;
             }
-            // The recursive term runs at least once: it may make rows of an empty working table.
+            // The recursive term runs at least once, since it may produce rows from an empty working table.
             if self.recursing && self.next_table.is_empty() {
                 return Ok(false);
             }

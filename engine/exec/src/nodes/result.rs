@@ -1,4 +1,4 @@
-//! Result: one row, or the child's rows, under a condition that is tested once.
+//! The Result node. It returns one row, or its child's rows, subject to a one-time filter.
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
@@ -9,7 +9,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 pub(crate) struct ResultState {
     id: NodeId,
     child: Option<PlanState>,
-    /// The condition has been tested and holds.
+    /// Whether the one-time filter has been evaluated and is true.
     open: bool,
     done: bool,
 }

@@ -1,6 +1,6 @@
-//! TABLESAMPLE: which rows of a table a scan gives (PostgreSQL's `bernoulli.c` and `system.c`).
+//! TABLESAMPLE: selects the rows that a scan returns (PostgreSQL's `bernoulli.c` and `system.c`).
 //!
-//! A row is chosen by a hash of where it stands and the seed, so that the same seed chooses the same places.
+//! A row is selected by a hash of its TID and the seed, so the same seed selects the same TIDs.
 
 use crate::exec::Exec;
 use redoubt_access::Tid;
@@ -10,16 +10,17 @@ use redoubt_functions::random::Prng;
 use redoubt_functions::{Datum, hash_float, hash_words};
 use redoubt_plan::scan::Sample;
 
-/// The choice of one scan.
+/// The sampling parameters of one scan.
 pub(crate) struct Sampling {
     method: SampleMethod,
-    /// Hashes below it are chosen, of 2^32.
+    /// Rows whose 32-bit hash is below this value are selected.
     cutoff: u64,
     seed: u32,
 }
 
 impl Sampling {
-    /// Evaluates the clause's arguments. Without REPEATABLE the seed is drawn once, so that a rescan has the same rows.
+    /// Evaluates the clause's arguments. Without REPEATABLE, a random seed is chosen once, so that a rescan returns the
+    /// same rows.
     ///
     /// # Errors
     /// `2202H` and `2202G` for arguments that are NULL or out of range.
@@ -50,7 +51,7 @@ impl Sampling {
         Ok(Sampling { method: sample.method, cutoff, seed })
     }
 
-    /// Whether a place is chosen.
+    /// Whether the row at this TID is in the sample.
     pub(crate) fn chooses(&self, tid: Tid) -> bool {
         let hash = match self.method {
             SampleMethod::Bernoulli => hash_words(&[tid.block, u32::from(tid.slot), self.seed]),
@@ -75,7 +76,7 @@ mod tests {
                 (0..10_000).filter(|at| sampling.chooses(Tid::new(at / 100, (at % 100) as u16 + 1))).count();
             assert!((least..=most).contains(&chosen), "{percent}%: {chosen}");
         }
-        // SYSTEM takes whole blocks.
+        // SYSTEM selects whole blocks.
         let sampling = Sampling { method: SampleMethod::System, cutoff: 1 << 31, seed: 7 };
         for block in 0..100 {
             let first = sampling.chooses(Tid::new(block, 1));

@@ -1,4 +1,5 @@
-//! `TABLESAMPLE system_rows (n)`: the first rows of a table's blocks in a random order. Other blocks are not read.
+//! `TABLESAMPLE system_rows (n)`: reads a table's blocks in random order until it has n rows. The other blocks are not
+//! read.
 
 use crate::exec::Exec;
 use crate::table::TableReader;
@@ -9,14 +10,14 @@ use redoubt_functions::random::Prng;
 use redoubt_plan::program::Value;
 use redoubt_plan::scan::ScanColumns;
 
-/// The order is drawn once, so that a rescan has the same rows.
+/// The state of a `system_rows` sample. The block order is chosen once, so that a rescan returns the same rows.
 pub(crate) struct RowsSample {
     blocks: u64,
     first: u64,
-    /// Coprime to `blocks`, so that each block comes once.
+    /// The step between blocks. It is coprime to `blocks`, so each block is visited once.
     stride: u64,
     blocks_read: u64,
-    /// None until the argument has been evaluated.
+    /// The number of rows still to return. `None` until the argument has been evaluated.
     rows_left: Option<i64>,
     block: Option<HeapScan>,
 }
@@ -33,7 +34,7 @@ impl RowsSample {
         (self.blocks_read, self.rows_left, self.block) = (0, None, None);
     }
 
-    /// Delivers the next row; false at the end.
+    /// Writes the next row to its slots. Returns false at the end.
     pub(crate) fn next<'a>(
         &mut self,
         x: &mut Exec<'a>,

@@ -1,4 +1,4 @@
-//! SeqScan.
+//! The SeqScan node.
 
 use crate::exec::Exec;
 use crate::node::Node;
@@ -13,9 +13,10 @@ use redoubt_error::PgResult;
 use redoubt_plan::scan::ScanColumns;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
-/// A scan tests stored bytes once it has decoded so many rows, and for as long as that rejects more rows than it passes.
+/// After decoding this many rows, a scan starts testing conditions on the stored bytes, and continues as long as that
+/// rejects more rows than it passes.
 const TRIAL_ROWS: u64 = 256;
-/// After giving that up, it tries again each time it has decoded so many.
+/// After abandoning those tests, the scan tries them again each time it has decoded this many rows.
 const RETRIAL_ROWS: u64 = 8192;
 
 pub(crate) struct SeqScanState {
@@ -23,12 +24,12 @@ pub(crate) struct SeqScanState {
     tally: ScanTally,
     table: Option<TableReader>,
     scan: Option<HeapScan>,
-    /// TABLESAMPLE, once its arguments are known.
+    /// The TABLESAMPLE state, once its arguments have been evaluated.
     sampling: Option<Sampling>,
     sample_seed: Option<u32>,
     rows_sample: Option<Box<RowsSample>>,
     pushdown: Option<Pushdown>,
-    /// Conditions for stored bytes, and how many more rows may pass them before they are given up.
+    /// The conditions to test on stored bytes, and how many more rows may pass them before they are abandoned.
     conditions: Option<(Pushdown, u64)>,
     decoded_rows: u64,
 }

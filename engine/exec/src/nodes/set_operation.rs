@@ -1,5 +1,5 @@
-//! SetOp: INTERSECT and EXCEPT, by counting each row on both sides: group by group where the input is sorted,
-//! in a hash table otherwise.
+//! The SetOp node, for INTERSECT and EXCEPT. It counts each row's occurrences on both sides: group by group if the
+//! input is sorted, and in a hash table otherwise.
 
 use crate::exec::Exec;
 use crate::keys::{hash_collated, same_key};
@@ -15,19 +15,19 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 pub(crate) struct SetOperationState {
     id: NodeId,
     child: PlanState,
-    /// Hashed: all groups, with what they take.
+    /// In hashed mode, all groups and their memory reservation.
     groups: Option<(Vec<Group>, Reservation)>,
     at: usize,
-    /// How often the group at `at` is still to be delivered.
+    /// The number of copies of the current group still to be returned.
     copies: u64,
-    /// Sorted: the first row of the next group, with its side.
+    /// In sorted mode, the first row of the next group, with its side.
     pending: Option<(Box<[Datum]>, usize)>,
     done: bool,
-    /// Sorted: the group being delivered.
+    /// In sorted mode, the group being returned.
     group: Option<Group>,
 }
 
-/// A row and how often each side has it.
+/// A distinct row and its number of occurrences on each side.
 struct Group {
     keys: Box<[Datum]>,
     counts: [u64; 2],
@@ -47,13 +47,13 @@ impl SetOperationState {
         }
     }
 
-    /// The current row's keys, and its side.
+    /// Returns the current row's keys and its side.
     fn row(&self, x: &Exec<'_>, node: &SetOperationNode) -> (Box<[Datum]>, usize) {
         let keys = node.keys.iter().map(|key| x.get(key.slot).clone()).collect();
         (keys, usize::from(matches!(x.get(node.flag), Datum::Int4(1))))
     }
 
-    /// Counts the rows of the next group of sorted input; nothing at the end.
+    /// Counts the rows of the next group of sorted input. Returns `None` at the end.
     fn next_group(&mut self, x: &mut Exec<'_>) -> PgResult<Option<Group>> {
         let node = set_operation(x, self.id);
         let (keys, side) = match self.pending.take() {
@@ -81,7 +81,7 @@ impl SetOperationState {
         Ok(Some(group))
     }
 
-    /// Delivers from sorted input.
+    /// Returns the next row in sorted mode.
     fn next_sorted(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = set_operation(x, self.id);
         while self.copies == 0 {
@@ -97,7 +97,8 @@ impl SetOperationState {
         Ok(true)
     }
 
-    /// Counts all rows in a hash table. The planner hashes what it expects to fit; it has to stay in memory.
+    /// Counts all rows in a hash table. It cannot spill; the planner chooses hashing only if it expects the table to
+    /// fit.
     fn count(&mut self, x: &mut Exec<'_>) -> PgResult<(Vec<Group>, Reservation)> {
         let node = set_operation(x, self.id);
         let mut index: HashTable<(u64, u32)> = HashTable::new();
@@ -123,7 +124,7 @@ impl SetOperationState {
             if let Some(error) = failure {
                 return Err(error);
             }
-            // A row that the left side does not have cannot come out.
+            // A row that is not on the left side can never be returned.
             if side == 1 {
                 continue;
             }
@@ -143,7 +144,7 @@ fn set_operation<'a>(x: &Exec<'a>, id: NodeId) -> &'a SetOperationNode {
     }
 }
 
-/// How often a row comes out.
+/// Returns how many copies of a row are output.
 fn copies(node: &SetOperationNode, [left, right]: [u64; 2]) -> u64 {
     match (node.op, node.all) {
         (SetOp::Intersect, true) => left.min(right),

@@ -1,4 +1,4 @@
-//! Sort.
+//! The Sort node.
 
 use crate::exec::Exec;
 use crate::keys::{compare_key, sort_prefix};
@@ -19,14 +19,14 @@ use std::cmp::Ordering;
 pub(crate) struct SortState {
     id: NodeId,
     child: PlanState,
-    /// What is kept of each row: the keys come first.
+    /// The slots stored for each row, keys first.
     slots: Vec<Slot>,
     sorted: Option<ExternalSort<SortedRow>>,
-    /// Of an incremental sort: the row that begins the next batch.
+    /// For an incremental sort, the first row of the next batch.
     pending: Option<SortedRow>,
 }
 
-/// An incremental sort takes small groups together, until it has so many rows.
+/// An incremental sort combines small groups until a batch has this many rows.
 const MIN_BATCH: usize = 32;
 
 impl SortState {
@@ -47,7 +47,7 @@ impl SortState {
         let mut top: Option<TopItems<SortedRow>> = None;
         let presorted = &keys[..keys.partition_point(|key| key.presorted)];
         let (mut taken, mut last_group) = (0, None);
-        // The input goes on from the row that it left in the slots.
+        // The input expects its last row to be in the slots when it resumes.
         while self.pending.take().map(|row| row.load(x, slots)).is_some() || self.child.next(x)? {
             let prefix = sort_prefix(x, keys);
             if let (Some(top), []) = (&top, presorted)
@@ -70,7 +70,7 @@ impl SortState {
                 continue;
             }
             sort.push(row, &mut compare)?;
-            // Rows that cannot come out any more are not kept (as tuplesort.c's bounded sort).
+            // Discard rows that can no longer be among the first N (as tuplesort.c's bounded sort does).
             if let (Some(wanted), Some(rows)) = (wanted, sort.in_memory())
                 && (rows > wanted.saturating_mul(2) || rows > wanted && sort.is_full())
             {
@@ -102,7 +102,7 @@ fn sort_of<'a>(x: &Exec<'a>, id: NodeId) -> (&'a [SortKey], &'a Option<Bound>) {
     }
 }
 
-/// Such a key, as in `ORDER BY random()`, is computed anew for each row of an outer query.
+/// Whether a sort key is volatile, as in `ORDER BY random()`, and so is recomputed for each row of an outer query.
 fn is_computed_anew(x: &Exec<'_>, key: &SortKey) -> bool {
     let Expr::Var(var) = &key.expr else { return false };
     let RangeKind::Computed(exprs) = &x.plan.ranges[var.rt].kind else { return false };
@@ -110,7 +110,7 @@ fn is_computed_anew(x: &Exec<'_>, key: &SortKey) -> bool {
     redoubt_analyze::visit::any(value, &mut |node, depth| depth == 0 && properties::calls_volatile(node))
 }
 
-/// The number of rows wanted, if it is limited.
+/// Returns the number of rows needed, if the sort is bounded.
 fn row_bound<'a>(x: &mut Exec<'a>, bound: &'a Bound) -> PgResult<Option<usize>> {
     let mut number = |value: &'a redoubt_plan::program::Value| -> PgResult<Option<i64>> {
         Ok(match x.value(value)? {
@@ -148,8 +148,8 @@ fn compare_values(x: &Exec<'_>, keys: &[SortKey], left: &SortedRow, right: &Sort
     Ok(Ordering::Equal)
 }
 
-/// The slots to keep: the keys, then what else of the input is read from here on. The node's own `live`
-/// would not do: its projection reads input slots that nobody above wants.
+/// Returns the slots to store: the keys, then the child's other live slots. The node's own `live` is not enough,
+/// because its projection reads input slots that no parent needs.
 pub(super) fn stored_slots(x: &Exec<'_>, keys: &[SortKey], child: NodeId) -> Vec<Slot> {
     let mut slots: Vec<Slot> = keys.iter().map(|key| key.slot).collect();
     for slot in &x.plan.nodes[child.index()].live {
@@ -185,7 +185,7 @@ impl Node for SortState {
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        // A bounded sort may have thrown away what a new bound wants.
+        // A bounded sort may have discarded rows that a new bound needs.
         let (keys, bound) = sort_of(x, self.id);
         let is_passing = |key: &SortKey| {
             key.presorted || changed.contains(key.slot) || !changed.is_empty() && is_computed_anew(x, key)

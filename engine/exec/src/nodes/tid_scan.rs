@@ -1,4 +1,4 @@
-//! TidScan: rows by ctid, in ctid order, each once.
+//! The TidScan node, which fetches rows by ctid, in ctid order and without duplicates.
 
 use crate::exec::Exec;
 use crate::node::Node;
@@ -16,7 +16,7 @@ pub(crate) struct TidScanState {
     places: Option<Vec<Tid>>,
     next: usize,
     buf: FetchBuf,
-    /// Of a scan between bounds.
+    /// For a TID range scan, the range of ordinals and the heap scan.
     between: Option<(Range<u64>, HeapScan)>,
 }
 
@@ -26,7 +26,7 @@ impl TidScanState {
     }
 }
 
-/// The places that the conditions name now, in order, each once.
+/// Evaluates the conditions and returns their TIDs, sorted and without duplicates.
 fn places<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Vec<Tid>> {
     let mut places = Vec::new();
     let mut add = |value: &Datum| {
@@ -45,7 +45,7 @@ fn places<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Vec<Tid>> {
     Ok(places)
 }
 
-/// Whether the scan would read this place.
+/// Whether the scan would read this TID.
 pub(crate) fn reads<'a>(x: &mut Exec<'a>, node: &'a TidScan, place: Tid) -> PgResult<bool> {
     Ok(if node.tids[0].1.is_bound() {
         bounds(x, node)?.contains(&ordinal(place))
@@ -58,7 +58,7 @@ fn ordinal(place: Tid) -> u64 {
     u64::from(place.block) << u16::BITS | u64::from(place.slot)
 }
 
-/// The ordinals that all bounds allow.
+/// Returns the range of TID ordinals that satisfy all bounds.
 fn bounds<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Range<u64>> {
     let mut range = 0..u64::MAX;
     for (value, test) in &node.tids {

@@ -1,4 +1,4 @@
-//! TuplestoreScan: the rows of a trigger's transition table.
+//! The TuplestoreScan node, which reads a trigger's transition table.
 
 use crate::exec::Exec;
 use crate::interpret::row::check_not_dropped;

@@ -1,4 +1,4 @@
-//! Unique and Group: of adjacent rows with equal keys, the first.
+//! The Unique and Group nodes, which return the first of each run of adjacent rows with equal keys.
 
 use crate::exec::Exec;
 use crate::keys::same_key;
@@ -10,7 +10,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 pub(crate) struct UniqueState {
     id: NodeId,
     child: PlanState,
-    /// The keys of the row delivered last.
+    /// The keys of the last row returned.
     last: Option<Vec<Datum>>,
 }
 

@@ -1,4 +1,4 @@
-//! ValuesScan.
+//! The ValuesScan node.
 
 use crate::exec::Exec;
 use crate::node::Node;

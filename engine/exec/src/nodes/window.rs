@@ -1,4 +1,5 @@
-//! Window functions: a partition at a time, read as far ahead as the next result needs. Its rows are kept to its end.
+//! The window function node. It processes one partition at a time, reading only as far ahead as the next result needs.
+//! A partition's rows are stored until it ends.
 
 mod frame;
 mod functions;
@@ -15,13 +16,13 @@ use redoubt_plan::node::GroupKey;
 use redoubt_plan::window::{Bound, WindowFunction, Windowing};
 use redoubt_plan::{NodeId, NodeKind, Slot, SlotSet};
 
-/// A partition is read in steps that double, from so many rows.
+/// A partition is read in steps that double in size, starting with this many rows.
 const FIRST_ROWS: usize = 64;
 
 pub(crate) struct WindowState {
     id: NodeId,
     child: PlanState,
-    /// What is kept of each row.
+    /// The slots stored for each row.
     slots: Vec<Slot>,
     partition: Option<Partition>,
     /// The first row of the next partition.
@@ -34,31 +35,31 @@ pub(crate) struct WindowState {
 /// The rows of one partition.
 pub(crate) struct Partition {
     rows: TupleStore,
-    /// The row read last; none once all are read.
+    /// The last row read. `None` once the whole partition has been read.
     last: Option<Vec<Datum>>,
-    /// Per row, the number of its peer group.
+    /// The peer group number of each row.
     group_of: Vec<u32>,
-    /// Per peer group, its first row; then the number of rows.
+    /// The first row of each peer group, followed by the number of rows.
     group_starts: Vec<usize>,
-    /// The row to deliver next.
+    /// The index of the next row to return.
     next: usize,
-    /// Where the frame of the row before was: frames of RANGE only move forward.
+    /// The previous row's frame. RANGE frames only move forward from it.
     frame: (usize, usize),
     aggregates: Vec<Option<Running>>,
-    /// The aggregates' states and the numbers of peer groups.
+    /// The memory reserved for the aggregates' states and the peer group numbers.
     held: Reservation,
     /// NTILE's argument, and the first row in which it is not NULL.
     ntile: Vec<Option<(i64, usize)>>,
-    /// Per call of an extension's function, its results for all rows, once computed.
+    /// For each call of an extension's window function, its results for all rows, once computed.
     results: Vec<Vec<Datum>>,
-    /// The run condition has failed.
+    /// Whether the run condition has become false.
     is_spent: bool,
 }
 
-/// An aggregate that goes along with the frame.
+/// The state of an aggregate that moves with the frame.
 struct Running {
     state: CallState,
-    /// The rows it has taken in.
+    /// The range of rows aggregated so far, `from..upto`.
     from: usize,
     upto: usize,
 }
@@ -68,7 +69,7 @@ impl Partition {
         self.rows.len()
     }
 
-    /// The peers of a row, from and to before.
+    /// Returns the start and exclusive end of a row's peer group.
     fn peers(&self, row: usize) -> (usize, usize) {
         let group = self.group_of[row] as usize;
         (self.group_starts[group], self.group_starts[group + 1])
@@ -88,7 +89,7 @@ impl WindowState {
         }
     }
 
-    /// Begins the next partition; false if there is none.
+    /// Starts the next partition. Returns false if there is none.
     fn read_partition(&mut self, x: &mut Exec<'_>, node: &Windowing) -> PgResult<bool> {
         if self.slots.is_empty() {
             self.slots = kept_slots(x, node, self.child.id());
@@ -122,10 +123,10 @@ impl WindowState {
         Ok(true)
     }
 
-    /// Reads more of a partition; false if all was read before.
+    /// Reads more rows of a partition. Returns false if all had already been read.
     fn read_more(&mut self, x: &mut Exec<'_>, node: &Windowing, partition: &mut Partition) -> PgResult<bool> {
         let Some(mut last) = partition.last.take() else { return Ok(false) };
-        // The input goes on from the row that it left in the slots.
+        // The input expects its last row to be in the slots when it resumes.
         self.slots.iter().zip(&last).for_each(|(slot, value)| x.set(*slot, value.clone()));
         let Partition { rows, group_of, group_starts, held, .. } = partition;
         for _ in 0..rows.len().max(FIRST_ROWS) {
@@ -152,7 +153,7 @@ impl WindowState {
         Ok(true)
     }
 
-    /// The frame of a row, once a row beyond all that its functions look at has been read, or the partition's end.
+    /// Returns a row's frame, after reading past all rows that its functions need, or to the end of the partition.
     fn read_for<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -193,7 +194,7 @@ impl WindowState {
     }
 }
 
-/// A bound's offset; NULL if it has none.
+/// Evaluates a frame bound's offset. Returns NULL if it has none.
 fn offset<'a>(x: &mut Exec<'a>, bound: &'a Bound, which: &str) -> PgResult<Datum> {
     let (Bound::Preceding(value) | Bound::Following(value)) = bound else { return Ok(Datum::Null) };
     let value = x.value(value)?.clone();
@@ -213,7 +214,7 @@ fn offset<'a>(x: &mut Exec<'a>, bound: &'a Bound, which: &str) -> PgResult<Datum
     Ok(value)
 }
 
-/// The child's live slots, and those of the keys.
+/// Returns the slots to store: the child's live slots and those of the keys.
 fn kept_slots(x: &Exec<'_>, node: &Windowing, child: NodeId) -> Vec<Slot> {
     let mut slots: Vec<Slot> = x.plan.nodes[child.index()].live.to_vec();
     for key in node.partition.iter().chain(&node.order) {
@@ -221,7 +222,6 @@ fn kept_slots(x: &Exec<'_>, node: &Windowing, child: NodeId) -> Vec<Slot> {
             slots.push(key.slot);
         }
     }
-    // A node must keep something even if nobody reads its input.
     slots
 }
 

@@ -1,4 +1,4 @@
-//! Aggregates that storage can begin.
+//! Determines the aggregates that storage nodes can compute partially.
 
 use super::Translator;
 use redoubt_analyze::query::Expr;
@@ -8,16 +8,17 @@ use redoubt_plan::aggregate::AggStrategy;
 use redoubt_plan::scan::ScanColumns;
 use redoubt_plan::{NodeId, NodeKind};
 
-/// With more groups than these, few rows of a page are in the same.
+/// With more groups than this, few rows of a page share a group, so pushdown does not help.
 const MAX_GROUPS: f64 = 200.0;
-/// `count`, and `sum` and `avg` of exact numbers.
+/// The OIDs of `count`, and of `sum` and `avg` of exact numbers.
 const ADDING: [Oid; 10] = [2803, 2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
-/// `min` and `max` of integers, dates, timestamps and `numeric`.
+/// The OIDs of `min` and `max` of integers, dates, timestamps and `numeric`.
 const EXTREMES: [Oid; 14] =
     [2131, 2132, 2133, 2138, 2142, 2143, 2146, 2115, 2116, 2117, 2122, 2126, 2127, 2130];
 
 impl Translator<'_> {
-    /// What the node above a scan needs of each column, if it only groups by columns and totals columns, in any order.
+    /// Returns how the aggregate above a scan uses each column, if it only groups by and aggregates plain columns,
+    /// regardless of order.
     pub(super) fn roles(&self, id: NodeId, scan: &ScanColumns) -> Option<Vec<Role>> {
         let aggregation = self.plan.nodes.iter().find_map(|node| match &node.kind {
             NodeKind::Aggregate(aggregation) if aggregation.child == id => Some(aggregation),
@@ -41,7 +42,7 @@ impl Translator<'_> {
             }
             for arg in &call.args {
                 *roles.get_mut(usize::from(self.column(arg)?))? = match arg.ty().type_oid {
-                    // Which of 1.0 and 1.00 is the least depends on their order.
+                    // Which of 1.0 and 1.00 is returned as the minimum depends on their order.
                     types::NUMERIC if is_extreme && arg.ty().typmod < 0 => return None,
                     types::NUMERIC => Role::Decimal,
                     types::INT2 | types::INT4 | types::INT8 => Role::Signed,

@@ -1,4 +1,4 @@
-//! What happens to referencing rows when the row they refer to is deleted or gets another key.
+//! Foreign key actions, applied to referencing rows when the referenced row is deleted or its key changes.
 
 use super::Firing;
 use crate::context::ExecContext;
@@ -11,7 +11,7 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Firing<'_> {
-    /// Carries out a constraint's action.
+    /// Performs a foreign key's ON DELETE or ON UPDATE action.
     pub(super) fn act_on_referenced(
         &mut self,
         key: &ForeignKey,
@@ -22,7 +22,8 @@ impl Firing<'_> {
         if !key.is_partitioned {
             return Ok(());
         }
-        // Listed afterwards: one that the action has left out is still pending, since we hold the referenced table.
+        // List these afterwards. A partition that the action skipped is still pending detach, since the referenced
+        // table is locked.
         let pending = self.ctx.storage.relations.keys_of_pending_partitions(key)?;
         pending.iter().try_for_each(|key| self.act_on_referenced(key, old, new))
     }
@@ -30,7 +31,7 @@ impl Firing<'_> {
     fn act_on_table(&mut self, key: &ForeignKey, old: &[Datum], new: Option<&[Datum]>) -> PgResult<()> {
         let action = if new.is_some() { key.on_update } else { key.on_delete };
         match action {
-            // Another row may have taken the key over.
+            // Another row may now have the same key.
             ForeignAction::NoAction if !key.has_period && self.key_is_back(key, old)? => Ok(()),
             ForeignAction::NoAction | ForeignAction::Restrict => self.refuse_if_referenced(key, old, action),
             ForeignAction::Cascade => match new {
@@ -52,7 +53,7 @@ impl Firing<'_> {
             ForeignAction::SetNull => self.set_columns(key, old, new.is_none(), "NULL"),
             ForeignAction::SetDefault => {
                 self.set_columns(key, old, new.is_none(), "DEFAULT")?;
-                // The default may be the very key that has gone.
+                // The default may be the same key that was just removed.
                 if self.key_is_back(key, old)? { Ok(()) } else { self.refuse_if_referenced(key, old, action) }
             }
         }
@@ -66,7 +67,7 @@ impl Firing<'_> {
     ) -> PgResult<()> {
         let mut text = format!("SELECT 1 FROM {} x WHERE {}", table(key), key.referencing_condition);
         if let Some(condition) = key.same_key_condition.as_ref().filter(|_| key.has_period) {
-            // Other rows may have taken over the part of the period that a referencing row needs.
+            // Other rows may now cover the part of the period that a referencing row needs.
             let period = column(&key.definition.desc, key.columns[old.len() - 1]);
             let needed = format!("({period} OPERATOR(pg_catalog.*) ${})", old.len());
             text += &format!(" AND ({}) IS NOT TRUE", is_covered(key, &needed, condition));
@@ -105,7 +106,7 @@ impl Firing<'_> {
         self.run_action(key, &text, &referenced_types(key), old).map(drop)
     }
 
-    /// Runs a statement over the latest rows of the referencing table; says whether it returns a row.
+    /// Runs a statement over the latest rows of the referencing table. Returns whether it produces a row.
     fn run_action(
         &mut self,
         key: &ForeignKey,
@@ -116,7 +117,7 @@ impl Firing<'_> {
         self.run_at(key.table, Txn::latest_snapshot, text, types, params)
     }
 
-    /// Whether the referenced table has a row that satisfies a condition on these values; locks it.
+    /// Whether the referenced table has a row that satisfies a condition on these values. Locks that row.
     pub(super) fn find_by_query(
         &mut self,
         key: &ForeignKey,
@@ -125,7 +126,7 @@ impl Firing<'_> {
         values: &[Datum],
     ) -> PgResult<bool> {
         let snapshot = match key.referenced_is_partitioned {
-            // The latest rows at any isolation level, as they are the latest partitions.
+            // Use the latest rows at any isolation level, because the list of partitions is also the latest.
             true => Txn::latest_snapshot,
             false => Txn::statement_snapshot,
         };
@@ -136,7 +137,7 @@ impl Firing<'_> {
         self.run_at(key.referenced, snapshot, &text, types, values)
     }
 
-    /// Runs a statement as the owner of a table, up to its first row. The snapshot is taken after its locks.
+    /// Runs a statement as the owner of a table, up to its first row. The snapshot is taken after the locks.
     fn run_at(
         &mut self,
         table: Oid,
@@ -147,7 +148,7 @@ impl Firing<'_> {
     ) -> PgResult<bool> {
         let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.relations);
         let mut found = false;
-        // Who may delete a row need not have any privilege on what refers to it.
+        // A user who may delete a row needs no privileges on the tables that reference it.
         relations.as_owner_of(table, &mut || {
             let plan = relations.plan_internal(text, types)?;
             relations.with_snapshot(take_snapshot(txn)?, &mut |ctx| {
@@ -159,7 +160,7 @@ impl Firing<'_> {
         Ok(found)
     }
 
-    /// Says whether the plan gives a row. Its events join the queue.
+    /// Runs a plan and returns whether it produces a row. Its events are added to the queue.
     fn run_plan(
         &mut self,
         ctx: &ExecContext<'_>,
@@ -182,7 +183,7 @@ impl Firing<'_> {
             if plan.rewritten.is_some() {
                 return execution.next(ctx).map(|_| false);
             }
-            // The action's events join those of the statement that has caused it.
+            // The action's events are added to those of the statement that caused it.
             execution.drive_to_end(ctx, |x, root| {
                 (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
                 let found = root.next(x)?;
@@ -194,21 +195,21 @@ impl Firing<'_> {
     }
 }
 
-/// A query that locks the referenced rows which satisfy a condition.
+/// Returns a query that locks the referenced rows that satisfy a condition.
 fn referenced_rows(key: &ForeignKey, output: &str, condition: &str) -> String {
     let only = if key.referenced_is_partitioned { "" } else { "ONLY " };
     let (schema, name) = (quote_identifier(&key.referenced_schema), quote_identifier(&key.referenced_name));
     format!("SELECT {output} FROM {only}{schema}.{name} x WHERE {condition} FOR KEY SHARE OF x")
 }
 
-/// The condition that those rows together cover a period; NULL if there are none.
+/// Returns an SQL condition that the matching referenced rows together cover a period. It is NULL if there are none.
 fn is_covered(key: &ForeignKey, period: &str, condition: &str) -> String {
     let output = column(&key.referenced_definition.desc, key.referenced_columns[key.columns.len() - 1]);
     let rows = referenced_rows(key, &output, condition);
     format!("{period} OPERATOR(pg_catalog.<@) (SELECT pg_catalog.range_agg(p) FROM ({rows}) periods (p))")
 }
 
-/// The referencing table, with its partitions, but without tables that inherit from it.
+/// Returns the referencing table's name in SQL, including its partitions but not its inheritance children.
 fn table(key: &ForeignKey) -> String {
     let only = if key.is_partitioned { "" } else { "ONLY " };
     format!("{only}{}.{}", quote_identifier(&key.table_schema), quote_identifier(&key.table_name))
@@ -227,7 +228,7 @@ fn assignments(key: &ForeignKey, columns: &[i16], value: impl Fn(usize) -> Strin
     parts.join(", ")
 }
 
-/// The types of the referenced columns, which the parameters have.
+/// Returns the types of the referenced columns, which are also the parameter types.
 pub(super) fn referenced_types(key: &ForeignKey) -> Vec<Oid> {
     types_of(&key.referenced_definition.desc, &key.referenced_columns)
 }

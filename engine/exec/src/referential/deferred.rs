@@ -1,4 +1,4 @@
-//! The events that wait for the end of their transaction, and what SET CONSTRAINTS has said.
+//! The events deferred to the end of the transaction, and the modes set by SET CONSTRAINTS.
 
 use super::queue::{EventQueue, Position};
 use super::{Event, Source, trigger_of};
@@ -10,23 +10,24 @@ use rustc_hash::FxHashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// One transaction's deferred events. Making one allocates nothing.
+/// One transaction's deferred events. Creating this allocates nothing.
 #[derive(Default)]
 pub struct DeferredEvents {
     queue: EventQueue,
     state: State,
-    /// Code runs as a table's owner now; a trigger that it deferred would run as the session's user.
+    /// Whether a security-restricted operation is running as a table's owner. A trigger deferred now would later run as
+    /// the session's user.
     is_restricted: bool,
-    /// How many subtransactions are open.
+    /// The number of open subtransactions.
     depth: usize,
-    /// How things stood before the first change in a subtransaction, with its depth; outermost first.
+    /// The state before the first change in each subtransaction, with its depth, outermost first.
     saved: Vec<(usize, Position, State)>,
 }
 
-/// What a rollback to a savepoint brings back, besides the end of the queue.
+/// The state that a rollback to a savepoint restores, in addition to the end of the queue.
 #[derive(Clone, Default)]
 struct State {
-    /// The sources with events that have not been handled.
+    /// The sources that have unprocessed events.
     waiting: FxHashMap<Source, Waiting>,
     modes: Modes,
 }
@@ -34,9 +35,9 @@ struct State {
 #[derive(Clone)]
 struct Waiting {
     constraint: Deferrable,
-    /// Shared by the source's events, so that they keep no other statements' plans alive.
+    /// The table's rules, shared by all of the source's events so that they do not keep other statements' plans alive.
     rules: Arc<TableRules>,
-    /// The part of the queue in which they are.
+    /// The range of the queue that contains the events.
     range: Range<Position>,
 }
 
@@ -46,7 +47,7 @@ struct Deferrable {
     initially_deferred: bool,
 }
 
-/// What SET CONSTRAINTS has said; true is DEFERRED.
+/// The modes set by SET CONSTRAINTS. True means DEFERRED.
 #[derive(Clone, Default)]
 struct Modes {
     all: Option<bool>,
@@ -60,12 +61,12 @@ impl Modes {
 }
 
 impl DeferredEvents {
-    /// Whether no event waits.
+    /// Whether no event is pending.
     pub fn is_empty(&self) -> bool {
         self.state.waiting.is_empty()
     }
 
-    /// Whether it is as new, so that the end of a transaction has nothing to do with it.
+    /// Whether this is still in its initial state, so that nothing needs to be done at the end of the transaction.
     #[inline]
     pub fn is_unused(&self) -> bool {
         let DeferredEvents { queue, state: State { waiting, modes }, is_restricted, depth, saved } = self;
@@ -78,17 +79,17 @@ impl DeferredEvents {
             && saved.is_empty()
     }
 
-    /// Whether an event waits that a change of this table has made.
+    /// Whether any pending event was caused by a change to this table.
     pub fn concern(&self, table: Oid) -> bool {
         self.state.waiting.values().any(|waiting| waiting.rules.relid == table)
     }
 
-    /// Forbids or allows deferring events; says how it was.
+    /// Forbids or allows deferring events. Returns the previous setting.
     pub fn restrict(&mut self, is_restricted: bool) -> bool {
         std::mem::replace(&mut self.is_restricted, is_restricted)
     }
 
-    /// SET CONSTRAINTS, for these or for all.
+    /// Applies SET CONSTRAINTS to the given constraints, or to all if `None`.
     pub fn set_mode(&mut self, constraints: Option<&[Oid]>, deferred: bool) {
         self.save();
         match constraints {
@@ -97,7 +98,7 @@ impl DeferredEvents {
         }
     }
 
-    /// Keeps an event whose constraint is deferred now; gives any other back.
+    /// Queues an event if its constraint is currently deferred, and otherwise returns it.
     pub(super) fn keep_if_deferred(&mut self, work: &Work, mut event: Event) -> PgResult<Option<Event>> {
         let Some(constraint) = deferrable(&event).filter(|found| self.state.modes.defers(*found)) else {
             return Ok(Some(event));
@@ -116,11 +117,11 @@ impl DeferredEvents {
         Ok(None)
     }
 
-    /// Hands out the next event whose constraint is not deferred any more; any event when the transaction is
-    /// `committing`. `position` starts at 0 and is kept from call to call.
+    /// Returns the next event whose constraint is no longer deferred, or any event if the transaction is `committing`.
+    /// `position` must start at 0 and be preserved between calls.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Fails if the temporary file cannot be read.
     pub fn next_due(&mut self, position: &mut u64, committing: bool) -> PgResult<Option<Event>> {
         self.save();
         let State { waiting, modes } = &mut self.state;
@@ -152,13 +153,13 @@ impl DeferredEvents {
         waiting.map_or(Ok(Vec::new()), |waiting| self.queue.upcoming(source, waiting.range.start, pool))
     }
 
-    /// A subtransaction begins.
+    /// Records the start of a subtransaction.
     pub fn begin_subtransaction(&mut self) {
         self.depth += 1;
     }
 
-    /// The innermost subtransaction ends. Unless it is `committed`, the events that it has made go, and those that
-    /// it has handled wait again.
+    /// Ends the innermost subtransaction. Unless it is `committed`, the events that it queued are discarded, and those
+    /// that it processed become pending again.
     pub fn end_subtransaction(&mut self, committed: bool) {
         let saved = if self.is_saved() { self.saved.pop() } else { None };
         self.depth -= 1;
@@ -182,7 +183,7 @@ impl DeferredEvents {
     }
 }
 
-/// The constraint by which an event can be deferred.
+/// Returns the constraint under which an event can be deferred, if any.
 fn deferrable(event: &Event) -> Option<Deferrable> {
     match event.source {
         Source::Trigger(oid) => {

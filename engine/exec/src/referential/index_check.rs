@@ -1,4 +1,5 @@
-//! Unique and exclusion constraints: the second look at a row that a deferrable one has let in, and their errors.
+//! Rechecks of rows that a deferrable unique or exclusion constraint accepted provisionally, and the errors for
+//! violations.
 
 use super::Firing;
 use crate::context::ExecContext;
@@ -10,8 +11,8 @@ use redoubt_functions::{Datum, Oid, TupleDesc, io};
 use redoubt_plan::facts::{IndexFacts, TableRules};
 
 impl Firing<'_> {
-    /// The row whose index entry points to `tid`, with these values in the index's columns, has no rival any more, or
-    /// is gone itself. Waits for transactions whose end decides.
+    /// Checks that the row at `tid`, with these index column values, no longer conflicts with another row, or is itself
+    /// dead. Waits for in-progress transactions that affect the outcome.
     pub(super) fn check_index(
         &self,
         rules: &TableRules,
@@ -21,7 +22,8 @@ impl Firing<'_> {
     ) -> PgResult<()> {
         let Some(index) = rules.indexes.iter().find(|facts| facts.oid == index) else { return Ok(()) };
         if !rules.relation.constraints.iter().any(|row| row.conindid == index.oid) {
-            // REINDEX CONCURRENTLY is making it. The constraint's own index has an event too, which can be deferred.
+            // REINDEX CONCURRENTLY is building this index. The constraint's own index has an event too, which can be
+            // deferred.
             return Ok(());
         }
         let storage = self.ctx.storage;
@@ -75,7 +77,7 @@ impl Firing<'_> {
     }
 }
 
-/// `23505`.
+/// Builds the `23505` error for a unique violation.
 pub(crate) fn duplicate(
     ctx: &ExecContext<'_>,
     rules: &TableRules,
@@ -93,7 +95,7 @@ pub(crate) fn duplicate(
     })
 }
 
-/// `23P01`.
+/// Builds the `23P01` error for an exclusion violation.
 pub(crate) fn conflicting(
     ctx: &ExecContext<'_>,
     rules: &TableRules,
@@ -113,7 +115,7 @@ pub(crate) fn conflicting(
         .constraint(&*index.name))
 }
 
-/// `(a, b)=(1, 2)`, or nothing for somebody who may not read these columns.
+/// Formats a key as `(a, b)=(1, 2)`. Returns `None` if the user may not read these columns.
 fn key_text(
     ctx: &ExecContext<'_>,
     rules: &TableRules,
@@ -133,7 +135,7 @@ fn key_text(
     Ok(Some(format!("({})=({})", column_names(index, &rules.desc), texts.collect::<Vec<_>>().join(", "))))
 }
 
-/// What an index's key is over, as messages list it.
+/// Returns an index's key columns and expressions, as messages list them.
 fn column_names(index: &IndexFacts, desc: &TupleDesc) -> String {
     let keys = index.columns[..index.key_columns].iter();
     let names = keys.map(|column| match &column.text {

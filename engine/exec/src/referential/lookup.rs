@@ -1,4 +1,4 @@
-//! Looking a key up in the table it refers to.
+//! Looks up a foreign key's value in the referenced table.
 
 use super::Firing;
 use super::actions::{referenced_types, types_of};
@@ -10,11 +10,11 @@ use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
 use redoubt_plan::facts::ForeignKey;
 use redoubt_txn::{Isolation, LockWait, RowLockMode};
 
-/// Room for a key that then seldom has to grow.
+/// The initial capacity of a key buffer, enough for most keys.
 const USUAL_KEY_BYTES: usize = 64;
 
 impl Firing<'_> {
-    /// The referencing row at `tid` must find its key, unless that version of it is gone by now.
+    /// Checks that the key of the referencing row at `tid` exists, unless that row version is no longer visible.
     pub(super) fn check_referencing(&mut self, key: &ForeignKey, tid: Tid, values: &[Datum]) -> PgResult<()> {
         let has_null = values.iter().any(Datum::is_null);
         if !has_null && self.find_referenced(key, values)? {
@@ -33,8 +33,8 @@ impl Firing<'_> {
         Err(violation(key).detail(format!("Key {text}is not present in table \"{}\".", key.referenced_name)))
     }
 
-    /// Whether the referenced table has a row with these values (of the referencing columns' types),
-    /// which is locked FOR KEY SHARE.
+    /// Whether the referenced table has a row with these values, which have the referencing columns' types. Locks that
+    /// row FOR KEY SHARE.
     fn find_referenced(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
         match &key.referenced_condition {
             Some(condition) => {
@@ -44,7 +44,7 @@ impl Firing<'_> {
         }
     }
 
-    /// Whether the referenced table has a row with a key again that another row has given up.
+    /// Whether another row of the referenced table now has the key that was removed.
     pub(super) fn key_is_back(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<bool> {
         match &key.same_key_condition {
             Some(condition) => self.find_by_query(key, condition, &referenced_types(key), old),
@@ -67,7 +67,7 @@ impl Firing<'_> {
                 scan.row_missing(&table.heap)?;
                 continue;
             };
-            // An entry stays when its row's key has changed.
+            // An index entry remains after its row's key has changed.
             if !self.has_key(key, &buf, &search)? {
                 continue;
             }
@@ -78,7 +78,7 @@ impl Firing<'_> {
         Ok(false)
     }
 
-    /// Locks the row; false if it has gone, or has another key by now.
+    /// Locks the referenced row. Returns false if it has been deleted or its key has changed.
     fn lock_referenced(
         &self,
         key: &ForeignKey,
@@ -104,7 +104,7 @@ impl Firing<'_> {
         }
     }
 
-    /// The index key for these values; nothing if no value of the referenced column's type is equal.
+    /// Returns the index key for these values, or `None` if no value of the referenced column's type can be equal.
     pub(super) fn search_key(&self, key: &ForeignKey, values: &[Datum]) -> PgResult<Option<Vec<u8>>> {
         let mut search = Vec::with_capacity(USUAL_KEY_BYTES);
         for column in &key.index.columns[..key.index.key_columns] {
@@ -117,7 +117,7 @@ impl Firing<'_> {
         Ok(Some(search))
     }
 
-    /// Whether a referenced row has the key that is looked for.
+    /// Whether a referenced row has the key being searched for.
     fn has_key(&self, key: &ForeignKey, buf: &FetchBuf, search: &[u8]) -> PgResult<bool> {
         let desc = &key.referenced_definition.desc;
         let needed = key.index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
@@ -129,7 +129,7 @@ impl Firing<'_> {
         Ok(own == search)
     }
 
-    /// `(a, b)=(1, 2) `, or nothing for somebody who may not read these columns.
+    /// Formats a key as `(a, b)=(1, 2) `. Returns an empty string if the user may not read these columns.
     pub(super) fn key_text(
         &self,
         table: Oid,
@@ -151,7 +151,8 @@ impl Firing<'_> {
     }
 }
 
-/// An integer as one of this type, if it is in its range; any other value as it is.
+/// Converts an integer to this integer type, or returns `None` if it is out of range. Other values are returned
+/// unchanged.
 fn with_width_of(type_oid: Oid, value: &Datum) -> Option<Datum> {
     let number = match *value {
         Datum::Int2(number) => i64::from(number),

@@ -1,4 +1,4 @@
-//! Which events the change of a row makes: at most one for each trigger, in the order of their names.
+//! Creates the events for a row change: at most one per trigger, in order of trigger name.
 
 use super::{Event, Source, key_of};
 use crate::exec::Exec;
@@ -11,23 +11,23 @@ use redoubt_plan::modify::ModifyTable;
 use redoubt_txn::Xid;
 use std::sync::Arc;
 
-/// What has happened to a row.
+/// The kind of change made to a row.
 #[derive(Clone, Copy)]
 pub(crate) enum Change {
-    /// It is new, and here.
+    /// The row was inserted at this TID.
     Inserted(Tid),
-    /// Its new version is at `tid`; `old_xmin` made the one before, at `old_tid`.
+    /// The row's new version is at `tid`. The previous one, at `old_tid`, was created by `old_xmin`.
     Updated { tid: Tid, old_tid: Tid, old_xmin: Xid },
-    /// It is gone from here.
+    /// The row at this TID was deleted.
     Deleted(Tid),
-    /// It has left this partition for another; [`row_moved`] follows.
+    /// The row was moved from this partition to another. A call to [`row_moved`] follows.
     MovedAway(Tid),
 }
 
-/// The values before and after that an event carries.
+/// The old and new values that an event carries.
 type Values = (Option<Vec<Datum>>, Option<Vec<Datum>>);
 
-/// Notes a changed row, whose values are in the node's slots.
+/// Records a changed row, whose values are in the node's slots, and queues its events.
 pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) -> PgResult<()> {
     let (event, places) = match change {
         Change::Inserted(new) => (TriggerEvent::Insert, RowPlaces { new, ..RowPlaces::NONE }),
@@ -59,7 +59,7 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) 
         let values = match (key, change) {
             (None, _) => Some((old.map(<[_]>::to_vec), new.map(<[_]>::to_vec))),
             (Some(key), _) if trigger.checks_foreign_key() => {
-                // The check of the version before may still be waiting, and will pass because that version is gone.
+                // The check of the previous version may still be pending, and will pass because that version is dead.
                 let unchecked =
                     matches!(change, Change::Updated { old_xmin, .. } if storage.txn.is_own(old_xmin));
                 referencing(key, old.filter(|_| !unchecked), new)?
@@ -72,8 +72,8 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) 
     Ok(())
 }
 
-/// A row has left the partition `from`. For the foreign keys that refer to `root`, the table that the statement names,
-/// that is an update, or a deletion if a trigger has kept the row from arriving.
+/// Queues the events for a row that has left the partition `from`. For foreign keys that reference `root`, the table
+/// named in the statement, this is an update, or a delete if a trigger prevented the insertion.
 pub(crate) fn row_moved(
     x: &mut Exec<'_>,
     root: &ModifyTable,
@@ -98,7 +98,7 @@ pub(crate) fn row_moved(
     Ok(())
 }
 
-/// Nobody would act for a foreign key that refers to a table between `root` and `leaf`.
+/// Fails if a foreign key references a table between `root` and `leaf`, since its action would never run.
 fn refuse_referenced_between(x: &Exec<'_>, root: &TableRules, leaf: &TableRules) -> PgResult<()> {
     let mut parent = leaf.relation.parents.first().copied();
     while let Some(oid) = parent.filter(|oid| *oid != root.relid) {
@@ -131,7 +131,7 @@ fn note(
     x.note_event(Event { rules: rules.clone(), source, user, places, old, new })
 }
 
-/// The key that a referencing row has to find, unless it had it before or is exempt by its NULLs.
+/// Returns the key that a referencing row must be checked for, unless it is unchanged or exempt because of NULLs.
 fn referencing(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<Option<Values>> {
     let (Some(new), columns) = (new, &key.columns) else { return Ok(None) };
     let nulls = pick(new, columns).filter(|value| value.is_null()).count();
@@ -149,7 +149,7 @@ fn referencing(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -
     Ok(Some((None, Some(pick(new, columns).cloned().collect()))))
 }
 
-/// The key that a referenced row has given up, if it has. Nothing refers to a key with a NULL.
+/// Returns the key that a referenced row no longer has, if any. A key with a NULL cannot be referenced.
 fn referenced(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<Option<Values>> {
     let columns = &key.referenced_columns;
     let Some(old) = old.filter(|old| !pick(old, columns).any(Datum::is_null)) else { return Ok(None) };
@@ -167,7 +167,7 @@ fn pick<'r>(row: &'r [Datum], columns: &'r [i16]) -> impl Iterator<Item = &'r Da
     columns.iter().map(|attno| &row[*attno as usize - 1])
 }
 
-/// Whether two rows are the same in these columns, NULLs included.
+/// Whether two rows are equal in these columns, treating NULLs as equal.
 fn same_values(desc: &TupleDesc, columns: &[i16], old: &[Datum], new: &[Datum]) -> bool {
     columns.iter().map(|attno| *attno as usize - 1).all(|at| match (&old[at], &new[at]) {
         (Datum::Null, Datum::Null) => true,
@@ -176,7 +176,7 @@ fn same_values(desc: &TupleDesc, columns: &[i16], old: &[Datum], new: &[Datum]) 
     })
 }
 
-/// Whether equal columns are also written alike: a change from 1.0 to 1.00 cascades.
+/// Whether equal columns also have the same representation. A change from 1.0 to 1.00 cascades.
 fn look_alike(columns: &[i16], old: &[Datum], new: &[Datum]) -> PgResult<bool> {
     let stored = |datum: &Datum| {
         let mut bytes = Vec::new();

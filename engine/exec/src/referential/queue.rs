@@ -1,4 +1,4 @@
-//! Events in the order in which they came: in memory as far as `work_mem` goes, then in a file.
+//! A FIFO queue of events, kept in memory up to `work_mem` and in a file beyond that.
 
 use super::{Event, Source};
 use crate::spill::block_file::{BlockFile, Cursor, Stream};
@@ -12,10 +12,11 @@ use redoubt_plan::facts::TableRules;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Where an event is in its queue: counted in events through memory, and on from there in bytes of the file.
+/// An event's position in its queue: its index in memory or, past those, the number of in-memory events plus its byte
+/// offset in the file.
 pub(super) type Position = u64;
 
-/// The queue. It may grow while it is read.
+/// A queue of events. It may grow while it is being read.
 #[derive(Default)]
 pub(crate) struct EventQueue {
     events: Vec<Event>,
@@ -24,27 +25,27 @@ pub(crate) struct EventQueue {
     pub(super) windows: Option<Box<super::read_ahead::Windows>>,
 }
 
-/// The events that came when memory was used up.
+/// The events that were added after memory was exhausted.
 struct Spilled {
     file: BlockFile,
     stream: Stream,
-    /// The last reader's cursor, and the byte it is at.
+    /// The last reader's cursor and its byte offset.
     cursor: (Cursor, u64),
     format: RowFormat,
-    /// What the events are about, which the records name by number.
+    /// The source, user and table rules of the events, which records refer to by index.
     subjects: Vec<((Source, Oid), Arc<TableRules>)>,
-    /// Bytes that were taken back: from, to.
+    /// The byte ranges that were rolled back, as a map from start to end.
     gaps: BTreeMap<u64, u64>,
-    /// The end of the last record that was written whole.
+    /// The end of the last completely written record.
     end: u64,
     scratch: Vec<u8>,
 }
 
-/// What a record begins with: the subject's number, the row's two places, how many values before and after.
+/// The size of a record's header: the subject's index, the row's two TIDs, and the numbers of old and new values.
 const HEADER_BYTES: usize = 20;
-/// What a stream puts before each record.
+/// The size of the length prefix that a stream puts before each record.
 const LENGTH_BYTES: u64 = 4;
-/// There are no such values.
+/// The value count that means "no values".
 const NONE: u16 = u16::MAX;
 
 impl EventQueue {
@@ -54,15 +55,15 @@ impl EventQueue {
         self.held.is_none()
     }
 
-    /// The position of the next event to be added.
+    /// Returns the position of the next event to be added.
     pub(crate) fn end(&self) -> Position {
         self.events.len() as u64 + self.spilled.as_ref().map_or(0, |spilled| spilled.end)
     }
 
-    /// Adds an event.
+    /// Appends an event.
     ///
     /// # Errors
-    /// `53200`, `53400`, `53100`; those of the file system.
+    /// `53200`, `53400`, `53100`, and other file system errors.
     pub(super) fn push(&mut self, work: &Work, event: Event) -> PgResult<()> {
         if let Some(spilled) = &mut self.spilled {
             return spilled.put(&event);
@@ -86,10 +87,10 @@ impl EventQueue {
         Ok(())
     }
 
-    /// The event at a position, which moves on; nothing at the end.
+    /// Returns the event at `position` and advances it. Returns `None` at the end.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Fails if the temporary file cannot be read.
     pub(super) fn read(&mut self, position: &mut Position) -> PgResult<Option<Event>> {
         if let Some(event) = self.events.get(*position as usize) {
             *position += 1;
@@ -102,14 +103,14 @@ impl EventQueue {
         Ok(event)
     }
 
-    /// As [`EventQueue::read`], for an event that is not read again.
+    /// Like [`EventQueue::read`], but moves the values out, for an event that will not be read again.
     pub(super) fn take(&mut self, position: &mut Position) -> PgResult<Option<Event>> {
         let Some(event) = self.events.get_mut(*position as usize) else { return self.read(position) };
         *position += 1;
         Ok(Some(Event { rules: event.rules.clone(), old: event.old.take(), new: event.new.take(), ..*event }))
     }
 
-    /// Takes back the events from a position on.
+    /// Discards the events from `position` on.
     pub(super) fn truncate(&mut self, position: Position) {
         self.windows = None;
         let first = self.events.len() as u64;
@@ -122,14 +123,15 @@ impl EventQueue {
         self.spilled = None;
         let freed: usize = self.events.drain(position as usize..).map(|event| event.bytes()).sum();
         if let Some(held) = &mut self.held {
-            // Giving memory back is no fault, even while the session is over its limit.
+            // Releasing memory must not fail, even if the session is over its limit.
             held.set(held.bytes().saturating_sub(freed)).ok();
         }
     }
 }
 
 impl Spilled {
-    /// A stream is of no use after a failed write, though the transaction may go on from a savepoint.
+    /// Fails if an earlier write failed. That leaves the stream unusable, although the transaction may continue from a
+    /// savepoint.
     fn check_whole(&self) -> PgResult<()> {
         if self.end == self.stream.bytes() {
             return Ok(());

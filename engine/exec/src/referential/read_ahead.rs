@@ -1,4 +1,5 @@
-//! Once a foreign key's check has met cold pages, the pages of its next checks are fetched together.
+//! Read-ahead for foreign key checks. Once a check misses the buffer cache, the pages for the next checks are
+//! prefetched together.
 
 use super::queue::Position;
 use super::{Event, EventQueue, Firing, Source, key_of, trigger_of};
@@ -9,14 +10,14 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_txn::LockMode;
 
-/// So many events are looked at for each one that is wanted, at most.
+/// The maximum number of queued events examined for each check to prefetch.
 const EVENTS_PER_CHECK: usize = 16;
 
-/// Of each trigger: its window, and where in the queue that ends.
+/// For each trigger, its read-ahead window and the queue position at which that ends.
 pub(super) type Windows = rustc_hash::FxHashMap<Source, (ReadAhead, Position)>;
 
 impl EventQueue {
-    /// The new values of a source's next events from `position` on, unless they were given before.
+    /// Returns the new values of a source's next events, starting at `position`, unless they have been returned before.
     pub(super) fn upcoming(
         &mut self,
         source: Source,
@@ -43,7 +44,8 @@ impl EventQueue {
 }
 
 impl Firing<'_> {
-    /// Handles an event of the statement's queue, which goes on at `position`, or else of the transaction's.
+    /// Processes an event, and reads ahead if it missed the cache. `position` is where the statement's queue continues,
+    /// or `None` for the transaction's queue.
     pub(super) fn fire_and_read_ahead(&mut self, event: &Event, position: Option<Position>) -> PgResult<()> {
         let before = ColdReads::now();
         self.fire(event)?;

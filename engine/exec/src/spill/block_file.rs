@@ -1,18 +1,17 @@
-//! A temporary file of blocks, shared by the streams of one holder.
+//! A temporary file of blocks, shared by all streams of one operator.
 //!
-//! As PostgreSQL's logtape.c: a sort's runs or a join's batches are streams of blocks in one file; a
-//! stream that is read for the last time gives each block back as it goes, and the next stream takes
-//! it. So merging needs no more disk than its input, and a holder needs one file however many
-//! streams it has.
+//! As in PostgreSQL's logtape.c, a sort's runs or a join's batches are streams of blocks in one file. A stream that is
+//! read for the last time frees each block as it goes, for the next stream to reuse. So merging needs no more disk
+//! space than its input, and an operator needs only one file however many streams it has.
 
 use super::work::{TempFile, Work};
 use redoubt_buffer::{Count, Wait};
 use redoubt_error::{PgError, PgResult};
 
-/// Bytes in a block.
+/// The size of a block.
 pub(crate) const BLOCK_BYTES: usize = 8192;
 
-/// The file.
+/// A temporary file with a free list of blocks.
 #[derive(Debug)]
 pub(crate) struct BlockFile {
     file: TempFile,
@@ -26,14 +25,14 @@ impl BlockFile {
         Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, blocks: 0, free: Vec::new() })
     }
 
-    /// Makes a file for results that are kept for later.
+    /// Creates a file for results that are stored for a later reader.
     pub(super) fn for_results(work: &Work) -> PgResult<BlockFile> {
         let mut made = BlockFile::new(work)?;
         work.result_file_bytes.into_iter().for_each(|limit| made.file.count_apart(limit));
         Ok(made)
     }
 
-    /// Kibibytes of disk.
+    /// Returns the disk space used, in KiB.
     pub(crate) fn kib(&self) -> u64 {
         self.file.bytes() >> 10
     }
@@ -61,31 +60,32 @@ impl BlockFile {
     }
 }
 
-/// Records, one after the other.
+/// A sequence of records in a [`BlockFile`].
 #[derive(Debug, Default)]
 pub(crate) struct Stream {
     blocks: Vec<u32>,
-    /// What is behind the last full block.
+    /// The bytes after the last full block.
     tail: Vec<u8>,
     bytes: u64,
     records: u64,
 }
 
 impl Stream {
-    /// Records written.
+    /// Returns the number of records written.
     pub(crate) fn records(&self) -> u64 {
         self.records
     }
 
-    /// Bytes written.
+    /// Returns the number of bytes written.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Appends a record. A failure may leave a part of it, which only a cursor that starts behind it can pass.
+    /// Appends a record. A failure may leave a partial record, which can be skipped only by a cursor that starts after
+    /// it.
     ///
     /// # Errors
-    /// `53400`, `53100`; those of the file system.
+    /// `53400`, `53100`, and other file system errors.
     pub(crate) fn put(&mut self, file: &mut BlockFile, record: &[u8]) -> PgResult<()> {
         let length = u32::try_from(record.len())
             .map_err(|_| PgError::internal("a row of 4 GiB cannot be written to a temporary file"))?;
@@ -110,15 +110,16 @@ impl Stream {
         Ok(())
     }
 
-    /// Gives its blocks to the file's other streams.
+    /// Frees the stream's blocks for reuse by the file's other streams.
     pub(super) fn release(mut self, file: &mut BlockFile) {
         file.free.append(&mut self.blocks);
     }
 
-    /// Nothing more is written soon: what is left goes to the file, so that the stream holds no memory.
+    /// Writes the buffered tail to the file, so that the stream uses no memory. Called when nothing more will be
+    /// written soon.
     ///
     /// # Errors
-    /// As [`Stream::put`].
+    /// The same as [`RecordStream::put`].
     pub(crate) fn seal(&mut self, file: &mut BlockFile) -> PgResult<()> {
         if !self.tail.is_empty() {
             self.blocks.push(file.write(&self.tail)?);
@@ -128,28 +129,28 @@ impl Stream {
     }
 }
 
-/// A place in a stream, from which records are read.
+/// A read position in a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Cursor {
-    /// Bytes of the stream before the next record.
+    /// The byte offset of the next record.
     at: u64,
-    /// The block in `block`, and its bytes.
+    /// The index of the block that is currently loaded, and its contents.
     loaded: Option<usize>,
     block: Vec<u8>,
     record: Vec<u8>,
 }
 
 impl Cursor {
-    /// Starts at a record that begins so many bytes into the stream.
+    /// Creates a cursor at the record that starts at this byte offset.
     pub(crate) fn at(at: u64) -> Cursor {
         Cursor { at, ..Cursor::default() }
     }
 
-    /// The next record; nothing at the end. With `consume`, blocks that are behind it are free for others, and
-    /// the stream is not read again.
+    /// Returns the next record, or `None` at the end. With `consume`, blocks are freed as they are read, and the stream
+    /// cannot be read again.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Fails if the temporary file cannot be read.
     pub(crate) fn next(
         &mut self,
         file: &mut BlockFile,
@@ -182,7 +183,7 @@ impl Cursor {
             let number = (self.at / BLOCK_BYTES as u64) as usize;
             let offset = (self.at % BLOCK_BYTES as u64) as usize;
             let held: &[u8] = match stream.blocks.get(number) {
-                // What is not yet in the file.
+                // These bytes have not been written to the file yet.
                 None => &stream.tail,
                 Some(block) => {
                     if self.loaded != Some(number) {

@@ -1,7 +1,7 @@
-//! Sorting more than memory holds: runs that are sorted in memory, merged until one merge is left, which
-//! happens as the rows are asked for.
+//! External merge sort. Runs are sorted in memory, then merged until one merge remains, which is done as rows are
+//! fetched.
 //!
-//! Knuth, volume 3, 5.4.1 (balanced merging), as PostgreSQL's tuplesort.c does it since version 15.
+//! Knuth, volume 3, 5.4.1 (balanced merging), as in PostgreSQL's tuplesort.c since version 15.
 
 use super::block_file::{BLOCK_BYTES, BlockFile, Cursor, Stream};
 use super::heap;
@@ -11,32 +11,32 @@ use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use std::cmp::Ordering;
 
-/// The fewest and the most runs merged at a time.
+/// The minimum and maximum number of runs merged at a time.
 const MERGE_ORDER: (usize, usize) = (6, 500);
 
-/// What can be sorted: how it looks in a temporary file.
+/// An item that can be sorted externally, which requires serialising it to a temporary file.
 pub trait Sortable: Sized {
-    /// What writing and reading share.
+    /// The state shared between writing and reading.
     type Format: Default;
 
-    /// Appends the item.
+    /// Appends the serialised item to `out`.
     ///
     /// # Errors
-    /// Those of the item's values.
+    /// Fails if one of the item's values cannot be encoded.
     fn write(&self, format: &mut Self::Format, out: &mut Vec<u8>) -> PgResult<()>;
 
-    /// Reads an item.
+    /// Deserialises an item.
     ///
     /// # Errors
-    /// `XX001` for bytes that were not written so.
+    /// `XX001` for bytes that `write` did not produce.
     fn read(format: &Self::Format, bytes: &[u8]) -> PgResult<Self>;
 
-    /// Bytes of memory.
+    /// Returns the memory used, in bytes.
     fn bytes(&self) -> usize;
 }
 
-/// A sort: items go in by [`push`](ExternalSort::push), and come out in order by
-/// [`next`](ExternalSort::next) once [`finish`](ExternalSort::finish) was called.
+/// An external sort. Add items with [`push`](ExternalSort::push), call [`finish`](ExternalSort::finish), then read them
+/// in order with [`next`](ExternalSort::next).
 pub struct ExternalSort<T: Sortable> {
     work: Work,
     limit: usize,
@@ -46,7 +46,7 @@ pub struct ExternalSort<T: Sortable> {
     file: Option<BlockFile>,
     runs: Vec<Stream>,
     merge: Option<Merge<T>>,
-    /// The next of the items in memory.
+    /// The index of the next in-memory item to return.
     next: usize,
     peak: usize,
     scratch: Vec<u8>,
@@ -55,12 +55,12 @@ pub struct ExternalSort<T: Sortable> {
 
 type RunSorter<T> = Box<dyn Fn(&mut [T]) -> PgResult<()> + Send + Sync>;
 
-/// The last merge.
+/// The state of a merge of sorted runs.
 struct Merge<T> {
     cursors: Vec<Cursor>,
-    /// The first item of each run that has some left, least on top.
+    /// A min-heap of the first remaining item of each run.
     heads: Vec<Head<T>>,
-    /// The run that the top's successor comes from, once the top is delivered.
+    /// Whether the top item has been returned, and must be replaced by its successor first.
     advance: bool,
 }
 
@@ -70,7 +70,7 @@ struct Head<T> {
 }
 
 impl<T: Sortable> ExternalSort<T> {
-    /// A sort of nothing yet, in `limit_bytes` of memory.
+    /// Creates an empty sort that may use `limit_bytes` of memory.
     pub fn new(work: &Work, limit_bytes: usize) -> Self {
         ExternalSort {
             work: work.clone(),
@@ -88,15 +88,16 @@ impl<T: Sortable> ExternalSort<T> {
         }
     }
 
-    /// Has the items in memory sorted by something else, in the comparison's order: for items of which no two are equal.
+    /// Sets a custom function for sorting runs in memory. It must agree with the comparison function, and no two items
+    /// may be equal.
     pub fn sort_runs_by(&mut self, sorter: RunSorter<T>) {
         self.run_sorter = Some(sorter);
     }
 
-    /// Takes an item.
+    /// Adds an item.
     ///
     /// # Errors
-    /// The comparison's; `53400`, `53100` and those of the file system.
+    /// Any error from `compare`; `53400`, `53100` and other file system errors.
     #[inline]
     pub fn push(&mut self, item: T, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
         self.held.add(item.bytes() + size_of::<T>())?;
@@ -107,10 +108,10 @@ impl<T: Sortable> ExternalSort<T> {
         Ok(())
     }
 
-    /// All items are there.
+    /// Ends the input and sorts the items.
     ///
     /// # Errors
-    /// As [`ExternalSort::push`].
+    /// The same as [`ExternalSort::push`].
     pub fn finish(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
         self.peak = self.peak.max(self.held.bytes());
         if self.runs.is_empty() {
@@ -127,10 +128,10 @@ impl<T: Sortable> ExternalSort<T> {
         self.rewind(compare)
     }
 
-    /// The next item in order.
+    /// Returns the next item in sort order.
     ///
     /// # Errors
-    /// The comparison's; those of the file system.
+    /// Fails if `compare` fails or the temporary file cannot be read.
     #[inline]
     pub fn next(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<Option<&T>> {
         let Some(merge) = &mut self.merge else {
@@ -145,10 +146,10 @@ impl<T: Sortable> ExternalSort<T> {
         Ok(merge.heads.first().map(|head| &head.item))
     }
 
-    /// Starts over with the first item.
+    /// Restarts reading from the first item.
     ///
     /// # Errors
-    /// As [`ExternalSort::next`].
+    /// The same as [`ExternalSort::next`].
     pub fn rewind(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
         self.next = 0;
         if let Some(file) = &mut self.file {
@@ -159,12 +160,12 @@ impl<T: Sortable> ExternalSort<T> {
         Ok(())
     }
 
-    /// Kibibytes on disk, if items were written there.
+    /// Returns the disk space used in KiB, if the sort has spilled.
     pub fn disk_kib(&self) -> Option<u64> {
         self.file.as_ref().map(BlockFile::kib)
     }
 
-    /// The most kibibytes that were held in memory.
+    /// Returns the peak memory use, in KiB.
     pub fn memory_kib(&self) -> u64 {
         (self.peak.max(self.held.bytes()) as u64).div_ceil(1024)
     }
@@ -247,7 +248,7 @@ impl<T: Sortable> Merge<T> {
         Ok(merge)
     }
 
-    /// Puts the top's successor in its place.
+    /// Replaces the top item with the next item of its run.
     #[inline(never)]
     fn step(
         &mut self,
@@ -268,21 +269,20 @@ impl<T: Sortable> Merge<T> {
     }
 }
 
-/// Heads by their items; of equal ones, that of the run written first.
+/// Orders run heads by their items. Among equal items, the earlier run comes first.
 fn order_of<T>(
     compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
 ) -> impl FnMut(&Head<T>, &Head<T>) -> PgResult<Ordering> {
     move |a, b| Ok(compare(&a.item, &b.item)?.then(a.run.cmp(&b.run)))
 }
 
-/// The first items of a sort, as many as are wanted, without keeping the others: a heap with the last of
-/// them on top.
+/// The first N items of a sort, kept in a heap with the last of them on top. All other items are discarded.
 pub(crate) struct TopItems<T> {
     heap: Vec<T>,
 }
 
 impl<T: Sortable> TopItems<T> {
-    /// Starts with the items of a sort that has as many as wanted or more in memory.
+    /// Builds the heap from a sort that has at least `wanted` items in memory.
     pub(crate) fn of(
         sort: &mut ExternalSort<T>,
         wanted: usize,
@@ -301,12 +301,12 @@ impl<T: Sortable> TopItems<T> {
         Ok(top)
     }
 
-    /// The item that another has to come before.
+    /// Returns the last of the N items. A new item is kept only if it sorts before this one.
     pub(crate) fn last(&self) -> &T {
         &self.heap[0]
     }
 
-    /// Takes an item, in place of the last one if it comes before that.
+    /// Replaces the last item with `item`, if that sorts before it.
     pub(crate) fn push(
         &mut self,
         sort: &mut ExternalSort<T>,
@@ -322,7 +322,7 @@ impl<T: Sortable> TopItems<T> {
         heap::sink(&mut self.heap, &mut |a, b| Ok(compare(a, b)?.reverse()))
     }
 
-    /// Puts the items into the sort, in order: it is finished.
+    /// Moves the items into `sort` in order, which finishes that sort.
     pub(crate) fn finish(
         mut self,
         sort: &mut ExternalSort<T>,
@@ -341,12 +341,12 @@ impl<T: Sortable> TopItems<T> {
 }
 
 impl<T: Sortable> ExternalSort<T> {
-    /// Items in memory; nothing once some were written out.
+    /// Returns the number of items in memory, or `None` once the sort has spilled.
     pub(crate) fn in_memory(&self) -> Option<usize> {
         self.runs.is_empty().then_some(self.items.len())
     }
 
-    /// Whether the memory is nearly used up.
+    /// Whether the sort is close to its memory limit.
     pub(crate) fn is_full(&self) -> bool {
         self.held.bytes() >= self.limit - self.limit / 16
     }
@@ -361,7 +361,7 @@ mod tests {
         type Format = ();
 
         fn write(&self, (): &mut (), out: &mut Vec<u8>) -> PgResult<()> {
-            // Lengths vary, so that items cross blocks at all offsets.
+            // Vary the lengths, so that items cross block boundaries at all offsets.
             out.extend(self.to_le_bytes());
             out.resize(8 + (*self % 23) as usize, 7);
             Ok(())

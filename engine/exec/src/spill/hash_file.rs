@@ -1,7 +1,7 @@
-//! An index from hashes to row numbers in a temporary file.
+//! An index from hashes to row numbers, stored in a temporary file.
 //!
-//! The high bits of a hash choose its bucket, so doubling the file reads and writes it in order. An entry whose bucket is full
-//! goes to the next. Memory holds one bucket, and a byte for each of the others.
+//! The high bits of a hash select its bucket, so doubling the file reads and writes it sequentially. An entry whose
+//! bucket is full goes to the next one. Only one bucket is kept in memory, plus one byte for each of the others.
 
 use super::work::{TempFile, Work};
 use redoubt_buffer::{Count, Wait};
@@ -9,7 +9,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 
 const BUCKET_ENTRIES: u8 = 64;
-/// The file doubles when its buckets have so many entries on average.
+/// The file doubles in size when its buckets have this many entries on average.
 const MAX_MEAN_ENTRIES: usize = 48;
 const BUCKET_BYTES: usize = BUCKET_ENTRIES as usize * size_of::<Entry>();
 /// Multiplying by this odd number lets every bit of a hash affect the high ones.
@@ -23,7 +23,7 @@ pub(super) struct HashFile {
     /// The number of entries in each bucket.
     counts: Vec<u8>,
     total: usize,
-    /// The bucket that is in `entries`.
+    /// The bucket that is currently loaded in `entries`.
     current: usize,
     entries: Vec<Entry>,
     is_dirty: bool,
@@ -45,7 +45,7 @@ impl HashFile {
         })
     }
 
-    /// Whether one of the row numbers under this hash passes the test.
+    /// Whether any row number stored under this hash passes `test`.
     pub(super) fn any(&mut self, hash: u64, test: &mut dyn FnMut(u64) -> PgResult<bool>) -> PgResult<bool> {
         let key = hash.wrapping_mul(MIXER).to_be_bytes();
         let mut bucket = self.bucket_of(key);
@@ -93,7 +93,7 @@ impl HashFile {
         ((u128::from(u64::from_be_bytes(key)) * self.counts.len() as u128) >> 64) as usize
     }
 
-    /// Makes a bucket the current one.
+    /// Loads a bucket into memory, writing back the current one if it is dirty.
     fn load(&mut self, bucket: usize) -> PgResult<()> {
         if bucket == self.current {
             return Ok(());

@@ -1,7 +1,7 @@
-//! A binary heap whose comparison may fail, least item on top.
+//! A binary min-heap whose comparison function may fail.
 //!
-//! Williams's heap (1964) as PostgreSQL's tuplesort.c moves it: which of several equal items is on top
-//! decides in which order equal rows come out, and that order is meant to be PostgreSQL's.
+//! This is Williams's heap (1964), with the same moves as in PostgreSQL's tuplesort.c. Which of several equal items is
+//! on top determines the output order of equal rows, and that order should match PostgreSQL's.
 
 use redoubt_error::PgResult;
 use std::cmp::Ordering;
@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 /// Adds an item.
 ///
 /// # Errors
-/// The comparison's; the heap's order is undefined then.
+/// Returns any error from `compare`, after which the heap's order is undefined.
 pub(super) fn insert<T>(
     heap: &mut Vec<T>,
     item: T,
@@ -28,10 +28,10 @@ pub(super) fn insert<T>(
     Ok(())
 }
 
-/// The top has another value: brings it to its place.
+/// Restores the heap order after the top item has changed.
 ///
 /// # Errors
-/// As [`insert`].
+/// The same as [`insert`].
 pub(super) fn sink<T>(
     heap: &mut [T],
     compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
@@ -53,10 +53,10 @@ pub(super) fn sink<T>(
     }
 }
 
-/// Takes the top off.
+/// Removes and returns the top item.
 ///
 /// # Errors
-/// As [`insert`].
+/// The same as [`insert`].
 pub(super) fn pop<T>(
     heap: &mut Vec<T>,
     compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,

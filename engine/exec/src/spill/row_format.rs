@@ -1,15 +1,15 @@
-//! Rows in temporary files.
+//! The format of rows in temporary files.
 //!
-//! A row is its values, one after the other, as tables store them (`redoubt_access::value`), with three
-//! differences: there are `void` and unread values, and records keep their columns' names, which live in the format of the
-//! file's holder and not in the file.
+//! A row is its values in sequence, encoded as in tables (`redoubt_access::value`), with three differences: `void` and
+//! unread TOASTed values can be stored, and records keep their column names, which are stored in the in-memory
+//! [`RowFormat`] and not in the file.
 //!
 //! ```text
 //! 70          void
-//! 71          record: type u32, its columns' number among the format's descriptors u32, then the fields
+//! 71          record: type u32, index of its descriptor in the format u32, then the fields
 //! 72          array that contains records, arrays or void: element type u32, dimensions u8,
 //!             each length i32 and lower bound i32, then the elements
-//! 73          unread value: storage u32, stored bytes u32, block u32, slot u16
+//! 73          unread TOASTed value: storage u32, stored bytes u32, block u32, slot u16
 //! other       as in tables
 //! ```
 
@@ -23,15 +23,15 @@ const RECORD: u8 = 0x71;
 const ARRAY: u8 = 0x72;
 const UNREAD: u8 = 0x73;
 
-/// Writes and reads the rows of one holder.
+/// Serialises and deserialises the spilled rows of one operator.
 #[derive(Debug, Default)]
 pub(crate) struct RowFormat {
-    /// The columns of all records met.
+    /// The descriptors of all records written so far.
     descs: Vec<TupleDesc>,
 }
 
 impl RowFormat {
-    /// Appends a row.
+    /// Appends a serialised row to `out`.
     ///
     /// # Errors
     /// `54000` for values nested too deeply.
@@ -86,10 +86,10 @@ impl RowFormat {
         at as u32
     }
 
-    /// Reads a row of so many values.
+    /// Reads a row of `width` values.
     ///
     /// # Errors
-    /// `XX001` for a file that is not what was written.
+    /// `XX001` if the file is corrupt.
     pub(crate) fn read(&self, bytes: &[u8], width: usize, row: &mut Vec<Datum>) -> PgResult<()> {
         let mut bytes = bytes;
         for _ in 0..width {
@@ -149,7 +149,7 @@ impl RowFormat {
     }
 }
 
-/// Whether a table's format may lose something of an array's element.
+/// Whether the table format could lose information about an array element.
 fn needs_own_format(element: &Datum) -> bool {
     matches!(element, Datum::Record(_) | Datum::Array(_) | Datum::Void)
 }

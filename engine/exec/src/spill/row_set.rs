@@ -1,6 +1,6 @@
-//! A hash table of rows that answers each look-up at once, for hashed subqueries and the UNION of a recursive query.
+//! A hash set of rows with immediate lookups, for hashed subqueries and the UNION of a recursive query.
 //!
-//! Neither can put a row off until a later batch, as a hash join does. So the rows that do not fit in memory go to a tuple store,
+//! Unlike a hash join, neither can defer a row to a later batch. So rows that do not fit in memory go to a tuple store,
 //! and their hashes to an index in a second file.
 
 use super::hash_file::HashFile;
@@ -11,7 +11,7 @@ use hashbrown::HashTable;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
-/// Rows of one width, numbered in the order of their insertion.
+/// A hash set of rows of equal width, numbered in insertion order.
 pub(crate) struct RowSet {
     index: HashTable<(u64, u32)>,
     rows: RowStore,
@@ -35,7 +35,7 @@ impl RowSet {
         }
     }
 
-    /// Whether a row with this hash passes the test.
+    /// Whether any row with this hash passes `test`.
     #[inline]
     pub(crate) fn contains(
         &mut self,

@@ -1,4 +1,4 @@
-//! Rows as they are sorted.
+//! The representation of rows in a sort.
 
 use super::external_sort::Sortable;
 use super::row_format::RowFormat;
@@ -9,15 +9,16 @@ use redoubt_functions::Datum;
 use redoubt_functions::key::Prefix;
 use redoubt_plan::Slot;
 
-/// A row of some sort; all rows of one sort have the same width.
+/// A row being sorted. All rows of one sort have the same width.
 #[derive(Clone)]
 pub(crate) struct SortedRow {
-    /// Files do not keep it: rows that come from there are compared only with each other.
+    /// The prefix of the normalised sort key. It is not written to files; rows read from files are compared only with
+    /// each other.
     pub prefix: Prefix,
     pub values: Box<[Datum]>,
 }
 
-/// How the rows of a sort look in its file.
+/// The format of a sort's rows in its file.
 #[derive(Default)]
 pub(crate) struct SortedRows {
     format: RowFormat,
@@ -25,7 +26,7 @@ pub(crate) struct SortedRows {
 }
 
 impl SortedRow {
-    /// The current values of these slots.
+    /// Creates a row from the current values of these slots.
     #[inline]
     pub(crate) fn of(x: &Exec<'_>, prefix: Prefix, slots: &[Slot]) -> Self {
         let mut values = Vec::with_capacity(slots.len());
@@ -58,7 +59,7 @@ impl Sortable for SortedRow {
         Ok(SortedRow { prefix: Prefix::UNKNOWN, values: row.into() })
     }
 
-    /// The allocator keeps no header; its rounding is not counted.
+    /// Returns the size of the values. The allocator adds no header, and its rounding is not counted.
     #[inline]
     fn bytes(&self) -> usize {
         row_bytes(&self.values)

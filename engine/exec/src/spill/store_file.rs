@@ -1,18 +1,19 @@
-//! The files of tuple stores. A session may hold any number of cursors, so their stores share a bounded number of files.
+//! The temporary files of tuple stores. A session may have any number of cursors, so their stores share a bounded
+//! number of files.
 
 use super::block_file::BlockFile;
 use super::work::Work;
 use redoubt_error::PgResult;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// So many results of a session get a file each, whose space is freed as soon as the result is dropped.
+/// Up to this many results of a session get their own file, whose space is freed as soon as the result is dropped.
 const MAX_RESULT_FILES: usize = 8;
 
-/// The file of one store or of several.
+/// A temporary file used by one or more tuple stores.
 #[derive(Debug)]
 pub(super) struct StoreFile {
     blocks: Mutex<BlockFile>,
-    /// The limits that it was made under. It serves no store that has other limits.
+    /// The size limits that the file was created under. It is shared only with stores that have the same limits.
     limits: [Option<u64>; 2],
 }
 
@@ -21,7 +22,7 @@ pub(super) struct StoreFile {
 pub(super) struct ResultFiles(Mutex<Vec<Weak<StoreFile>>>);
 
 impl StoreFile {
-    /// Finds or makes the file for a store that begins to spill.
+    /// Finds or creates the file for a store that starts to spill.
     pub(super) fn open(work: &Work, is_result: bool) -> PgResult<Arc<StoreFile>> {
         let limits = [work.file_bytes, work.result_file_bytes];
         let new = |blocks| Arc::new(StoreFile { blocks: Mutex::new(blocks), limits });
@@ -40,7 +41,8 @@ impl StoreFile {
         Ok(file)
     }
 
-    /// Only the session's own thread takes the lock, so nobody reads on after a panic.
+    /// Locks the file, ignoring poisoning. Only the session's own thread takes the lock, so nothing reads on after a
+    /// panic.
     pub(super) fn lock(&self) -> MutexGuard<'_, BlockFile> {
         self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
     }

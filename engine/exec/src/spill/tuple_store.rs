@@ -1,11 +1,10 @@
-//! Rows kept in the order in which they came, to be read from anywhere and more than once (PostgreSQL's
-//! tuplestore.c).
+//! Stores rows in insertion order, for repeated random access (PostgreSQL's tuplestore.c).
 //!
-//! Beyond its memory a store writes its rows to a file, many of them as one record: a run. Reading a
-//! row brings its run back; a few runs are kept, for readers in several places. A reader is just a row number, so it
-//! may go in either direction.
+//! Beyond its memory limit, a store writes its rows to a file in *runs*, each a single record of many rows. Reading a
+//! row loads its run, and a few runs are cached for readers at different positions. A reader is just a row number, so
+//! it can move in either direction.
 //!
-//! A store borrows nothing and may outlive its transaction. Its memory and its blocks are freed when it is dropped.
+//! A store borrows nothing and may outlive its transaction. Its memory and blocks are freed when it is dropped.
 
 use super::block_file::{Cursor, Stream};
 use super::row_format::RowFormat;
@@ -17,59 +16,59 @@ use redoubt_functions::{Datum, Rows};
 use redoubt_plan::Slot;
 use std::sync::Arc;
 
-/// Bytes of rows in memory that make a run.
+/// The in-memory size of the rows in one run.
 const RUN_BYTES: usize = 32 << 10;
-/// Runs kept in memory for reading.
+/// The number of runs cached in memory for reading.
 const KEPT_RUNS: usize = 4;
-/// A run of more bytes, which is a single row, is kept only until another is read.
+/// A run larger than this, which is a single row, is cached only until another run is read.
 const LARGE_RUN_BYTES: usize = 1 << 20;
 
-/// A store of rows of one width. The default one takes its width and its limit when the first row comes.
+/// A store of rows of equal width. A default store takes its width and memory limit from the first insertion.
 #[derive(Debug, Default)]
 pub struct TupleStore {
     width: usize,
     rows: usize,
-    /// Rows that are not in the file: those from `first_held` on.
+    /// The values of the rows that are in memory, starting with row `first_in_memory`.
     values: Vec<Datum>,
     first_held: usize,
     held: Option<Reservation>,
     limit: usize,
-    /// Whether it holds a result for a later reader, as opposed to the working rows of a plan node.
+    /// Whether the store contains a result for a later reader, rather than a plan node's working rows.
     is_result: bool,
     spilled: Option<Box<Spilled>>,
 }
 
-/// A store that is being filled outside the executor, with the limits that it obeys.
+/// A tuple store that is filled from outside the executor, together with its limits.
 #[derive(Debug)]
 pub struct StoreWriter {
     work: Work,
-    /// The rows so far.
+    /// The rows added so far.
     pub store: TupleStore,
 }
 
 impl StoreWriter {
-    /// Begins an empty store.
+    /// Creates a writer with an empty store.
     pub fn new(work: Work) -> Self {
         StoreWriter { work, store: TupleStore::default() }
     }
 
-    /// Keeps a row.
+    /// Appends a row.
     ///
     /// # Errors
-    /// As [`TupleStore::push_row`].
+    /// The same as [`TupleStore::push_row`].
     #[inline]
     pub fn push(&mut self, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
         self.store.push_result(&self.work, row)
     }
 }
 
-/// The part in a file.
+/// The rows of a store that have been written to a file.
 #[derive(Debug)]
 struct Spilled {
     file: Arc<StoreFile>,
     stream: Stream,
     format: RowFormat,
-    /// Per run, its first row and where it begins.
+    /// For each run, its first row number and its offset in the stream.
     runs: Vec<(usize, u64)>,
     kept: Vec<Kept>,
     clock: u64,
@@ -85,39 +84,39 @@ struct Kept {
 }
 
 impl TupleStore {
-    /// A store that holds up to `work_mem` in memory.
+    /// Creates a store that keeps up to `work_mem` in memory.
     pub fn new(work: &Work, width: usize) -> Self {
         TupleStore { width, held: Some(work.reserve()), limit: work.sort_bytes, ..TupleStore::default() }
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub fn len(&self) -> usize {
         self.rows
     }
 
-    /// Whether there are none.
+    /// Whether the store has no rows.
     pub fn is_empty(&self) -> bool {
         self.rows == 0
     }
 
-    /// Values per row.
+    /// Returns the number of values per row.
     pub(crate) fn width(&self) -> usize {
         self.width
     }
 
-    /// Keeps the current values of these slots as a row.
+    /// Appends the current values of these slots as a row.
     ///
     /// # Errors
-    /// As [`TupleStore::push_row`].
+    /// The same as [`TupleStore::push_row`].
     pub(crate) fn push(&mut self, x: &Exec<'_>, slots: &[Slot]) -> PgResult<()> {
         self.push_row(&x.ctx.storage.work, slots.iter().map(|slot| x.frame[slot.index()].clone()))
     }
 
-    /// Keeps a row.
+    /// Appends a row.
     ///
     /// # Errors
-    /// `53200`, `53400`, `53100`; those of the file system. The store then has the rows that it had, because a routine may
-    /// catch the error and go on. Its file does not shrink.
+    /// `53200`, `53400`, `53100`, and other file system errors. The store then still has its previous rows, because a
+    /// routine may catch the error and continue. Its file does not shrink.
     pub fn push_row(&mut self, work: &Work, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
         let before = self.values.len();
         self.values.extend(row);
@@ -135,10 +134,11 @@ impl TupleStore {
         result.inspect_err(|_| self.take_back_row())
     }
 
-    /// Keeps a row of a result, such as a cursor's or a function's. [`Work::result_file_bytes`] applies to its file.
+    /// Appends a row of a result, such as a cursor's or a function's. [`WorkLimits::result_file_bytes`] applies to its
+    /// file.
     ///
     /// # Errors
-    /// As [`TupleStore::push_row`].
+    /// The same as [`TupleStore::push_row`].
     #[inline]
     pub fn push_result(&mut self, work: &Work, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
         self.is_result = true;
@@ -169,10 +169,10 @@ impl TupleStore {
         Ok(())
     }
 
-    /// A row's values.
+    /// Returns a row's values.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Fails if the temporary file cannot be read.
     #[inline]
     pub fn row(&mut self, row: usize) -> PgResult<&[Datum]> {
         if row >= self.first_held {
@@ -186,7 +186,7 @@ impl TupleStore {
     /// Writes a row back into its slots.
     ///
     /// # Errors
-    /// As [`TupleStore::row`].
+    /// The same as [`TupleStore::row`].
     pub(crate) fn load(&mut self, x: &mut Exec<'_>, slots: &[Slot], row: usize) -> PgResult<()> {
         for (slot, value) in slots.iter().zip(self.row(row)?) {
             x.frame[slot.index()].set_copy(value);
@@ -194,16 +194,16 @@ impl TupleStore {
         Ok(())
     }
 
-    /// Forgets the rows after the first `rows`.
+    /// Removes all rows after the first `rows`.
     ///
     /// # Errors
-    /// As [`TupleStore::row`].
+    /// The same as [`TupleStore::row`].
     pub fn truncate(&mut self, rows: usize) -> PgResult<()> {
         if rows >= self.rows {
             return Ok(());
         }
         if let Some(spilled) = self.spilled.as_mut().filter(|_| rows < self.first_held) {
-            // The run that is cut comes back into memory.
+            // Load the run that contains the truncation point back into memory.
             let run = spilled.run_of(rows);
             let at = spilled.bring(run, self.width, self.first_held)?;
             (self.values, self.first_held) = (spilled.kept.swap_remove(at).values, spilled.runs[run].0);
@@ -217,12 +217,12 @@ impl TupleStore {
         held.add_spillable(row_bytes(&self.values)).map(drop)
     }
 
-    /// The rows as the result of a set-returning function. `value` makes one value of each.
+    /// Converts the store into the result of a set-returning function. `value` turns each row into one value.
     pub fn into_set(mut self, mut value: impl FnMut(&[Datum]) -> Datum + Send + 'static) -> Rows {
         Box::new((0..self.rows).map(move |row| self.row(row).map(&mut value)))
     }
 
-    /// The same for rows of one value.
+    /// Like `into_set`, for rows with a single value.
     pub fn into_values(self) -> Rows {
         match self.spilled {
             None => Box::new(self.values.into_iter().map(Ok)),
@@ -230,7 +230,7 @@ impl TupleStore {
         }
     }
 
-    /// Forgets all rows.
+    /// Removes all rows.
     pub(crate) fn clear(&mut self) {
         self.values.clear();
         (self.rows, self.first_held, self.spilled) = (0, 0, None);
@@ -253,7 +253,7 @@ impl Spilled {
         })
     }
 
-    /// Appends `count` rows as runs. The first has the number `first`.
+    /// Appends `count` rows as runs. `first` is the row number of the first one.
     fn write(&mut self, first: usize, count: usize, width: usize, values: &[Datum]) -> PgResult<()> {
         let mut rows = (0..count).map(|at| (first + at, &values[at * width..][..width])).peekable();
         while let Some(&(first, _)) = rows.peek() {
@@ -295,7 +295,7 @@ impl Spilled {
         Ok(&kept.values[start..start + width])
     }
 
-    /// Reads a run, in place of the one that was not used for longest.
+    /// Loads a run into the cache, evicting the least recently used one if necessary.
     fn bring(&mut self, run: usize, width: usize, end: usize) -> PgResult<usize> {
         let (first, start) = self.runs[run];
         let after = self.runs.get(run + 1).map_or(end, |(first, _)| *first);
@@ -344,7 +344,7 @@ mod tests {
         }
     }
 
-    /// One test, because its files have their process's number in their names.
+    /// This is a single test because the files are named by process ID, so parallel tests would collide.
     #[test]
     fn rows_outlast_spilling_cuts_and_failed_writes() {
         let (work, mut store) = (work(), TupleStore::default());
@@ -356,7 +356,7 @@ mod tests {
             assert_has(&mut store, kept);
         }
 
-        // The first store has used up the session's limit on files.
+        // The first store has used up the session's temporary file limit.
         let limited = Work { file_bytes: Some(work.space.file_bytes() + (16 << 10)), ..work.clone() };
         let mut second = TupleStore::default();
         let error = (0..).find_map(|number| second.push_row(&limited, row(number)).err()).unwrap();
@@ -370,7 +370,7 @@ mod tests {
         drop(second);
         assert_eq!((work.space.file_bytes(), work.space.account().held_bytes()), (0, 0));
 
-        // It spills before `work_mem` is reached, and does not fail, if the session may hold less than that.
+        // If the session's memory limit is below `work_mem`, the store spills early instead of failing.
         let scarce = Work { sort_bytes: 1 << 30, statement_bytes: 256 << 10, ..work };
         let mut third = TupleStore::default();
         (0..2000).for_each(|number| third.push_row(&scarce, row(number)).unwrap());

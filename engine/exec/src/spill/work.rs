@@ -1,4 +1,4 @@
-//! How much a statement may hold, in memory and in temporary files.
+//! Limits and accounting for a statement's memory and temporary files.
 
 use super::store_file::ResultFiles;
 use redoubt_crypto::ScratchFile;
@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Bytes that a holder may have taken without saying so.
+/// The amount by which a reservation may change before it is reported to the session's account.
 const STEP_BYTES: usize = 64 << 10;
 
-/// A session's space for temporary data: the account of what it holds, and where its files go.
+/// A session's working space: its memory account and its temporary files.
 #[derive(Clone, Debug)]
 pub struct WorkSpace {
     account: Arc<Account>,
@@ -21,16 +21,16 @@ pub struct WorkSpace {
 }
 
 impl WorkSpace {
-    /// An empty space. `directory` is where temporary files go, `owner` part of their names.
+    /// Creates an empty space. Temporary files are created in `directory`, with `owner` in their names.
     pub fn new(directory: PathBuf, owner: i32) -> WorkSpace {
         let files = Files { directory, owner, ..Files::default() };
         WorkSpace { account: Arc::default(), files: Arc::new(files) }
     }
 
-    /// Removes what a server that died between making a file and taking its name away has left.
+    /// Removes files left by a server that crashed between creating and unlinking them.
     ///
     /// # Errors
-    /// Those of the file system, other than that there is no such directory.
+    /// Any file system error, except that the directory does not exist.
     pub fn clean(directory: &Path) -> io::Result<()> {
         match fs::remove_dir_all(directory) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -38,7 +38,7 @@ impl WorkSpace {
         }
     }
 
-    /// What the session holds.
+    /// Returns the session's memory account.
     pub fn account(&self) -> &Arc<Account> {
         &self.account
     }
@@ -47,44 +47,44 @@ impl WorkSpace {
         &self.files.results
     }
 
-    /// From now on, notes the removal of files of at least this size (`log_temp_files`), or of none.
+    /// Starts recording the removal of files of at least this size (`log_temp_files`). `None` turns recording off.
     pub fn note_removed_files(&self, least_bytes: Option<u64>) {
         self.files.removed().least_bytes = least_bytes;
     }
 
-    /// The names and sizes of the files that have been noted since the last call.
+    /// Returns the names and sizes of the removed files recorded since the last call.
     pub fn take_removed_files(&self) -> Vec<(String, u64)> {
         let noted = std::mem::take(&mut self.files.removed().noted);
         noted.into_iter().map(|(number, bytes)| (self.files.name(number), bytes)).collect()
     }
 
-    /// Bytes in temporary files now.
+    /// Returns the current total size of the temporary files.
     pub fn file_bytes(&self) -> u64 {
         self.files.bytes.load(Ordering::Relaxed) + self.files.result_bytes.load(Ordering::Relaxed)
     }
 }
 
-/// A statement's limits, in a session's space.
+/// A statement's limits for memory and temporary files, and the session's space that they apply to.
 #[derive(Clone, Debug)]
 pub struct Work {
-    /// Bytes that a sort or a store may hold in memory: `work_mem`.
+    /// The memory limit for a sort or tuple store: `work_mem`.
     pub sort_bytes: usize,
-    /// Bytes that a hash table may hold: `work_mem` times `hash_mem_multiplier`.
+    /// The memory limit for a hash table: `work_mem` times `hash_mem_multiplier`.
     pub hash_bytes: usize,
-    /// Bytes that the hash table of a subquery or a recursive UNION may hold. Beyond that each look-up reads a file.
+    /// The memory limit for the hash table of a subquery or recursive UNION. Beyond it, each lookup reads a file.
     pub row_set_bytes: u64,
-    /// Bytes that the session's statements may hold in memory in all.
+    /// The total memory limit for the session's statements.
     pub statement_bytes: u64,
-    /// Bytes of temporary files that the session may have (`temp_file_limit`), if that is limited.
+    /// The limit on the session's temporary files (`temp_file_limit`), if any.
     pub file_bytes: Option<u64>,
-    /// A separate limit for the files of results that are kept for later, if they do not count against the one above.
+    /// A separate limit for the files of results stored for a later reader, if they do not count against `file_bytes`.
     pub result_file_bytes: Option<u64>,
-    /// Where it all is counted.
+    /// The session's space, in which usage is counted.
     pub space: WorkSpace,
 }
 
 impl Work {
-    /// PostgreSQL's defaults, for statements of the server's own.
+    /// Returns PostgreSQL's default limits, for the server's internal statements.
     pub fn standard(space: &WorkSpace) -> Work {
         Work {
             sort_bytes: 4 << 20,
@@ -97,7 +97,7 @@ impl Work {
         }
     }
 
-    /// A reservation of nothing yet.
+    /// Creates an empty memory reservation.
     pub(crate) fn reserve(&self) -> Reservation {
         Reservation {
             account: self.space.account.clone(),
@@ -108,11 +108,11 @@ impl Work {
         }
     }
 
-    /// Makes a temporary file. It has no name by the time this returns, so that it goes with its last user,
-    /// however that ends.
+    /// Creates a temporary file. It is unlinked before this returns, so it disappears with its last user, even after a
+    /// crash.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Fails if the file cannot be created.
     pub fn make_file(&self, block_bytes: usize) -> PgResult<TempFile> {
         let files = &self.space.files;
         let number = files.made.fetch_add(1, Ordering::Relaxed);
@@ -138,28 +138,28 @@ impl Work {
     }
 }
 
-/// The bytes that a session's statements hold in memory.
+/// The memory used by a session's statements.
 #[derive(Debug, Default)]
 pub struct Account {
     held: AtomicI64,
-    /// The part of it that stores hold. They can spill, so it does not count against the limit.
+    /// The part used by tuple stores. They can spill, so it does not count against the limit.
     spillable: AtomicI64,
     peak: AtomicI64,
 }
 
 impl Account {
-    /// Bytes held now, but for what holders have not yet reported: 64 KiB each at most.
+    /// Returns the memory in use, apart from up to 64 KiB per reservation that has not been reported yet.
     pub fn held_bytes(&self) -> i64 {
         self.held.load(Ordering::Relaxed)
     }
 
-    /// The most bytes that were ever held.
+    /// Returns the peak memory use.
     pub fn peak_bytes(&self) -> i64 {
         self.peak.load(Ordering::Relaxed)
     }
 }
 
-/// What one holder has taken of its session's account; given back when this is dropped.
+/// Memory that one operator has charged to its session's account. It is released on drop.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     account: Arc<Account>,
@@ -170,27 +170,27 @@ pub(crate) struct Reservation {
 }
 
 impl Reservation {
-    /// Bytes taken.
+    /// Returns the number of bytes reserved.
     #[inline]
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Takes so many more.
+    /// Reserves `bytes` more.
     ///
     /// # Errors
-    /// `53200` when the session's statements hold more than they may.
+    /// `53200` if the session's statements exceed their memory limit.
     #[inline]
     pub(crate) fn add(&mut self, bytes: usize) -> PgResult<()> {
         self.bytes += bytes;
         if self.bytes >= self.reported + STEP_BYTES { self.report() } else { Ok(()) }
     }
 
-    /// Takes so many more for a holder that can write them to a file, and says whether it should, because the session
-    /// holds half of its limit. Such a holder takes bytes in no other way.
+    /// Reserves `bytes` more for an operator that can spill. Returns whether it should spill now, because the session
+    /// uses over half of its limit. Such an operator must not reserve memory in any other way.
     ///
     /// # Errors
-    /// `53200` at the server's memory limit.
+    /// `53200` if the server's memory limit is reached.
     #[inline]
     pub(crate) fn add_spillable(&mut self, bytes: usize) -> PgResult<bool> {
         self.bytes += bytes;
@@ -201,21 +201,21 @@ impl Reservation {
         self.tell_account().map(|held| held > self.limit / 2)
     }
 
-    /// Gives so many back. The account is told with the next report.
+    /// Releases `bytes`. The account is updated at the next report.
     pub(crate) fn release(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    /// Says how many are taken in all.
+    /// Sets the total number of bytes reserved.
     ///
     /// # Errors
-    /// As [`Reservation::add`].
+    /// The same as [`Reservation::add`].
     pub(crate) fn set(&mut self, bytes: usize) -> PgResult<()> {
         self.bytes = bytes;
         if self.bytes.abs_diff(self.reported) >= STEP_BYTES { self.report() } else { Ok(()) }
     }
 
-    /// Gives all back.
+    /// Releases all reserved memory.
     pub(crate) fn clear(&mut self) {
         self.account.held.fetch_sub(self.reported as i64, Ordering::Relaxed);
         if self.is_spillable {
@@ -224,7 +224,7 @@ impl Reservation {
         (self.bytes, self.reported) = (0, 0);
     }
 
-    /// Returns what the session holds.
+    /// Reports the reservation's size to the account, and returns the session's total.
     #[cold]
     fn tell_account(&mut self) -> PgResult<u64> {
         let change = self.bytes as i64 - self.reported as i64;
@@ -269,7 +269,7 @@ struct Files {
     owner: i32,
     made: AtomicU64,
     bytes: AtomicU64,
-    /// The bytes of the files that count against [`Work::result_file_bytes`] instead.
+    /// The size of the files that count against [`WorkLimits::result_file_bytes`] instead.
     result_bytes: AtomicU64,
     results: ResultFiles,
     removed: Mutex<Removed>,
@@ -285,15 +285,15 @@ impl Files {
     }
 }
 
-/// Files that are gone, and that the session has yet to log.
+/// Removed files that the session has not logged yet.
 #[derive(Debug, Default)]
 struct Removed {
     least_bytes: Option<u64>,
-    /// Numbers and sizes.
+    /// The number and size of each file.
     noted: Vec<(u64, u64)>,
 }
 
-/// A file without a name.
+/// An unlinked temporary file.
 #[derive(Debug)]
 pub struct TempFile {
     file: ScratchFile,
@@ -308,20 +308,20 @@ impl TempFile {
     /// Writes a block.
     ///
     /// # Errors
-    /// `53100`, and the others of the file system.
+    /// `53100` and other file system errors.
     pub fn write(&self, block: u64, bytes: &[u8]) -> PgResult<()> {
         self.file.write(block, bytes).map_err(|error| file_error(&error, "write to"))
     }
 
-    /// Reads a block, as long as it was written.
+    /// Reads a block. `bytes` must have the length that was written.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Fails if the file cannot be read.
     pub fn read(&self, block: u64, bytes: &mut [u8]) -> PgResult<()> {
         self.file.read(block, bytes).map_err(|error| file_error(&error, "read from"))
     }
 
-    /// Makes an empty file count against the separate limit for results.
+    /// Makes an empty file count against the separate limit for result files.
     pub(super) fn count_apart(&mut self, limit: u64) {
         assert_eq!(self.bytes, 0);
         (self.limit, self.is_counted_apart) = (Some(limit), true);
@@ -331,15 +331,15 @@ impl TempFile {
         if self.is_counted_apart { &self.files.result_bytes } else { &self.files.bytes }
     }
 
-    /// Its length.
+    /// Returns the file's length in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Counts so many bytes more, before they are written.
+    /// Accounts for `bytes` more, before they are written.
     ///
     /// # Errors
-    /// `53400` when the session's files are larger than they may be.
+    /// `53400` if the session's files would exceed their limit.
     pub fn extend(&mut self, bytes: u64) -> PgResult<()> {
         let all = self.counter().fetch_add(bytes, Ordering::Relaxed) + bytes;
         if let Some(limit) = self.limit.filter(|limit| all > *limit) {
@@ -362,13 +362,13 @@ impl Drop for TempFile {
     }
 }
 
-/// What the file system says, as the client hears it.
+/// Converts a file system error into the error reported to the client.
 fn file_error(error: &io::Error, action: &str) -> PgError {
     let code = if error.kind() == io::ErrorKind::StorageFull { code::DISK_FULL } else { code::IO_ERROR };
     PgError::new(code, format!("could not {action} temporary file: {error}"))
 }
 
-/// The bytes of a row in memory.
+/// Returns the in-memory size of a row.
 #[inline]
 pub(crate) fn row_bytes(row: &[Datum]) -> usize {
     row.iter().map(|value| size_of::<Datum>() + value.payload_bytes()).sum::<usize>()

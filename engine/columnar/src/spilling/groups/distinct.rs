@@ -1,5 +1,5 @@
-//! The values of `count(DISTINCT x)` that do not fit in memory. They go to buckets with their groups' numbers, and at the end
-//! these pairs are grouped like any keys, and counted.
+//! Spilling for `count(DISTINCT x)`. Values that do not fit in memory go to buckets together with their group numbers.
+//! At the end, these pairs are deduplicated by an ordinary aggregation, and counted.
 
 use super::{BUCKETS, Grouping, Table};
 use crate::accumulate_distinct::DistinctCounts;
@@ -15,7 +15,7 @@ use futures_util::TryStreamExt;
 use std::any::Any;
 use std::sync::Arc;
 
-/// For each such call of a table, what it has spilled.
+/// The spilled values of each `count(DISTINCT x)` call of a group table.
 #[derive(Default)]
 pub(super) struct Distincts(Vec<Option<Pairs>>);
 
@@ -29,7 +29,7 @@ fn counts_of(table: &mut Table) -> impl Iterator<Item = &mut DistinctCounts> {
 }
 
 impl Distincts {
-    /// Unless they are few.
+    /// Spills the values seen so far, unless they take little memory.
     pub(super) fn spill(&mut self, run: &Run, table: &mut Table) -> Result<()> {
         if counts_of(table).map(|counts| counts.seen_bytes()).sum::<usize>() <= run.small_bytes() {
             return Ok(());
@@ -47,7 +47,7 @@ impl Distincts {
         Ok(())
     }
 
-    /// Makes the table's counts whole.
+    /// Adds the spilled values to the table's counts.
     pub(super) async fn finish(&mut self, table: &mut Table) -> Result<()> {
         let calls: Vec<_> = counts_of(table).zip(std::mem::take(&mut self.0)).collect();
         for (counts, pairs) in calls {

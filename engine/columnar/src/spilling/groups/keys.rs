@@ -1,5 +1,5 @@
-//! Tables of groups' keys. For one integer key, DataFusion's table keeps keys beside it, which costs a second miss of the
-//! processor's cache for each row, and looks up every row of a run of equal keys.
+//! Hash tables for grouping keys. A single integer key has a custom table: DataFusion's stores keys outside the table,
+//! which costs a second CPU cache miss per row, and it looks up every row in a run of equal keys.
 
 use arrow::array::{Array, ArrayRef, AsArray, PrimitiveArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// The table for keys of any types.
+/// Creates the best hash table for keys of the given types.
 pub(super) fn table_of(keys: SchemaRef) -> Result<Box<dyn GroupValues>> {
     Ok(match keys.fields().iter().map(|key| key.data_type()).collect::<Vec<_>>()[..] {
         [] => Box::new(NoKeys),
@@ -22,11 +22,11 @@ pub(super) fn table_of(keys: SchemaRef) -> Result<Box<dyn GroupValues>> {
     })
 }
 
-/// One group, also without rows.
+/// The key table for aggregation without keys. It has one group, even if there are no rows.
 struct NoKeys;
 
 impl GroupValues for NoKeys {
-    /// `groups` has a place for each row already.
+    /// `groups` already has one entry per row.
     fn intern(&mut self, _: &[ArrayRef], groups: &mut Vec<usize>) -> Result<()> {
         groups.fill(0);
         Ok(())

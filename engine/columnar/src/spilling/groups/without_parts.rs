@@ -1,5 +1,6 @@
-//! Groups with a call whose state cannot be written out. When the memory is used up, the table keeps the groups that it has,
-//! and the rows of all others go to buckets, in their order. Each bucket is then grouped by itself in the same way.
+//! Hash aggregation when some call's state cannot be serialised. When memory is exhausted, the table keeps its existing
+//! groups, and the rows of all other groups are spilled to buckets in their original order. Each bucket is then
+//! aggregated separately in the same way.
 
 use super::distinct::Distincts;
 use super::{BUCKETS, Table, described, in_batches};
@@ -21,8 +22,8 @@ pub(super) fn execute(input: Batches, run: Run) -> Batches {
     stream::once(results(input, run)).try_flatten().boxed()
 }
 
-/// A later bucket may fail for lack of memory, and the row executor takes over only before the first row. So all results
-/// wait in a file.
+/// Aggregates the input and all buckets. If anything was spilled, all results are buffered in a file first, because a
+/// later bucket may run out of memory, and falling back to the row executor is possible only before the first row.
 async fn results(input: Batches, run: Run) -> Result<Batches> {
     let time = run.time();
     let (groups, mut waiting) = Pass::new(&run, &time, 0)?.group(input).await?;
@@ -39,15 +40,16 @@ async fn results(input: Batches, run: Run) -> Result<Batches> {
     file.into_batches()
 }
 
-/// One table, and its way through an input.
+/// One pass over an input, with its hash table.
 struct Pass {
     run: Run,
     table: Table,
     distincts: Distincts,
     rows: Division,
-    /// How often the input has been divided.
+    /// The number of times the input has been partitioned.
     level: u64,
-    /// Of each group's keys, while new groups are taken. A group that shares its hash with one of these stays in memory too.
+    /// The key hash of each group, recorded while new groups are accepted. A later group with one of these hashes also
+    /// stays in memory.
     hashes: Vec<u64>,
     memory: MemoryReservation,
 }
@@ -70,7 +72,8 @@ impl Pass {
         Ok(Pass { run: run.clone(), table, distincts, rows, level, hashes: Vec::new(), memory })
     }
 
-    /// The results of the groups that fit, and the rows of the others, with their level.
+    /// Returns the results of the groups that fit in memory, and buckets with the other groups' rows, each with its
+    /// level.
     async fn group(mut self, mut input: Batches) -> Result<(Batches, Vec<(Bucket, u64)>)> {
         let mut others = Vec::new();
         while let Some(batch) = input.try_next().await? {
@@ -89,7 +92,7 @@ impl Pass {
         Ok((holding(in_batches(all), Arc::new(self.memory)), others))
     }
 
-    /// Says whether there is room for more groups.
+    /// Adds a batch, creating groups as needed. Returns whether there is memory for more groups.
     fn add_any(&mut self, batch: &RecordBatch) -> Result<bool> {
         let timer = self.rows.time.timer();
         self.table.add_rows(described(&self.run.node), batch)?;
@@ -103,7 +106,7 @@ impl Pass {
         self.holds_table()
     }
 
-    /// Spills what it can, if need be.
+    /// Tries to reserve memory for the table, spilling DISTINCT values if necessary.
     fn holds_table(&mut self) -> Result<bool> {
         if self.bytes() <= self.run.small_bytes() {
             self.memory.resize(self.bytes());
@@ -116,15 +119,15 @@ impl Pass {
         Ok(self.run.holds(&self.memory, self.bytes()))
     }
 
-    /// With the set of hashes that it may come to need.
+    /// Returns the table's size, including the set of hashes that spilling would need.
     fn bytes(&self) -> usize {
         self.table.bytes() + 3 * size_of_val(&*self.hashes)
     }
 
-    /// Takes the rest of the input without making new groups.
+    /// Processes the rest of the input without creating new groups, and returns the spilled rows.
     async fn close(&mut self, rest: Batches) -> Result<Vec<Bucket>> {
         let known: HashSet<u64> = self.hashes.iter().copied().collect();
-        // So much is taken even if the memory is used up.
+        // This much is granted even if memory is exhausted.
         let granted_bytes = 2 * self.bytes() + self.run.small_bytes();
         self.memory.resize(self.bytes());
         let (buckets, buffer_bytes) =
@@ -134,7 +137,7 @@ impl Pass {
         buckets.finish()
     }
 
-    /// Returns the other rows.
+    /// Adds the rows that belong to existing groups, and returns the other rows.
     fn add_known(
         &mut self,
         batch: &RecordBatch,

@@ -1,4 +1,4 @@
-//! Semi and anti joins, which stop at a row's first match. DataFusion's go through all pairs of rows with equal keys.
+//! Semi and anti joins that stop at a row's first match. DataFusion's own examine all pairs of rows with equal keys.
 
 use super::as_join;
 use super::table::keys_of;
@@ -20,16 +20,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 
-/// The end of a chain.
+/// Marks the end of a hash chain.
 const END: u32 = u32::MAX;
-/// A search yields after so many rounds.
+/// A search yields after this many rounds.
 const ROUNDS_PER_TURN: usize = 16;
 
 pub(super) fn is_existence(kind: JoinType) -> bool {
     matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti | JoinType::RightSemi | JoinType::RightAnti)
 }
 
-/// Rows with the same tag, linked in their order.
+/// Hash chains: rows with the same tag, linked in row order.
 struct Chains {
     first: HashMap<u64, u32>,
     next: Vec<AtomicU32>,
@@ -50,19 +50,20 @@ impl Chains {
     }
 }
 
-/// The rows of one side.
+/// The rows and keys of one side of the join.
 struct Side {
     rows: RecordBatch,
     keys: Vec<ArrayRef>,
 }
 
 impl Side {
-    /// Whether equal tags mean equal keys.
+    /// Whether the key is a single integer, so that equal tags imply equal keys.
     fn is_exact(&self) -> bool {
         matches!(&self.keys[..], [key] if key.data_type().is_signed_integer())
     }
 
-    /// The rows that can match, each with its one integer key or the hash of its keys.
+    /// Returns the rows that can match, each with its tag: the key itself if it is a single integer, otherwise the hash
+    /// of the keys.
     fn tags(&self) -> Result<impl DoubleEndedIterator<Item = (u32, u64)> + use<>> {
         let mut tags = vec![0; self.rows.num_rows()];
         if self.is_exact() {
@@ -83,14 +84,15 @@ struct Existence {
     join: Exec,
     table: Side,
     chains: Chains,
-    /// If the result is the table's rows: which of them have a match.
+    /// If the join returns build-side rows, whether each of them has a match.
     found: Option<Vec<AtomicBool>>,
-    /// Probing inputs that have not ended.
+    /// The number of probe inputs that have not ended.
     open: AtomicUsize,
     time: Time,
 }
 
-/// The result for each probing input. If it is the table's rows, the last input to end has all of it.
+/// Returns the output stream for each probe input. If the join returns build-side rows, the last input to end returns
+/// all of them.
 pub(super) fn probe_each(
     join: &Exec,
     rows: RecordBatch,
@@ -173,7 +175,8 @@ impl Existence {
         Ok(None)
     }
 
-    /// Unlinks the others on its way. Threads may do so at once: any link that they store skips found rows only.
+    /// Visits the unmatched rows of a chain, and unlinks the matched ones. Threads may do this concurrently, because
+    /// any link that they store skips only matched rows.
     fn each_unfound(&self, found: &[AtomicBool], head: u32, mut visit: impl FnMut(u32)) {
         let (mut kept, mut row) = (head, head);
         while row != END {
@@ -188,8 +191,8 @@ impl Existence {
         }
     }
 
-    /// Takes rows of one side, each with its first candidate on the other, and returns those that have a match. Every round
-    /// tries twice as many candidates as the one before.
+    /// Takes rows of one side, each with its first candidate on the other side, and returns those that have a match.
+    /// Each round tries twice as many candidates as the previous one.
     async fn search(
         &self,
         probe: &Side,
@@ -227,7 +230,7 @@ impl Existence {
         Ok(matched)
     }
 
-    /// Takes rows of the table, rows of the probe and labels, and returns the labels of the pairs that match.
+    /// Takes parallel arrays of build rows, probe rows and labels, and returns the labels of the pairs that match.
     fn passing(&self, probe: &Side, mut pairs: [UInt32Array; 3]) -> Result<UInt32Array> {
         let those = |rows: &UInt32Array, wanted: &BooleanArray| -> Result<UInt32Array> {
             Ok(filter(rows, wanted)?.as_primitive().clone())

@@ -1,5 +1,6 @@
-//! Joins buckets pair by pair. The smaller one of a pair becomes the table. If neither fits, both are divided again; if
-//! that does not help, because one key has most of the rows, one is read in parts and the other once for each part.
+//! Joins spilled buckets pair by pair. The smaller bucket of a pair becomes the build side. If neither fits in memory,
+//! both are partitioned again. If that does not help, because one key has most of the rows, one bucket is read in
+//! chunks and the other is scanned once per chunk.
 
 use super::as_join;
 use super::table::{Size, Table};
@@ -13,30 +14,31 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// A partition takes so much even if the memory is used up.
+/// Each partition gets at least this much memory, even if the pool is exhausted.
 const MIN_ROOM_BYTES: usize = 256 << 10;
-/// The most buckets that one is divided into.
+/// The maximum number of buckets that a bucket is repartitioned into.
 const MAX_BUCKETS: usize = 32;
 
-/// The rows of both sides whose keys hash alike; the table's first.
+/// The buckets of both sides for the same hash range, build side first.
 struct Pair {
     sides: [Bucket; 2],
     level: u64,
-    /// Whether its last division has made it much smaller.
+    /// Whether repartitioning is worth trying: the last partitioning made the pair much smaller.
     is_divisible: bool,
 }
 
-/// The smaller side, and its size as a table.
+/// Returns the index of the smaller side, and its size as a hash table.
 fn smaller(sides: &[Bucket; 2]) -> (usize, usize) {
     let [table, probe] = [0, 1].map(|side| Size::of(&sides[side..=side]).table_bytes());
     if probe < table { (1, probe) } else { (0, table) }
 }
 
-/// One partition's part in the work.
+/// The state of one partition, which takes bucket pairs from a shared list and joins them.
 struct Worker {
     run: Arc<Run>,
     pairs: Arc<Mutex<Vec<Pair>>>,
-    /// What its table may take. It is kept between pairs, or the nodes above would fill it.
+    /// The memory for this worker's hash table. It stays reserved between pairs, since the nodes above would otherwise
+    /// take it.
     room: MemoryReservation,
 }
 
@@ -53,7 +55,7 @@ impl Run {
         (0..self.partitions()).map(work).collect()
     }
 
-    /// All partitions together get a quarter of the memory, if it is free.
+    /// Reserves memory for one worker. All partitions together get a quarter of the limit, if that much is free.
     fn room(&self) -> MemoryReservation {
         let (room, mut bytes) = (self.reservation(), self.limit_bytes() / 4 / self.partitions());
         while bytes > MIN_ROOM_BYTES && room.try_resize(bytes).is_err() {
@@ -69,7 +71,7 @@ impl Run {
 }
 
 impl Worker {
-    /// The result of another pair; nothing at the end.
+    /// Joins the next pair and returns its rows, or `None` if no pairs remain.
     async fn next(&self) -> Result<Option<Batches>> {
         loop {
             let Some(pair) = self.pairs.lock().pop() else { return Ok(None) };
@@ -100,7 +102,8 @@ impl Worker {
         Ok(())
     }
 
-    /// The side whose unmatched rows count is the one that is read in parts: each of its rows meets all of the other.
+    /// Joins a pair that cannot be repartitioned. The side whose unmatched rows matter is read in chunks, so that each
+    /// of its rows is compared with the whole other side.
     fn undivided(&self, sides: [Bucket; 2], smaller: usize) -> Result<Batches> {
         let join = &self.run.node;
         let side = match as_join(join).join_type() {
@@ -112,7 +115,7 @@ impl Worker {
         self.in_parts(join, sides, side)
     }
 
-    /// A left join, then the rows of the other side that have no match.
+    /// Computes a full join as a left join, followed by the unmatched rows of the other side.
     fn full(&self, sides: [Bucket; 2]) -> Result<Batches> {
         let (join, schema) = (as_join(&self.run.node), self.run.node.schema());
         let left = join.builder().with_type(JoinType::Left).build_exec()?;
@@ -154,7 +157,7 @@ impl Worker {
     }
 }
 
-/// The same join with a certain side as its table.
+/// Returns the equivalent join that has `side` as its build side, with the buckets in matching order.
 fn turned(join: &Exec, [first, second]: [Bucket; 2], side: usize) -> Result<(Exec, [Bucket; 2])> {
     Ok(match side {
         0 => (join.clone(), [first, second]),

@@ -1,4 +1,4 @@
-//! A join whose table is in memory, and how much of that it takes.
+//! Joins with an in-memory build side, and estimates of the memory that they need.
 
 use super::as_join;
 use super::existence::{is_existence, probe_each};
@@ -15,10 +15,10 @@ use datafusion_physical_expr::PhysicalExprRef;
 use datafusion_physical_plan::joins::HashJoinExec;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-/// DataFusion indexes an array by the key if at least one in so many values of its range occurs.
+/// DataFusion uses an array indexed by key if the key range is less than this many times the row count.
 const MAX_SPAN_PER_ROW: u64 = 6;
 
-/// The keys of the table's side, 0, or of the other.
+/// Returns the key expressions of the build side (`side` 0) or the probe side (`side` 1).
 pub(super) fn keys_of(join: &HashJoinExec, side: usize) -> Vec<PhysicalExprRef> {
     join.on().iter().map(|(left, right)| [left, right][side].clone()).collect()
 }
@@ -27,7 +27,7 @@ pub(super) fn keys_of(join: &HashJoinExec, side: usize) -> Vec<PhysicalExprRef> 
 pub(super) struct Size {
     pub rows: usize,
     column_bytes: usize,
-    /// The least and the greatest key, where an array could be indexed by it.
+    /// The minimum and maximum key, if the key could be used as an array index.
     bounds: Option<(i64, i64)>,
 }
 
@@ -37,7 +37,7 @@ impl Size {
         Size { rows, column_bytes: buckets.iter().map(Bucket::bytes).sum(), bounds: None }
     }
 
-    /// With the index, and a link to the next row of the same key.
+    /// Estimates the hash table's size, including the index and each row's link to the next row with the same key.
     pub(super) fn table_bytes(self) -> usize {
         let span = self.bounds.map(|(least, greatest)| greatest.abs_diff(least));
         let index_bytes = match span.filter(|span| span / MAX_SPAN_PER_ROW < self.rows as u64) {
@@ -48,12 +48,12 @@ impl Size {
     }
 }
 
-/// The rows of a table so far.
+/// The build-side rows collected so far.
 pub(super) struct Table {
     batches: Vec<RecordBatch>,
     pub size: Size,
     counter: RecordBatchMemoryCounter,
-    /// The key whose bounds matter.
+    /// The single integer key, if there is one, whose bounds are tracked.
     key: Option<PhysicalExprRef>,
 }
 
@@ -91,7 +91,7 @@ impl Table {
 }
 
 impl Run {
-    /// Joins each of the probing inputs with a table, for which memory has been reserved.
+    /// Joins each probe input with a build side whose memory has been reserved.
     pub(super) async fn joined(
         &self,
         join: &Exec,
@@ -106,7 +106,7 @@ impl Run {
         let table = stream::iter([Ok(table)]).boxed();
         let inputs =
             vec![leaf(described.left().schema(), vec![table])?, leaf(described.right().schema(), probes)?];
-        // The description would share its table with every copy.
+        // Reset the state, or the template node would share its hash table with every copy.
         self.in_library(&described.builder().reset_state().with_new_children(inputs)?.build()?)
     }
 

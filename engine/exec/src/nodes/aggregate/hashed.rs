@@ -1,8 +1,8 @@
-//! Groups in a hash table; one table per grouping set. Groups come out in the order in which their
-//! first rows came in, as long as they fit into memory.
+//! Hash aggregation, with one hash table per grouping set. As long as the groups fit in memory, they are returned in
+//! the order in which their first rows arrived.
 //!
-//! Once the tables are full no new group is made. Rows of groups that are not there are kept in files, divided by
-//! the hashes of their keys, and aggregated when the groups in memory have come out (PostgreSQL's nodeAgg.c).
+//! Once the tables are full, no new groups are created. Rows of other groups are spilled to files, partitioned by the
+//! hash of their keys, and aggregated after the groups in memory have been returned (PostgreSQL's nodeAgg.c).
 
 use super::spilled::{Part, Spilled};
 use super::{aggregation, write_groupings};
@@ -24,30 +24,30 @@ pub(crate) struct HashedState {
     groups: HashedGroups,
 }
 
-/// The hash tables of a node. Sets are numbered here by their places among the hashed ones.
+/// The hash tables of an aggregate node. Grouping sets are numbered here by their index among the hashed sets.
 pub(super) struct HashedGroups {
     id: NodeId,
     tables: Option<Vec<Table>>,
-    /// The table and group to deliver next.
+    /// The table and group to return next.
     at: (usize, usize),
     held: Option<Reservation>,
-    /// Rows of groups that found no room.
+    /// The spilled rows of groups that did not fit in memory.
     spilled: Option<Box<Spilled>>,
-    /// The most bytes held, and how many parts were aggregated.
+    /// The peak memory use in bytes, and the number of batches aggregated.
     peak: usize,
     parts: u64,
 }
 
-/// The groups of one grouping set.
+/// The hash table of one grouping set.
 struct Table {
-    /// The keys of the set.
+    /// The keys of the grouping set.
     keys: Vec<(Slot, KeyEquality)>,
     index: HashTable<(u64, u32)>,
     groups: usize,
-    /// Group after group: its keys, then its carried columns.
+    /// For each group in turn, its keys followed by its carried columns.
     values: Vec<Datum>,
     width: usize,
-    /// Group after group, one for each call.
+    /// For each group in turn, one state per aggregate call.
     states: Vec<CallState>,
 }
 
@@ -56,7 +56,7 @@ impl HashedState {
         HashedState { child, groups: HashedGroups::new(id) }
     }
 
-    /// Aggregates the input.
+    /// Aggregates the whole input.
     fn build(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         let node = aggregation(x, self.groups.id);
         let sets = self.groups.start(x);
@@ -74,7 +74,7 @@ impl HashedGroups {
         HashedGroups { id, tables: None, at: (0, 0), held: None, spilled: None, peak: 0, parts: 1 }
     }
 
-    /// Makes the empty tables, and says how many.
+    /// Creates the empty hash tables and returns their number.
     pub(super) fn start(&mut self, x: &Exec<'_>) -> usize {
         let node = aggregation(x, self.id);
         let sets = node.sets.as_ref().map_or(1, |sets| sets.hashed.len());
@@ -83,7 +83,7 @@ impl HashedGroups {
         sets
     }
 
-    /// All rows have been taken in.
+    /// Ends the input phase, after all rows have been added.
     pub(super) fn finish(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         if let Some(spilled) = &mut self.spilled {
             spilled.close_parts()?;
@@ -92,7 +92,7 @@ impl HashedGroups {
         Ok(())
     }
 
-    /// Delivers the next group; false at the end.
+    /// Writes the next group to the output slots. Returns false at the end.
     #[inline]
     pub(super) fn next_group(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = aggregation(x, self.id);
@@ -115,7 +115,7 @@ impl HashedGroups {
         }
     }
 
-    /// Takes the current row into its group of one set; or keeps it, if the group has no room.
+    /// Adds the current row to its group in one grouping set, or spills it if there is no memory for a new group.
     #[inline(always)]
     pub(super) fn take_in<'a>(
         &mut self,
@@ -129,12 +129,12 @@ impl HashedGroups {
         let work = &x.ctx.storage.work;
         let hash =
             hash_collated(x, table.keys.iter().map(|(slot, equality)| (equality.order(), x.get(*slot))))?;
-        // States can shrink, but a group that has rows in a file must not be made here too.
+        // States can shrink, but a group that already has spilled rows must not also be created in memory.
         let is_full =
             || held.bytes() > work.hash_bytes || self.spilled.as_ref().is_some_and(|rows| rows.is_open());
         let group = match table.find(x, hash)? {
             Some(group) => group,
-            // One group always has room: every pass gets on.
+            // The first group is always admitted, so that every pass makes progress.
             None if !is_full() || table.groups == 0 || !Spilled::can_divide(depth) => {
                 table.add(x, node, hash, held)?
             }
@@ -152,7 +152,7 @@ impl HashedGroups {
         Ok(())
     }
 
-    /// Aggregates the next of the parts that were kept; false if there is none.
+    /// Aggregates the next spilled batch. Returns false if there is none.
     fn next_part(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let Some(mut part) = self.spilled.as_mut().and_then(|spilled| spilled.next_part()) else {
             return Ok(false);
@@ -192,7 +192,7 @@ impl Table {
         Table { keys, index: HashTable::new(), groups: 0, values: Vec::new(), width, states: Vec::new() }
     }
 
-    /// The current row's group.
+    /// Finds the current row's group.
     #[inline(always)]
     fn find(&self, x: &Exec<'_>, hash: u64) -> PgResult<Option<usize>> {
         'groups: for &(_, group) in self.index.iter_hash(hash).filter(|(known, _)| *known == hash) {
@@ -207,7 +207,7 @@ impl Table {
         Ok(None)
     }
 
-    /// Makes a group for the current row.
+    /// Creates a group for the current row.
     #[inline(never)]
     fn add(
         &mut self,
@@ -216,7 +216,7 @@ impl Table {
         hash: u64,
         held: &mut Reservation,
     ) -> PgResult<usize> {
-        /// A group's place in the table, and its share of the vectors' spare room.
+        /// The overhead per group: its hash table entry and its share of the vectors' spare capacity.
         const FIXED_BYTES: usize = 18 + 96;
         let (group, start) = (self.groups, self.values.len());
         self.values.extend(self.keys.iter().map(|(slot, _)| x.get(*slot).clone()));
@@ -244,13 +244,13 @@ impl Node for HashedState {
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        // The states are used up by finishing them, so the groups are formed anew.
+        // Finalising consumes the states, so the groups have to be rebuilt.
         self.groups = HashedGroups::new(self.groups.id);
         self.child.rescan(x, changed)
     }
 }
 
-/// Which keys a set has, if there are grouping sets.
+/// Returns which keys belong to a hashed grouping set, or `None` if there are no grouping sets.
 fn members(node: &Aggregation, set: usize) -> Option<&[bool]> {
     node.sets.as_ref().map(|sets| &*sets.sets[sets.hashed[set].0])
 }

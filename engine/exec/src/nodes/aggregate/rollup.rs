@@ -1,7 +1,8 @@
-//! Grouping sets over sorted rows, in rounds. The sets of a round each begin its list of keys, so one group of each is open at a time.
+//! Grouping sets over sorted rows, computed in phases. The sets of a phase are all prefixes of its key list, so one
+//! group per set is open at a time.
 //!
-//! The first round reads the input, and fills the tables of the hashed sets, whose groups come out last. Each round passes its
-//! rows to the sort of the next, so at most two sorts exist at a time.
+//! The first phase reads the input, and also fills the tables of the hashed sets, whose groups are returned last. Each
+//! phase passes its rows to the next phase's sort, so at most two sorts exist at a time.
 
 use super::hashed::HashedGroups;
 use super::{aggregation, write_groupings};
@@ -23,19 +24,20 @@ pub(crate) struct RollupState {
     run: Option<Run>,
 }
 
-/// How far a run has come.
+/// The progress of one scan through the phases.
 struct Run {
     round: usize,
-    /// The rows of this round, unless it is the first.
+    /// The sorted input of this phase. `None` in the first phase.
     source: Option<Rows>,
-    /// The rows of the next.
+    /// The sort that collects the input of the next phase.
     sink: Option<Rows>,
     hashed: HashedGroups,
-    /// The groups of the round's smallest sets, the smallest first.
+    /// The open groups of the phase's smallest sets, smallest set first.
     open: Vec<Group>,
-    /// A row that was read and is in no group yet, with how many keys it shares with the one before.
+    /// A row that has been read but not yet added to any group, with the number of leading keys it shares with the
+    /// previous row.
     pending: Option<(Vec<Datum>, usize)>,
-    /// The round has read its last row.
+    /// Whether the phase has read its last row.
     done: bool,
 }
 
@@ -103,7 +105,7 @@ impl Run {
         rows.sort.finish(&mut |a, b| compare_rows(x, keys, a, b))
     }
 
-    /// Brings the round's next row into the input's slots, and passes it on; false at the end.
+    /// Loads the phase's next row into the input's slots, and passes it on to the next phase. Returns false at the end.
     fn fetch<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -131,7 +133,7 @@ impl Run {
         Ok(true)
     }
 
-    /// Reads on until a group ends.
+    /// Reads and aggregates rows until a group ends.
     fn read<'a>(&mut self, x: &mut Exec<'a>, node: &'a Aggregation, child: &mut PlanState) -> PgResult<()> {
         let round = &sets_of(node).sorted[self.round];
         let keys = round.keys.iter().map(|key| &node.keys[*key]);
@@ -139,7 +141,7 @@ impl Run {
             Some((row, _)) => x.write_live(child.id(), row),
             None => self.done = !self.fetch(x, node, child)?,
         }
-        // The empty set has a group even of no rows.
+        // The empty grouping set has a group even if there are no rows.
         let closed = round.sets.iter().rev().skip(self.open.len());
         for &(set, width) in closed.filter(|(_, width)| !self.done || *width == 0) {
             self.open.push(Group {
@@ -170,7 +172,7 @@ impl Run {
 }
 
 impl Rows {
-    /// None after the last round.
+    /// Creates the sort for a phase. Returns `None` after the last phase.
     fn for_round(x: &Exec<'_>, node: &Aggregation, round: usize) -> Option<Rows> {
         let (keys, work) = (&sets_of(node).sorted.get(round)?.sort, &x.ctx.storage.work);
         Some(Rows {
@@ -181,7 +183,7 @@ impl Rows {
 }
 
 impl Group {
-    /// Writes its keys and results to their slots. `order` has the numbers of its round's keys.
+    /// Writes the group's keys and results to their slots. `order` lists the indices of its phase's keys.
     fn deliver<'a>(mut self, x: &mut Exec<'a>, node: &'a Aggregation, order: &[usize]) -> PgResult<()> {
         let sets = sets_of(node);
         node.key_outs.iter().for_each(|slot| x.set(*slot, Datum::Null));

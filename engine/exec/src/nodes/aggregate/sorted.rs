@@ -1,4 +1,4 @@
-//! Groups that come one after the other; or one group of all rows.
+//! Aggregation over sorted input, one group at a time, or over all rows as a single group.
 
 use super::aggregation;
 use crate::aggregates::CallState;
@@ -13,10 +13,10 @@ use redoubt_plan::{NodeId, Plan, SlotSet};
 pub(crate) struct SortedState {
     id: NodeId,
     child: PlanState,
-    /// The first row of the next group, as the input delivered it: finishing a group's calls and what is
-    /// computed on it write the input's slots.
+    /// A copy of the next group's first row. It must be saved because finalising the current group, and evaluating
+    /// expressions on it, overwrite the input's slots.
     pending: Option<Vec<Datum>>,
-    /// Memory for a group's keys and carried columns, and for its states.
+    /// Reusable buffers for a group's keys and carried columns, and for its states.
     values: Vec<Datum>,
     states: Vec<CallState>,
     done: bool,

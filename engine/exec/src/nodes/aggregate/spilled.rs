@@ -1,4 +1,4 @@
-//! Rows of groups that found no room in memory.
+//! Spilled input rows of hash aggregation, for groups that did not fit in memory.
 
 use crate::exec::Exec;
 use crate::spill::block_file::{BLOCK_BYTES, BlockFile, Cursor, Stream};
@@ -8,19 +8,19 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, Slot};
 
-/// Bits of the hash that one division uses.
+/// The range for the number of hash bits used in one partitioning pass.
 const BITS: std::ops::RangeInclusive<u32> = 2..=5;
-/// Divisions of divisions; by then only rows whose hashes are equal are together.
+/// The maximum depth of recursive partitioning. By then, a batch contains only rows with equal hashes.
 const MAX_DEPTH: u32 = 10;
 
-/// Parts that wait, and those being filled.
+/// The spilled batches that are waiting to be aggregated, and those still being written.
 pub(super) struct Spilled {
     file: BlockFile,
     format: RowFormat,
-    /// What is kept of a row.
+    /// The input slots that are saved for each row.
     slots: Box<[Slot]>,
     bits: u32,
-    /// Per set, its parts being filled.
+    /// For each grouping set, the batches being written.
     open: Vec<Option<Vec<Stream>>>,
     depth: u32,
     waiting: Vec<Part>,
@@ -29,7 +29,7 @@ pub(super) struct Spilled {
     row: Vec<Datum>,
 }
 
-/// Rows of one grouping set whose keys' hashes have some bits in common.
+/// A spilled batch: rows of one grouping set whose key hashes have some bits in common.
 pub(super) struct Part {
     pub set: usize,
     pub depth: u32,
@@ -39,7 +39,7 @@ pub(super) struct Part {
 
 impl Spilled {
     pub(super) fn new(work: &Work, x: &Exec<'_>, child: NodeId) -> PgResult<Self> {
-        // The blocks being filled should be a small part of the memory.
+        // The write buffers should take only a small part of the memory.
         let streams = (work.hash_bytes / (4 * BLOCK_BYTES)).max(1);
         Ok(Spilled {
             file: BlockFile::new(work)?,
@@ -55,17 +55,17 @@ impl Spilled {
         })
     }
 
-    /// Whether rows of so deep a part can be divided further.
+    /// Whether the rows of a batch at this depth can be partitioned further.
     pub(super) fn can_divide(depth: u32) -> bool {
         depth < MAX_DEPTH
     }
 
-    /// Whether this pass has kept a row.
+    /// Whether the current pass has spilled any row.
     pub(super) fn is_open(&self) -> bool {
         self.open.iter().any(Option::is_some)
     }
 
-    /// Keeps the current row.
+    /// Spills the current row.
     pub(super) fn put(&mut self, x: &Exec<'_>, set: usize, depth: u32, hash: u64) -> PgResult<()> {
         self.depth = depth;
         if self.open.len() <= set {
@@ -78,7 +78,7 @@ impl Spilled {
             self.held.add(BLOCK_BYTES << self.bits)?;
         }
         let streams = self.open[set].as_mut().expect("just opened");
-        // The table uses other bits of the hash as it is.
+        // Remix the hash, since the hash table uses its bits directly.
         let part = hash.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> (64 - self.bits * (depth + 1));
         let part = part as usize & (streams.len() - 1);
         self.scratch.clear();
@@ -86,7 +86,7 @@ impl Spilled {
         streams[part].put(&mut self.file, &self.scratch)
     }
 
-    /// All rows of this pass are there: their parts wait to be read.
+    /// Ends the current pass, and queues its batches to be read.
     pub(super) fn close_parts(&mut self) -> PgResult<()> {
         for (set, streams) in self.open.iter_mut().enumerate() {
             for mut stream in streams.take().into_iter().flatten() {
@@ -100,12 +100,12 @@ impl Spilled {
         Ok(())
     }
 
-    /// A part to be aggregated now.
+    /// Removes and returns the next batch to aggregate.
     pub(super) fn next_part(&mut self) -> Option<Part> {
         self.waiting.pop()
     }
 
-    /// Loads a part's next row into its slots; false at the end.
+    /// Loads a batch's next row into its slots. Returns false at the end.
     pub(super) fn load(&mut self, x: &mut Exec<'_>, part: &mut Part) -> PgResult<bool> {
         let Some(bytes) = part.cursor.next(&mut self.file, &part.stream, true)? else { return Ok(false) };
         self.row.clear();
@@ -116,7 +116,7 @@ impl Spilled {
         Ok(true)
     }
 
-    /// Kibibytes of disk.
+    /// Returns the disk space used, in KiB.
     pub(super) fn disk_kib(&self) -> u64 {
         self.file.kib()
     }

@@ -1,9 +1,9 @@
-//! Parts of a hash join that does not fit into memory: rows of both sides, divided by the hashes of their keys.
+//! The batches of a hash join that does not fit in memory: rows of both sides, partitioned by the hash of their keys.
 //!
-//! Kitsuregawa, Tanaka and Moto-oka, "Application of Hash to Data Base Machine and Its Architecture"
-//! (1983), hybrid as in DeWitt and others (1984): the first part is joined while the inputs are read.
-//! As in PostgreSQL's nodeHash.c the number of parts doubles whenever a part turns out too large; rows move
-//! to later parts only.
+//! This follows Kitsuregawa, Tanaka and Moto-oka, "Application of Hash to Data Base Machine and Its Architecture"
+//! (1983), in the hybrid form of DeWitt and others (1984): the first batch is joined while the inputs are read. As in
+//! PostgreSQL's nodeHash.c, the number of batches doubles whenever one turns out too large, and rows only ever move to
+//! later batches.
 
 use crate::spill::block_file::{BLOCK_BYTES, BlockFile, Cursor, Stream};
 use crate::spill::row_format::RowFormat;
@@ -11,23 +11,24 @@ use crate::spill::{Reservation, Work};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 
-/// The parts. The first is never written.
+/// The spill files of all batches. The first batch is never written out.
 pub(super) struct Batches {
     file: BlockFile,
     format: RowFormat,
     inner: Vec<Stream>,
     outer: Vec<Stream>,
     current: usize,
-    /// Where the current part's outer rows are read.
+    /// The read position in the current batch's outer rows.
     cursor: Cursor,
-    /// Dividing further has been of no use: all rows have one hash.
+    /// Whether the number of batches may still be doubled. Cleared when doubling fails to split the table, as when all
+    /// rows have the same hash.
     pub grows: bool,
-    /// Blocks being filled.
+    /// The memory reserved for write buffers.
     held: Reservation,
     scratch: Vec<u8>,
 }
 
-/// Which side a row is of.
+/// The side of the join that a row belongs to.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Side {
     Inner,
@@ -49,22 +50,22 @@ impl Batches {
         })
     }
 
-    /// How many parts there are.
+    /// Returns the number of batches.
     pub(super) fn count(&self) -> usize {
         self.inner.len()
     }
 
-    /// Whether this is the part that is joined while the inputs are read.
+    /// Whether the current batch is the first, which is joined while the inputs are read.
     pub(super) fn is_first(&self) -> bool {
         self.current == 0
     }
 
-    /// Memory that a part may take so that dividing it is worth the blocks that more parts keep in memory.
+    /// Returns the table size from which doubling the batches is worth the extra write buffers.
     pub(super) fn worth_bytes(&self) -> usize {
         self.count() * 4 * BLOCK_BYTES
     }
 
-    /// Twice as many parts.
+    /// Doubles the number of batches.
     pub(super) fn double(&mut self) -> PgResult<()> {
         let count = self.count() * 2;
         self.inner.resize_with(count, Stream::default);
@@ -72,17 +73,17 @@ impl Batches {
         self.held.set(count * 2 * BLOCK_BYTES)
     }
 
-    /// Whether a row with this hash belongs to the current part.
+    /// Whether a row with this hash belongs to the current batch.
     pub(super) fn is_current(&self, hash: u64) -> bool {
         self.part_of(hash) == self.current
     }
 
     fn part_of(&self, hash: u64) -> usize {
-        // The table uses other bits of the hash as it is.
+        // Remix the hash, since the hash table uses its bits directly.
         (hash.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as usize & (self.count() - 1)
     }
 
-    /// Keeps a row for its part.
+    /// Writes a row to the file of its batch.
     pub(super) fn put<'d>(
         &mut self,
         side: Side,
@@ -98,10 +99,10 @@ impl Batches {
         streams[part].put(&mut self.file, &self.scratch)
     }
 
-    /// Goes to the next part that has rows; false if there is none.
+    /// Advances to the next non-empty batch. Returns false if there is none.
     pub(super) fn advance(&mut self) -> PgResult<bool> {
         loop {
-            // What has been read has given its blocks back; what has not is not needed.
+            // Blocks that were read have been freed already, and unread ones are not needed.
             self.inner[self.current] = Stream::default();
             self.outer[self.current] = Stream::default();
             self.cursor = Cursor::default();
@@ -116,12 +117,12 @@ impl Batches {
         }
     }
 
-    /// The current part's inner rows, to be read while the parts may double.
+    /// Takes the current batch's inner rows, so that they can be read while the number of batches changes.
     pub(super) fn take_inner(&mut self) -> (Stream, Cursor) {
         (std::mem::take(&mut self.inner[self.current]), Cursor::default())
     }
 
-    /// Reads the next inner row of a part, `width` keys and values, over `row`; returns its hash.
+    /// Reads a batch's next inner row, of `width` keys and values, into `row`. Returns its hash.
     pub(super) fn next_inner(
         &mut self,
         (stream, cursor): &mut (Stream, Cursor),
@@ -134,7 +135,7 @@ impl Batches {
         }
     }
 
-    /// The same for the current part's next outer row.
+    /// Reads the current batch's next outer row, of `width` keys and values, into `row`. Returns its hash.
     pub(super) fn next_outer(&mut self, width: usize, row: &mut Vec<Datum>) -> PgResult<Option<u64>> {
         match self.cursor.next(&mut self.file, &self.outer[self.current], true)? {
             Some(bytes) => decode(&self.format, bytes, width, row).map(Some),

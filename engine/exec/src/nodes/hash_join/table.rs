@@ -7,14 +7,14 @@ use hashbrown::HashTable;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
-/// No row.
+/// The row index that means "no row".
 pub(super) const NONE: u32 = u32::MAX;
 
-/// Inner rows by the hash of their keys.
+/// A hash table of inner rows, indexed by the hash of their keys.
 pub(super) struct Table {
-    /// Hash and the newest row with it.
+    /// Maps each hash to the most recently inserted row with that hash.
     heads: HashTable<(u64, u32)>,
-    /// Per row, the next older one with the same hash.
+    /// For each row, the previously inserted row with the same hash.
     older: Vec<u32>,
     hashes: Vec<u64>,
     pub rows: RowStore,
@@ -36,24 +36,24 @@ impl Table {
         }
     }
 
-    /// Rows in the table.
+    /// Returns the number of rows in the table.
     pub(super) fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Bytes of memory.
+    /// Returns the memory used, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.held.bytes()
     }
 
-    /// Buckets, as PostgreSQL would say.
+    /// Returns the number of buckets that PostgreSQL would report.
     pub(super) fn buckets(&self) -> usize {
         self.len().next_power_of_two().max(1024)
     }
 
-    /// Takes a row in: its keys, then its values. NULL equals nothing: a row with such a key is found by nobody.
+    /// Inserts a row, given as its keys followed by its values. A row with a NULL key is never found by a lookup.
     pub(super) fn insert(&mut self, hash: u64, mut values: impl Iterator<Item = Datum>) -> PgResult<()> {
-        /// Besides the values: the chain's link, the hash, the mark, and a place in the table.
+        /// The overhead per row: the chain link, the hash, the match flag and a hash table entry.
         const PER_ROW: usize = 4 + 8 + 1 + 18;
         let row = self.rows.len();
         let width = self.keys.width();
@@ -74,23 +74,23 @@ impl Table {
         self.held.add(row_bytes(keys) + row_bytes(self.rows.row(row)) + PER_ROW)
     }
 
-    /// The newest row with this hash.
+    /// Returns the most recently inserted row with this hash, or `NO_ROW`.
     pub(super) fn find(&self, hash: u64) -> u32 {
         self.heads.find(hash, |(known, _)| *known == hash).map_or(NONE, |(_, row)| *row)
     }
 
-    /// Whether the newest row with this hash has these very keys.
+    /// Whether the most recently inserted row with this hash has identical keys.
     pub(super) fn repeats(&self, hash: u64, keys: &[Datum]) -> bool {
         let row = self.find(hash);
         row != NONE && are_identical(self.keys.row(row as usize), keys)
     }
 
-    /// The next older row with the same hash.
+    /// Returns the next row in the hash chain, or `NO_ROW`.
     pub(super) fn older(&self, row: usize) -> u32 {
         self.older[row]
     }
 
-    /// All rows in the order in which they came: hash, keys, values.
+    /// Calls `each` with the hash, keys and values of every row, in insertion order.
     pub(super) fn each_row(
         &self,
         mut each: impl FnMut(u64, &[Datum], &[Datum]) -> PgResult<()>,

@@ -1,4 +1,4 @@
-//! What the conditions leave of one column of a B-tree, in the bytes of its keys.
+//! The values of one B-tree column that satisfy the index conditions, as encoded key bytes.
 
 use crate::exec::Exec;
 use crate::index_key::{encode_column, key_type};
@@ -9,7 +9,7 @@ use redoubt_plan::facts::{IndexColumn, IndexFacts};
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 use std::ops::{Bound, Range};
 
-/// Strategy numbers of B-tree operator families.
+/// The strategy numbers of B-tree operator families.
 const LESS: u8 = 1;
 const AT_MOST: u8 = 2;
 const EQUAL: u8 = 3;
@@ -18,17 +18,17 @@ const GREATER: u8 = 5;
 
 #[derive(Default)]
 pub(super) struct ColumnRange {
-    /// The keys that the other fields point into.
+    /// The buffer of encoded keys that the other fields index into.
     bytes: Vec<u8>,
-    /// If there are any, it equals one of these values (NULL for IS NULL). They ascend.
+    /// If not empty, the column must equal one of these values (NULL for IS NULL). They are in ascending order.
     points: Vec<Range<usize>>,
-    /// Its ends in the index's order: in a descending column the greater values come first.
+    /// The bounds of the range, in index order. In a descending column the greater values come first.
     first: Option<End>,
     last: Option<End>,
     not_null: bool,
-    /// Some condition lets fewer values pass than was noted of it.
+    /// Whether the range is wider than some condition, so that rows need a recheck.
     is_loose: bool,
-    /// No value satisfies the conditions.
+    /// Whether no value satisfies the conditions.
     pub is_empty: bool,
 }
 
@@ -36,13 +36,13 @@ pub(super) struct ColumnRange {
 struct End {
     start: usize,
     value_end: usize,
-    /// Behind the key of the columns that follow, in a row comparison.
+    /// The end offset, including the keys of the following columns in a row comparison.
     end: usize,
     inclusive: bool,
 }
 
 impl ColumnRange {
-    /// Starts over with the conditions on a column, and counts them.
+    /// Recomputes the range from the conditions on column `at`, and returns their number.
     pub(super) fn compute<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -65,7 +65,7 @@ impl ColumnRange {
         self.points.iter().map(|point| &self.bytes[point.clone()])
     }
 
-    /// Whether its points alone, or else its ends, say all that the conditions do.
+    /// Whether the points alone, or else the bounds, express all of the conditions.
     pub(super) fn is_exact(&self) -> bool {
         !self.is_loose && (self.points.is_empty() || !self.not_null)
     }
@@ -74,7 +74,7 @@ impl ColumnRange {
         self.bytes.capacity() + self.points.capacity() * size_of::<Range<usize>>()
     }
 
-    /// Makes `range` what lies between the ends, behind a prefix.
+    /// Sets `range` to the keys that start with `prefix` and lie between the bounds.
     pub(super) fn bound(
         &mut self,
         prefix: &[u8],
@@ -174,7 +174,8 @@ impl ColumnRange {
         Ok(())
     }
 
-    /// Sorts the points of the last condition, and keeps those among the `known` ones of earlier conditions, if there are any.
+    /// Sorts the last condition's points, and intersects them with the first `known` points, from earlier conditions,
+    /// if there are any.
     #[inline(never)]
     fn keep_common_points(&mut self, known: usize) {
         let key = |point: &Range<usize>| &self.bytes[point.clone()];
@@ -209,7 +210,7 @@ impl ColumnRange {
         Ok(())
     }
 
-    /// The looser of two ends is dropped.
+    /// Adds a bound, keeping the tighter one if that side already has a bound.
     fn narrow(&mut self, column: &IndexColumn, strategy: u8, value: &Datum, further: &[u8]) -> PgResult<()> {
         let (start, inclusive) = (self.bytes.len(), matches!(strategy, AT_MOST | AT_LEAST));
         encode_column(column, value, &mut self.bytes)?;
@@ -227,20 +228,21 @@ impl ColumnRange {
     }
 }
 
-/// A comparison value made one of the column's type.
+/// A comparison value coerced to the column's type.
 enum Fitted {
-    /// It is one.
+    /// The value already has the column's type.
     Same,
     Value(Datum),
-    /// Its [`neighbours`], which may let more rows pass.
+    /// The value's [`neighbours`] in the column's type, which may match more rows.
     Around(Vec<Datum>),
-    /// The comparison is true for no value.
+    /// The comparison is false for every value.
     Nothing,
-    /// The comparison is true for every value but NULL.
+    /// The comparison is true for every non-NULL value.
     Everything,
 }
 
-/// Integers of other widths are brought to the column's, or found to be beyond all its values.
+/// Coerces a comparison value to the column's type. An integer of another width is converted, or found to be outside
+/// the column's range.
 #[inline(always)]
 fn fit(column: &IndexColumn, value: &Datum, strategy: u8, env: &dyn Env) -> Fitted {
     let wide = match (value, column.class_type) {

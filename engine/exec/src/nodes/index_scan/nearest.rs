@@ -1,4 +1,4 @@
-//! Rows of an HNSW or IVFFlat index, by their distance from a value.
+//! Scans of an HNSW or IVFFlat index, which return rows in order of distance from a value.
 
 use super::IndexScanState;
 use crate::context::OpenIndex;

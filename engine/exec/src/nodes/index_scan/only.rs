@@ -1,8 +1,8 @@
-//! Index-only scans: rows from entries whose blocks everybody sees all of.
+//! Index-only scans, which return rows from index entries whose heap blocks are all-visible.
 //!
-//! The map of such blocks is looked at after the entry was read. In between, vacuum may have removed the entry and its
-//! row and marked the block. So an answer counts only if no block of the table was marked since the leaf
-//! was read ([`redoubt_access::Heap::visibility_marks`]); PostgreSQL keeps vacuum off by a pin on the leaf instead.
+//! The visibility map is checked after the entry has been read. In between, vacuum may have removed the entry and its
+//! row and marked the block all-visible. So the check is valid only if no block of the table was marked since the leaf
+//! was read ([`redoubt_access::Heap::visibility_marks`]). PostgreSQL instead blocks vacuum by keeping the leaf pinned.
 
 use crate::index_key::{columns_in_key, decode_entry};
 use redoubt_access::{Heap, IndexEntry, MapPin};
@@ -15,22 +15,23 @@ use redoubt_txn::{Read, Snapshot};
 
 /// The state of an index-only scan.
 pub(super) struct IndexOnly {
-    /// Where the index's columns are wanted, up to the last that is.
+    /// The slot for each index column that is needed, up to the last such column.
     slots: Vec<Option<Slot>>,
     /// See [`columns_in_key`].
     in_key: usize,
-    /// The leaf that entries come from, and the table's marks before it was read.
+    /// The leaf that entries currently come from, and the table's visibility mark count from before it was read.
     leaf: u64,
     marks: u64,
-    /// What was found of the block looked at last; good for the leaf.
+    /// The last block checked and whether it is all-visible. Valid only for the current leaf.
     known: Option<(u32, bool)>,
     map: MapPin,
-    /// Rows that had to be looked up in the table.
+    /// The number of rows that had to be fetched from the heap.
     pub heap_fetches: u64,
 }
 
 impl IndexOnly {
-    /// For a scan that is to read the index alone; nothing if it wants what no index has.
+    /// Creates the state for an index-only scan. Returns `None` for other scans, and if a column is needed that the
+    /// index cannot return.
     pub(super) fn new(node: &IndexScan) -> Option<Self> {
         if !node.index_only || !node.scan.system.is_empty() || node.scan.whole_row.is_some() {
             return None;
@@ -46,7 +47,7 @@ impl IndexOnly {
         })
     }
 
-    /// From now on it delivers these of the scan's columns.
+    /// Sets which of the scan's columns are returned from now on.
     pub(super) fn choose(&mut self, node: &IndexScan, columns: &[(i16, Slot)]) {
         self.slots = slots_of(node, columns).expect("the index has all the scan's columns");
     }
@@ -55,7 +56,7 @@ impl IndexOnly {
         !self.slots.is_empty()
     }
 
-    /// Whether everybody sees all of the last entry's block.
+    /// Whether the last entry's block is all-visible.
     pub(super) fn is_block_visible(&self) -> bool {
         matches!(self.known, Some((_, true)))
     }
@@ -64,19 +65,20 @@ impl IndexOnly {
         (self.map, self.heap_fetches) = (MapPin::default(), 0);
     }
 
-    /// The scan starts over, and numbers leaves anew.
+    /// Clears the per-leaf state, because the scan restarts and numbers its leaves from the beginning.
     pub(super) fn forget(&mut self) {
         (self.leaf, self.known) = (u64::MAX, None);
     }
 
-    /// An entry was read, of this leaf; `marks` are the table's from before that.
+    /// Records that an entry was read from `leaf`. `marks` is the table's visibility mark count from before the read.
     pub(super) fn entry_read(&mut self, leaf: u64, marks: u64) {
         if self.leaf != leaf {
             (self.leaf, self.marks, self.known) = (leaf, marks, None);
         }
     }
 
-    /// Writes the row's columns into their slots; false if it has to be looked up in the table.
+    /// Writes the row's columns from the index entry into their slots. Returns false if the row must be fetched from
+    /// the heap.
     pub(super) fn deliver(
         &mut self,
         heap: &Heap,
@@ -92,7 +94,8 @@ impl IndexOnly {
                 let mut visible = heap.is_all_visible_by(block, &mut self.map)?;
                 if visible && let Some(reader) = snapshot.serial_reader(heap.table()) {
                     reader.lock(Read::Page(heap.node(), block));
-                    // Whoever changed the block before the lock was there has cleared its mark.
+                    // A transaction that changed the block before the predicate lock was taken has cleared its
+                    // all-visible bit.
                     visible = heap.is_all_visible_by(block, &mut self.map)?;
                 }
                 visible &= heap.visibility_marks() == self.marks;

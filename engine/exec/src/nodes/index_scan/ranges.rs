@@ -1,4 +1,4 @@
-//! The ranges of a B-tree's keys that a search has to read.
+//! The B-tree key ranges that a search has to read.
 
 use super::KEPT_BYTES;
 use super::column_range::ColumnRange;
@@ -13,22 +13,22 @@ use redoubt_txn::Isolation;
 use std::ops::Bound::Included;
 use std::ops::Range;
 
-/// Their memory serves one search after the other.
+/// The key ranges of one search. Their buffers are reused for the next.
 #[derive(Default)]
 pub(crate) struct KeyRanges {
     all: Vec<KeyRange>,
-    /// Those that are still to be read.
+    /// The indices of the ranges that have not been read yet.
     left: Range<usize>,
     are_exact: bool,
     column: ColumnRange,
-    /// The values of the leading columns that have only equalities, in all combinations, one after the other.
+    /// All combinations of values of the leading equality columns, concatenated.
     prefixes: Vec<u8>,
-    /// Where each of these but the last ends.
+    /// The end offset of each prefix except the last.
     prefix_ends: Vec<usize>,
 }
 
 impl KeyRanges {
-    /// Finds the ranges that can hold rows, in the index's order.
+    /// Computes the ranges that can contain matching rows, in index order.
     pub(crate) fn compute<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -83,7 +83,7 @@ impl KeyRanges {
         Ok(())
     }
 
-    /// Puts each of the column's values behind each prefix. Both ascend, so the results do.
+    /// Appends each of the column's values to each prefix. Both lists are in ascending order, so the result is too.
     #[inline]
     fn extend_prefixes(&mut self) {
         if self.prefix_ends.is_empty() && self.column.points().len() == 1 {
@@ -102,17 +102,17 @@ impl KeyRanges {
         self.prefix_ends.pop();
     }
 
-    /// Whether every key in them passes the tests of all conditions.
+    /// Whether every key in the ranges satisfies all conditions.
     pub(crate) fn are_exact(&self) -> bool {
         self.are_exact
     }
 
-    /// Those that have not been taken.
+    /// Returns the ranges that have not been read yet.
     pub(crate) fn left(&self) -> &[KeyRange] {
         &self.all[self.left.clone()]
     }
 
-    /// The next one. It may be swapped for any other.
+    /// Returns the next range. The caller may swap it with any other range.
     pub(crate) fn take(&mut self) -> Option<&mut KeyRange> {
         self.left.next().map(|at| &mut self.all[at])
     }
@@ -125,7 +125,7 @@ impl KeyRanges {
         self.left = 0..0;
     }
 
-    /// Frees the memory if it is much.
+    /// Frees the buffers if they are large.
     pub(crate) fn reset(&mut self) {
         let ranges: usize = self.all.iter().map(|range| size_of::<KeyRange>() + range.held_bytes()).sum();
         if ranges + self.prefixes.capacity() + self.column.held_bytes() > KEPT_BYTES {
@@ -134,7 +134,7 @@ impl KeyRanges {
     }
 }
 
-/// One more range, to be set.
+/// Appends a range, reusing an old one if possible, for the caller to set.
 #[inline]
 fn add<'r>(all: &'r mut Vec<KeyRange>, left: &mut Range<usize>) -> &'r mut KeyRange {
     if all.len() == left.end {
@@ -150,7 +150,7 @@ fn prefix_at<'p>(prefixes: &'p [u8], ends: &[usize], at: usize) -> &'p [u8] {
         [at.checked_sub(1).map_or(0, |before| ends[before])..ends.get(at).copied().unwrap_or(prefixes.len())]
 }
 
-/// The hash codes that rows can have: those that all conditions leave.
+/// Returns the hash codes that satisfy all of the conditions.
 fn hash_codes<'a>(
     x: &mut Exec<'a>,
     functions: &[(Oid, SupportFunction)],
@@ -165,7 +165,7 @@ fn hash_codes<'a>(
                 Datum::Array(array) => (*type_oid, array.elems.to_vec()),
                 _ => (*type_oid, Vec::new()),
             },
-            // Of a hash index nothing else is asked.
+            // A hash index is never searched with these tests.
             IndexTest::IsNull | IndexTest::NotNull => continue,
         };
         let values = values.iter().filter(|value| !value.is_null());

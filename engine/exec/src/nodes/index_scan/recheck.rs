@@ -1,4 +1,4 @@
-//! Testing an index's conditions on the rows that it has found.
+//! Rechecks an index's conditions on the rows that it returns.
 
 use crate::exec::Exec;
 use redoubt_error::{PgError, PgResult};
@@ -7,12 +7,12 @@ use redoubt_plan::node::Filter;
 use redoubt_plan::scan::{ExactSearch, ScanColumns};
 use redoubt_plan::{NodeId, Slot};
 
-/// What the current search does about it.
+/// Whether the current search rechecks the index conditions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::nodes) enum Recheck {
     Needed,
     Spared,
-    /// It would be spared but for `redoubt.verify_plans`.
+    /// The recheck could be skipped, but `redoubt.verify_plans` runs it anyway.
     Verified,
 }
 
@@ -25,7 +25,7 @@ impl Recheck {
         }
     }
 
-    /// The columns to read of each row.
+    /// Returns the columns to decode from each row.
     #[inline]
     pub(in crate::nodes) fn columns<'p>(
         self,
@@ -38,7 +38,7 @@ impl Recheck {
         }
     }
 
-    /// Whether the row in the slots meets the conditions.
+    /// Whether the row in the slots satisfies the index conditions.
     #[inline]
     pub(in crate::nodes) fn passes<'a>(
         self,
@@ -59,7 +59,8 @@ impl Recheck {
     }
 }
 
-/// Also takes away the columns that would not have been read, so that whoever needs them gives a wrong answer.
+/// Fails if an exact search returned a row that fails its conditions. Also sets to NULL the columns that would not have
+/// been decoded, so that any use of them gives a visibly wrong result.
 #[cold]
 fn verify(x: &mut Exec<'_>, holds: bool, scan: &ScanColumns, kept: &[(i16, Slot)]) -> PgResult<()> {
     if !holds {

@@ -1,4 +1,4 @@
-//! Searching a GiST index: conditions that the operator classes understand, and the rows that may satisfy them.
+//! GiST index scans: converts conditions for the operator classes, and returns the rows that may satisfy them.
 
 use super::IndexScanState;
 use crate::exec::Exec;
@@ -12,10 +12,11 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-/// For one of several searches: the condition with a list, and the element whose turn it is.
+/// When an array condition is searched once per element, that condition and the current element.
 pub(in crate::nodes) type Element<'e> = Option<(&'e IndexCondition, &'e Datum)>;
 
-/// The strategy and value that a search compares with. A list other than the element's is left to the recheck.
+/// Returns the strategy and value for a condition. An array condition other than the current element's is left to the
+/// recheck.
 pub(in crate::nodes) fn compared<'a>(
     x: &mut Exec<'a>,
     condition: &'a IndexCondition,
@@ -30,7 +31,7 @@ pub(in crate::nodes) fn compared<'a>(
     })
 }
 
-/// The conditions with the values that they compare with; nothing if no row can satisfy them.
+/// Evaluates the conditions' operands for a GiST search. Returns `None` if no row can satisfy them.
 pub(in crate::nodes) fn search_conditions<'a>(
     x: &mut Exec<'a>,
     columns: &GistColumns,
@@ -59,7 +60,7 @@ pub(in crate::nodes) fn search_conditions<'a>(
     Ok(Some(found))
 }
 
-/// A distance's rank, and the distance if it is a whole number: large ones share ranks.
+/// A distance's rank, and the distance itself if it is an integer, since large integers share ranks.
 type Exact = (u64, i128);
 
 fn exact(distance: &Datum) -> Exact {
@@ -76,18 +77,18 @@ fn exact(distance: &Datum) -> Exact {
     (gist_distance_rank(Some(whole as f64)), whole)
 }
 
-/// A search under way.
+/// The state of a GiST scan in progress.
 pub(super) struct Searching {
     search: GistSearch,
-    /// In an order by distance: rows by their exact rank, which wait until nothing nearer can come.
+    /// In a distance-ordered scan, rows queued by their exact distance until no nearer row can be found.
     held: BinaryHeap<Reverse<(Exact, GistEntry)>>,
-    /// No row that the search has yet to find is nearer.
+    /// A lower bound on the distance rank of all rows not yet found.
     reached: u64,
     is_ordered: bool,
 }
 
 impl IndexScanState {
-    /// The next row of a search.
+    /// Returns the next row of a GiST scan.
     pub(super) fn next_found<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -134,7 +135,7 @@ impl IndexScanState {
     ) -> PgResult<Option<Box<Searching>>> {
         self.open_table(x, node)?;
         if let (Some(only), Some(table)) = (&mut self.only, &self.table) {
-            // Entries wait for their turn, so all leaves count as read now.
+            // Entries are queued before use, so all leaves are treated as having been read now.
             only.forget();
             only.entry_read(0, table.table.heap.visibility_marks());
         }
@@ -155,7 +156,7 @@ impl IndexScanState {
         Ok(Some(Box::new(Searching { search, held: BinaryHeap::new(), reached: 0, is_ordered })))
     }
 
-    /// Whether the entry's row is visible and satisfies the conditions.
+    /// Loads an entry's row, and returns whether it is visible and satisfies the conditions.
     fn deliver_found<'a>(
         &mut self,
         x: &mut Exec<'a>,

@@ -1,4 +1,4 @@
-//! The conditions of a skip scan, as ranges of each column's bytes.
+//! The conditions of a skip scan, as ranges of key bytes for each column.
 
 use super::KeyRanges;
 use super::column_range::ColumnRange;
@@ -8,7 +8,7 @@ use redoubt_error::PgResult;
 use redoubt_plan::facts::IndexFacts;
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 
-/// Replaces `filter`, by none if the scan's ranges say it all. Clears `ranges` if no entry can pass.
+/// Recomputes `filter`, leaving it empty if the key ranges are exact. Clears `ranges` if no entry can match.
 #[inline]
 pub(in crate::nodes) fn skip_filter<'a>(
     x: &mut Exec<'a>,

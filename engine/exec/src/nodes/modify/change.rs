@@ -1,4 +1,4 @@
-//! Updating and deleting rows, with what READ COMMITTED does about rows that changed meanwhile.
+//! Updates and deletes rows, including the READ COMMITTED handling of rows that were changed concurrently.
 
 use super::merge::Missed;
 use super::{
@@ -20,16 +20,16 @@ use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::slot::RowSlots;
 use redoubt_txn::{CommandId, Isolation, LockWait, RowLockMode};
 
-/// What to do about a row that could not be changed.
+/// What to do with a row that could not be changed.
 enum Next {
-    /// Leave it.
+    /// Leave the row unchanged.
     Skip,
-    /// Try this version of it, whose values are in the slots now.
+    /// Retry with this version of the row, whose values are now in the slots.
     Retry(Tid),
 }
 
 impl ModifyTableState {
-    /// Replaces the child's current row.
+    /// Updates the child's current row.
     pub(super) fn update<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -146,7 +146,7 @@ impl ModifyTableState {
                     self.fetch_old(x, node, target, tid)?;
                 }
                 row_changed(x, node, Change::Deleted(tid))?;
-                // MERGE has slots for both rows, and returns this one.
+                // MERGE has slots for both the old and the new row, and returns the old one here.
                 if let Some(old) = node.old_row.filter(|old| node.returning && *old != node.new_row) {
                     copy_row(x, old, node.new_row, target.table.desc.len());
                 }
@@ -162,8 +162,8 @@ impl ModifyTableState {
         }
     }
 
-    /// Before triggers fire for a row, it is locked: they must not fire for a version that will not be the one that
-    /// is changed. Nothing if it is, or if there are no such triggers.
+    /// Locks a row before its BEFORE triggers fire, so that they never fire for a version other than the one that gets
+    /// changed. Returns `None` if `tid` is that version, or if there are no such triggers.
     fn lock_for_triggers<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -184,7 +184,7 @@ impl ModifyTableState {
         let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, mode);
         match heap.lock_in_queue(&mut queue, LockWait::Block, &mut target.locked)? {
             TmResult::Ok => Ok(None),
-            // PostgreSQL has one word for both events here.
+            // PostgreSQL's message says "updated" for both events here.
             TmResult::SelfModified { cmax }
                 if node.operation == CommandType::Delete && cmax != x.ctx.storage.txn.command() =>
             {
@@ -194,7 +194,8 @@ impl ModifyTableState {
         }
     }
 
-    /// Fetches the version to be changed and takes it apart. Long values of [`ModifyTable::unread`] stay where they are.
+    /// Fetches and deforms the version to be changed. TOASTed values of the [`ModifyTable::unread`] columns are not
+    /// fetched.
     fn fetch_old(&self, x: &mut Exec<'_>, node: &ModifyTable, target: &mut Target, tid: Tid) -> PgResult<()> {
         let (heap, desc) = (&target.table.table.heap, &target.table.desc);
         if !heap.fetch_partial(tid, |column| node.unread.get(column) != Some(&true), &mut target.old)? {
@@ -206,7 +207,7 @@ impl ModifyTableState {
         Ok(())
     }
 
-    /// Makes the new row: the old one with the assigned columns. False if a trigger will not have it.
+    /// Builds the new row from the old one and the assigned columns. Returns false if a trigger skips the update.
     fn assign<'a>(
         &self,
         x: &mut Exec<'a>,
@@ -227,7 +228,8 @@ impl ModifyTableState {
         Ok(true)
     }
 
-    /// Somebody else has been at the row: decides what becomes of it. MERGE is told, and decides anew.
+    /// Decides what to do with a row that was modified concurrently. For MERGE, records the reason and skips the row,
+    /// so that the WHEN clauses are evaluated again.
     fn after_failure<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -289,7 +291,7 @@ impl ModifyTableState {
         }
     }
 
-    /// Runs the statement's condition on the newest version; its values take the row's place.
+    /// Rechecks the statement's conditions against the row's newest version, whose values replace the row in the slots.
     fn recheck_row<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -308,7 +310,7 @@ impl ModifyTableState {
     }
 }
 
-/// Checks the new row, gives it its form in `out`, and says how it differs from the old one.
+/// Checks the new row, forms its tuple in `out`, and returns which kinds of columns differ from the old row.
 pub(super) fn form_successor<'a, 't>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -327,14 +329,14 @@ pub(super) fn form_successor<'a, 't>(
     };
     let indexed_changed = differs(&node.indexed)?;
     Ok(UpdateOptions {
-        // Every referable column is indexed.
+        // Every column that a foreign key can reference is indexed.
         key_changed: indexed_changed && differs(&node.referable)?,
         indexed_changed,
         insert: table.table.insert_options(),
     })
 }
 
-/// Whether the values of a changed row can decide nothing else: neither a result, nor a trigger, nor a conflict in an index.
+/// Whether the values of a changed row can have no further effect: on a result, a trigger or an index conflict.
 pub(super) fn is_blind(node: &ModifyTable) -> bool {
     let is_indexed = |&(attno, _): &(i16, Slot)| node.indexed.get(attno as usize - 1) == Some(&true);
     node.operation != CommandType::Merge
@@ -343,8 +345,8 @@ pub(super) fn is_blind(node: &ModifyTable) -> bool {
         && !node.assigned.iter().any(is_indexed)
 }
 
-/// The action of a foreign key finds the latest rows. Above READ COMMITTED it may only change those that the
-/// transaction sees.
+/// Checks a row against the crosscheck snapshot. A foreign key action finds the latest rows, but above READ COMMITTED
+/// it may change only those that the transaction can see.
 fn crosscheck(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {
     match &x.crosscheck {
         Some(snapshot)
@@ -360,7 +362,8 @@ fn crosscheck(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {
     }
 }
 
-/// Computes an updated row's generated columns. One that depends on settings keeps its value unless what it reads may have changed.
+/// Computes an updated row's generated columns. One that depends on settings keeps its old value unless its inputs may
+/// have changed.
 #[inline]
 fn regenerate<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
     x.run(&node.generated)?;
@@ -376,13 +379,14 @@ fn regenerate<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
     Ok(())
 }
 
-/// How strongly a row is locked before its new values are known: as if every assigned column changed.
+/// Returns the lock mode to use before a row's new values are known, assuming that every assigned column changes.
 pub(super) fn update_lock_mode(node: &ModifyTable, assigned: &[(i16, Slot)]) -> RowLockMode {
     let assigns_key = assigned.iter().any(|(attno, _)| node.referable[*attno as usize - 1]);
     if assigns_key { RowLockMode::Update } else { RowLockMode::NoKeyUpdate }
 }
 
-/// A row that this command has changed already is left alone: another joined row came first.
+/// Accepts a row that this command has already changed through another joined row, so that it is skipped. Fails if a
+/// later command changed it.
 pub(super) fn self_modified(node: &ModifyTable, cmax: CommandId, command: CommandId) -> PgResult<()> {
     if cmax == command {
         return Ok(());
@@ -403,7 +407,7 @@ fn already_modified(what: &str) -> PgError {
     .hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
 }
 
-/// `40001`.
+/// Returns the `40001` error for a concurrent update or delete.
 pub(super) fn concurrent(what: &str) -> PgError {
     PgError::new(
         code::T_R_SERIALIZATION_FAILURE,

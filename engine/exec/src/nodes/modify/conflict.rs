@@ -1,8 +1,7 @@
 //! INSERT ... ON CONFLICT.
 //!
-//! The arbiting indexes are looked at first. If none has the key, the row goes in; should one of them
-//! have got the key meanwhile, the row is taken back and everything starts over (PostgreSQL's
-//! speculative insertion).
+//! The arbiter indexes are checked first. If none contains the key, the row is inserted. If one of them has gained the
+//! key in the meantime, the row is removed again and the process restarts (PostgreSQL's speculative insertion).
 
 use super::change::{concurrent, copy_row, form_successor, self_modified, update_lock_mode};
 use super::{Target, deliver_system, exclusion, index_entries, insert};
@@ -19,7 +18,7 @@ use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::{Conflict, ConflictUpdate, ModifyTable};
 use redoubt_txn::{Isolation, LockWait, RowAction};
 
-/// Inserts the new row or does what the clause says about the row in its way.
+/// Inserts the new row, or applies the ON CONFLICT action to the row that it conflicts with.
 pub(super) fn insert<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -62,7 +61,7 @@ pub(super) fn insert<'a>(
     }
 }
 
-/// A living row with the new row's key in an arbiting index.
+/// Finds a live row with the new row's key in an arbiter index.
 fn find<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -107,7 +106,8 @@ fn find<'a>(
     Ok(None)
 }
 
-/// A living row with the new row's key in a unique index. Waits for those whose end decides.
+/// Finds a live row with the new row's key in a unique index, waiting for in-progress transactions that affect the
+/// outcome.
 fn find_equal<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -118,7 +118,8 @@ fn find_equal<'a>(
     let OpenIndex::BTree(tree) = &target.indexes[at] else { return Ok(None) };
     while let Some((tid, undecided)) = tree.find_rival(txn, heap, &target.key, Tid::INVALID)? {
         if index.index.columns.iter().any(|column| column.attno == 0) {
-            // PostgreSQL computes the index's expressions for each row that it meets here, and they can be watched.
+            // PostgreSQL evaluates the index expressions for each row that it finds here, and their side effects are
+            // observable.
             let mut buf = FetchBuf::default();
             if heap.fetch_any(tid, &mut buf)? {
                 exclusion::columns_of(x, node, index, &target.table.desc, buf.tuple())?;
@@ -135,7 +136,7 @@ fn find_equal<'a>(
     Ok(None)
 }
 
-/// Under repeatable read, a row that the snapshot does not see must not decide anything.
+/// Fails at REPEATABLE READ and above if the conflicting row is not visible to the snapshot.
 fn check_visible(x: &Exec<'_>, target: &Target, tid: Tid) -> PgResult<()> {
     let txn = x.ctx.storage.txn;
     if txn.isolation() == Isolation::ReadCommitted {
@@ -146,12 +147,13 @@ fn check_visible(x: &Exec<'_>, target: &Target, tid: Tid) -> PgResult<()> {
     if heap.fetch(tid, &x.ctx.storage.snapshot, &mut buf)? {
         return Ok(());
     }
-    // What this command itself has inserted is in the way all the same.
+    // A row that this command itself inserted still counts as a conflict.
     let own = heap.fetch_any(tid, &mut buf)? && txn.is_own(buf.tuple().xmin());
     if own { Ok(()) } else { Err(concurrent("update")) }
 }
 
-/// DO UPDATE. Nothing if the row has gone, so that the insertion must be tried again.
+/// Performs DO UPDATE. Returns `None` if the row was changed or deleted concurrently, in which case the insertion must
+/// be retried.
 fn update_existing<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -205,13 +207,13 @@ fn update_existing<'a>(
     replace(x, node, target, tid).map(Some)
 }
 
-/// Stores the new row in the place of a locked one; false if a trigger will not have it.
+/// Replaces a locked row with the new row. Returns false if a trigger skips the update.
 fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid: Tid) -> PgResult<bool> {
     if !x.before_row(node, TriggerEvent::Update, tid)? {
         return Ok(false);
     }
     x.run(&node.generated)?;
-    // Only rows that were sent here from a partitioned table show that table's columns.
+    // `shown` is set only for rows that were routed here from a partitioned table.
     if !node.shown.is_empty() && !x.belongs_to_partition(node)? {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "invalid ON UPDATE specification")
             .detail("The result tuple would appear in a different partition than the original tuple."));
@@ -239,7 +241,7 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
     Ok(true)
 }
 
-/// `21000`.
+/// Returns the `21000` error for affecting a row twice.
 fn twice() -> PgError {
     PgError::new(
         code::CARDINALITY_VIOLATION,

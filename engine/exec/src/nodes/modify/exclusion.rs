@@ -1,4 +1,4 @@
-//! What exclusion constraints say to a new row.
+//! Checks a new row against exclusion constraints.
 
 use super::Target;
 use super::index_entries::{Refused, check_later, values};
@@ -12,7 +12,7 @@ use redoubt_functions::{Datum, TupleDesc};
 use redoubt_plan::Slot;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 
-/// A row that excludes the new one, whose index columns have been computed. The new row is not `own`.
+/// Finds a row, other than `own`, that conflicts with the new row, whose index columns must have been computed.
 pub(super) fn find<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -27,7 +27,7 @@ pub(super) fn find<'a>(
     find_rival(ctx, &index.index, &heap, &values, own, read)
 }
 
-/// The index's columns of a row that is there already. They are computed in the new row's place, which comes back.
+/// Computes the index's columns for an existing row. This uses the new row's slots, which are restored afterwards.
 pub(super) fn columns_of<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -47,8 +47,9 @@ pub(super) fn columns_of<'a>(
     Ok(found)
 }
 
-/// Looks for rows that exclude the new one, whose entry is in the index; waits for transactions whose end decides.
-/// An arbiter of ON CONFLICT refuses the row at once, so that it is out of the way of others while it waits.
+/// Checks for rows that conflict with the new one, whose entry is already in the index, waiting for in-progress
+/// transactions that affect the outcome. An ON CONFLICT arbiter rejects the row at once, so that it does not block
+/// others while waiting.
 pub(super) fn check<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,

@@ -1,8 +1,8 @@
-//! Rows that come from outside, one after the other: COPY FROM.
+//! Bulk insertion of rows from an external source, for COPY FROM.
 //!
-//! The plan is an INSERT of one row of parameters. A feed runs its row source once per row, checks the
-//! row as every INSERT does, and puts rows into the heap and the indexes many at a time: a page is
-//! latched and logged once for all the rows that it takes.
+//! The plan is an INSERT of one row of parameters. Its input is run once per row, and each row is checked as in any
+//! INSERT. Rows are then written to the heap and indexes in batches, so that a page is latched and logged once for all
+//! the rows that go to it.
 
 use super::formed::FormedRows;
 use super::gin_batch::GinBatch;
@@ -27,37 +27,37 @@ use redoubt_txn::{Write, Xid};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Rows that wait together, at most (PostgreSQL's MAX_BUFFERED_TUPLES).
+/// The maximum number of rows in a batch (PostgreSQL's MAX_BUFFERED_TUPLES).
 const BATCH_ROWS: usize = 1000;
-/// Their bytes, at most (PostgreSQL's MAX_BUFFERED_BYTES).
+/// The maximum size of a batch in bytes (PostgreSQL's MAX_BUFFERED_BYTES).
 const BATCH_BYTES: usize = 65_535;
 
-/// Where the rows come from.
+/// The source of the rows to insert.
 pub trait RowSource {
-    /// Whether making a row may read those that came before.
+    /// Whether producing a row may read previously inserted rows.
     fn reads_earlier_rows(&self) -> bool;
 
-    /// Puts the next row's parameters into `params`, which is empty, and answers with the number of
-    /// its line; nothing at the end.
+    /// Appends the next row's parameters to the empty `params`, and returns its line number, or `None` at the end.
     ///
     /// # Errors
-    /// Whatever is wrong with the row.
+    /// Fails if the row is invalid.
     fn next_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>>;
 
-    /// The current row as the table stores it, in place of parameters; only if [`Feed::takes_formed_rows`]. The source
-    /// answers for NOT NULL in its own columns, and leaves the others NULL.
+    /// Returns the current row as a heap tuple, instead of as parameters. Allowed only if
+    /// [`BulkInsert::accepts_formed_rows`]. The source must check NOT NULL for its own columns, and leave the others
+    /// NULL.
     fn formed_row(&self) -> Option<&[u8]> {
         None
     }
 
-    /// An error concerns a line that was read before, whose text is gone.
+    /// Attributes an error to a previously read line, whose text is no longer available.
     fn blame(&mut self, line: u64);
 
-    /// All rows are stored: errors concern none of them from now on.
+    /// Called when all rows have been stored. Later errors are not attributed to any line.
     fn all_stored(&mut self);
 }
 
-/// An INSERT that is fed.
+/// An INSERT whose rows come from a [`RowSource`].
 #[derive(Debug)]
 pub struct Feed {
     plan: Arc<Plan>,
@@ -66,7 +66,7 @@ pub struct Feed {
 }
 
 impl Feed {
-    /// Takes a plan of one INSERT whose values for the columns at these positions are parameters.
+    /// Takes the plan of a single INSERT whose values for the columns at these positions are parameters.
     ///
     /// # Errors
     /// `XX000` for any other plan.
@@ -79,12 +79,12 @@ impl Feed {
         }
     }
 
-    /// COPY FREEZE. Nothing that the session has begun may still read the table.
+    /// Enables COPY FREEZE. Nothing else that the session has started may still read the table.
     pub fn freezing(self, freezes: bool) -> Feed {
         Feed { freezes, ..self }
     }
 
-    /// Whether rows go into one table as they come: nothing changes them or leaves some out.
+    /// Whether rows go unchanged into a single table, with nothing that modifies or filters them.
     pub fn takes_formed_rows(&self) -> bool {
         let NodeKind::ModifyTable(node) = &self.plan.nodes[self.plan.root.index()].kind else { return false };
         node.rules.relation.kind == 'r'
@@ -95,10 +95,10 @@ impl Feed {
             })
     }
 
-    /// Inserts all rows of the source, by a new execution of its plan, and says how many.
+    /// Inserts all rows of the source, using a new execution of the plan, and returns their number.
     ///
     /// # Errors
-    /// Those of the source, and of inserting rows.
+    /// Returns any error from the source or from inserting the rows.
     pub fn run(
         &self,
         execution: &mut Execution,
@@ -118,7 +118,8 @@ impl Feed {
         }
         let mut target = Target::open(x, node)?;
         target.gin_batch = GinBatch::of(node, &target);
-        // A trigger's queries tell rows apart by their commands, and a foreign key's check by their transaction.
+        // Freezing would erase the command IDs that a trigger's queries rely on, and the transaction ID that a foreign
+        // key check does.
         let freezes = self.freezes && !has_insert_trigger(node);
         let mut batch =
             Batch { freezes, appends: is_new_storage(x, &target.table.table.heap), ..Batch::default() };
@@ -143,7 +144,7 @@ impl Feed {
             }
             batch.push(x, node, &mut target, line)?;
             ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_PROCESSED, 1);
-            // What a trigger or a default reads has to be there.
+            // Rows that a trigger or a default expression might read must be stored first.
             if batch.is_full()
                 || node.reads_earlier_rows
                 || source.reads_earlier_rows()
@@ -165,17 +166,17 @@ fn is_new_storage(x: &Exec<'_>, heap: &Heap) -> bool {
     x.ctx.storage.txn.is_own(Xid::new(creator))
 }
 
-/// Checked rows on their way into the table. The vectors are reused from batch to batch.
+/// A batch of checked rows that are waiting to be inserted. The vectors are reused from batch to batch.
 #[derive(Default)]
 struct Batch {
     rows: usize,
     bytes: usize,
-    /// The first `rows` of them are in use.
+    /// The tuple buffers, of which the first `rows` are in use.
     tuples: Vec<Vec<u8>>,
     lines: Vec<u64>,
-    /// The index keys of all rows, each with what is stored along, end to end.
+    /// The index keys and payloads of all rows, concatenated.
     key_bytes: Vec<u8>,
-    /// Per row and index; nothing where a partial index leaves the row out.
+    /// One entry per row and index. `None` where a partial index excludes the row.
     keys: Vec<Option<Key>>,
     tids: Vec<Tid>,
     ahead: ReadAhead,
@@ -183,7 +184,7 @@ struct Batch {
     freezes: bool,
 }
 
-/// An index's key of a row: where it and what is stored along are, and whether one of its columns is NULL.
+/// The location of one index key and its payload in `key_bytes`, and whether any key column is NULL.
 struct Key {
     key: Range<usize>,
     payload: Range<usize>,
@@ -202,7 +203,7 @@ impl Batch {
         &mut self.tuples[self.rows]
     }
 
-    /// Takes the row in [`Batch::next_tuple`], whose indexed columns are in their slots.
+    /// Adds the row formed in [`InsertBatch::next_tuple`], whose indexed columns must be in their slots.
     fn push<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -229,7 +230,8 @@ impl Batch {
         Ok(())
     }
 
-    /// Makes entries in a B-tree for as many rows from `first` on as go to one leaf without a doubt, and says how many.
+    /// Inserts B-tree entries for as many rows, starting at `first`, as certainly belong on one leaf. Returns their
+    /// number.
     fn enter_neighbours(
         &self,
         x: &Exec<'_>,
@@ -256,7 +258,7 @@ impl Batch {
         Ok(count)
     }
 
-    /// Starts to fetch the leaves that some rows' entries go to.
+    /// Starts prefetching the index leaves for a range of rows.
     #[cold]
     fn read_ahead(&mut self, target: &Target, rows: Range<usize>) {
         let (mut lookups, mut added) = (Lookups::default(), 0);
@@ -273,7 +275,7 @@ impl Batch {
         lookups.start();
     }
 
-    /// Puts the rows into heap and indexes.
+    /// Inserts the batch's rows into the heap and the indexes.
     fn flush<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -288,7 +290,7 @@ impl Batch {
         let insert = if self.freezes { Heap::multi_insert_frozen } else { Heap::multi_insert };
         insert(&heap, x.ctx.storage.txn, rows, options, &mut self.tids)?;
         x.count_changes(&heap, Changes::inserted(self.rows as u64));
-        // Per index: the first row that has no entry yet.
+        // For each index, the first row that has no entry yet.
         let mut next = vec![0; node.indexes.len()];
         for row in 0..self.rows {
             if let window @ 1.. = self.ahead.step(x.ctx.storage.engine.pool()) {
@@ -347,7 +349,7 @@ impl Batch {
     }
 }
 
-/// Puts a row of the batch back into the new row's slots.
+/// Loads a row of the batch back into the new row's slots.
 fn load(x: &mut Exec<'_>, node: &ModifyTable, target: &Target, tuple: &[u8]) -> PgResult<()> {
     deform_into(version(tuple)?, &target.table.desc, &slots_of(node, |_| true), &mut x.frame)
 }
@@ -356,7 +358,7 @@ pub(super) fn version(tuple: &[u8]) -> PgResult<TupleRef<'_>> {
     TupleRef::new(tuple).ok_or_else(|| PgError::internal("a row version without a header"))
 }
 
-/// Attribute numbers and slots of some of the new row's columns.
+/// Returns the attribute numbers and new-row slots of the selected columns.
 pub(super) fn slots_of(node: &ModifyTable, is_wanted: impl Fn(usize) -> bool) -> Vec<(i16, Slot)> {
     (0..node.rules.desc.len())
         .filter(|at| is_wanted(*at))
@@ -364,7 +366,7 @@ pub(super) fn slots_of(node: &ModifyTable, is_wanted: impl Fn(usize) -> bool) ->
         .collect()
 }
 
-/// Makes the new row of parameters and defaults; false if WHERE leaves it out.
+/// Computes the new row from parameters and defaults. Returns false if the WHERE clause rejects it.
 pub(super) fn compute_row<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -386,8 +388,7 @@ pub(super) fn compute_row<'a>(
     Ok(passes)
 }
 
-/// Rows of a partitioned table go to their partitions one by one.
-/// So do the rows for a view's triggers and for a foreign table.
+/// Inserts rows one at a time. Used for partitioned tables, views with triggers, and foreign tables.
 fn run_singly<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -421,7 +422,7 @@ fn run_singly<'a>(
     Ok(x.processed)
 }
 
-/// Whether a user's trigger or a foreign key looks at the new rows.
+/// Whether a user trigger or a foreign key fires for inserted rows.
 fn has_insert_trigger(node: &ModifyTable) -> bool {
     node.rules
         .relation

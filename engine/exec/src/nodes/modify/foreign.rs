@@ -1,4 +1,4 @@
-//! Changing a foreign table's rows, one at a time. Its constraints are for the other side to check.
+//! Modifies a foreign table's rows, one at a time. Its constraints are checked by the remote side.
 
 use super::returned;
 use crate::exec::Exec;
@@ -14,7 +14,7 @@ use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_txn::Xid;
 
-/// Handles the row at hand; says whether a row was changed.
+/// Applies `operation` to the current row. Returns whether a row was changed.
 pub(super) fn change_row<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -78,7 +78,8 @@ pub(super) fn change_row<'a>(
     row_changed(x, node, change).map(|()| true)
 }
 
-/// Fills the old and the new row from what the scan has packed, and gives the row's place.
+/// Fills the old and new rows from the encoded row that the scan put in the ctid column, and returns the remote
+/// `tableoid` and `ctid`.
 fn unpack(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<[Datum; 2]> {
     let (ctid, old) = node.ctid.zip(node.old_row).expect("UPDATE and DELETE keep the old row");
     let packed = x.get(ctid).clone();

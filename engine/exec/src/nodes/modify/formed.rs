@@ -1,4 +1,5 @@
-//! Rows of COPY FROM that come as the table stores them. Only what indexes and constraints need is decoded.
+//! COPY FROM rows that arrive already formed as heap tuples. Only the columns that indexes and constraints need are
+//! decoded.
 
 use super::Target;
 use super::feed::{compute_row, slots_of, version};
@@ -12,15 +13,15 @@ use redoubt_plan::modify::ModifyTable;
 
 pub(super) struct FormedRows<'a> {
     node: &'a ModifyTable,
-    /// The columns that the rows have, and the indexed ones among them.
+    /// The columns that the input provides, and the indexed ones among them.
     given: Vec<(i16, Slot)>,
     indexed: Vec<(i16, Slot)>,
-    /// The others, which get their defaults.
+    /// The remaining columns, which get their defaults.
     omitted: Vec<(i16, Slot)>,
 }
 
 impl<'a> FormedRows<'a> {
-    /// `columns` are the positions in the table of those that the rows have.
+    /// `columns` are the table positions of the columns that the input provides.
     pub(super) fn new(node: &'a ModifyTable, columns: &[usize]) -> Self {
         FormedRows {
             node,
@@ -30,7 +31,7 @@ impl<'a> FormedRows<'a> {
         }
     }
 
-    /// Makes `out` the checked row with its defaults, and leaves its indexed columns in their slots.
+    /// Adds the defaults to a tuple, checks it and writes it to `out`. Leaves its indexed columns in their slots.
     pub(super) fn complete(
         &self,
         x: &mut Exec<'a>,
@@ -43,7 +44,7 @@ impl<'a> FormedRows<'a> {
         if self.omitted.is_empty() {
             tuple.clone_into(out);
         } else {
-            // The parameters are still an earlier row's, but no default depends on them.
+            // The parameters still belong to an earlier row, but no default depends on them.
             compute_row(x, node, child, &mut Vec::new())?;
             begin_tuple(desc.len(), out)?;
             let (mut values, mut omitted) = (row.values(), self.omitted.iter().peekable());

@@ -1,4 +1,5 @@
-//! GIN entries of many rows, inserted in key order: a leaf is found, latched and logged once for all that it gets.
+//! Batches the GIN entries of many rows and inserts them in key order, so that each leaf is found, latched and logged
+//! only once.
 
 use super::Target;
 use crate::context::OpenIndex;
@@ -11,10 +12,10 @@ use redoubt_plan::modify::ModifyTable;
 use redoubt_txn::Write;
 use std::ops::Range;
 
-/// A batch is inserted once it takes this much memory, which is too little to be counted.
+/// A batch is flushed when it reaches this size, which is too small to need memory accounting.
 const MAX_BYTES: usize = 512 * 1024;
 
-/// Entries that are not in their indexes yet.
+/// GIN entries that have not been inserted yet.
 #[derive(Default)]
 pub(super) struct GinBatch {
     keys: Vec<u8>,
@@ -22,14 +23,14 @@ pub(super) struct GinBatch {
 }
 
 struct Entry {
-    /// Among the target's.
+    /// The position of the index among the target's indexes.
     index: usize,
     key: Range<usize>,
     tid: Tid,
 }
 
 impl GinBatch {
-    /// One for a target that has a GIN index, and no trigger that runs between its rows.
+    /// Returns a batch if the target has a GIN index and no trigger that runs between its rows.
     pub(super) fn of(node: &ModifyTable, target: &Target) -> Option<GinBatch> {
         let mut triggers = node.rules.triggers.iter();
         let is_of_use = target.indexes.iter().any(|index| matches!(index, OpenIndex::Gin(_)))
@@ -50,7 +51,7 @@ impl GinBatch {
 }
 
 impl Target {
-    /// Inserts the entries that wait. This must happen before anything can see their rows.
+    /// Inserts the pending GIN entries. This must happen before anything can see their rows.
     pub(super) fn flush_gin_batch(&mut self, x: &Exec<'_>, node: &ModifyTable) -> PgResult<()> {
         let Some(GinBatch { keys, entries }) = &mut self.gin_batch else { return Ok(()) };
         let (heap, key) = (&self.table.table.heap, |entry: &Entry| &keys[entry.key.clone()]);

@@ -1,4 +1,4 @@
-//! Index entries for new row versions, and what unique indexes say to them.
+//! Inserts the index entries for new row versions, and checks uniqueness.
 
 use super::{Target, exclusion};
 use crate::RowPlaces;
@@ -14,12 +14,12 @@ use redoubt_functions::Datum;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 use redoubt_txn::Write;
 
-/// An arbiter of ON CONFLICT refused the row.
+/// Indicates that an index found a conflict, as an ON CONFLICT arbiter reports.
 pub(super) struct Refused;
 
-/// Makes the entries of the new row in all indexes. A duplicate in an arbiting index (one of
-/// `arbiters`, or any unique one if that is empty) is reported to the caller, in others it is an error. `places` are
-/// those of the new version and of the one that it replaces.
+/// Inserts the new row's entries into all indexes. A duplicate in an arbiter index (one of `arbiters`, or any unique
+/// index if that is empty) is returned to the caller; in other indexes it is an error. `places` has the TIDs of the new
+/// version and of the one that it replaces.
 pub(super) fn insert_all<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -52,8 +52,8 @@ pub(super) fn insert_all<'a>(
     Ok(refused)
 }
 
-/// Makes the entry of a row, key and what is stored along, in one index; refused by a duplicate in a unique one. Unless
-/// it `waits` and the constraint is not deferrable, the entry is made anyway, and a possible duplicate counts too.
+/// Inserts a row's key and payload into one index, and reports a duplicate in a unique index. Unless `waits` is set and
+/// the constraint is not deferrable, the entry is inserted regardless, and a possible duplicate is reported too.
 pub(super) fn enter(
     x: &Exec<'_>,
     index: &IndexMaintenance,
@@ -91,7 +91,8 @@ pub(super) fn enter(
             inserted = tree.insert_unique_near(txn, heap, entry, unique, &mut target.leaf_hints[at])?;
         }
     }
-    // Of a duplicate too: who has looked for the key before gets a serialization failure, and tries again.
+    // Record the write for a duplicate too, so that a transaction that searched for the key earlier gets a
+    // serialization failure and retries.
     note(key)?;
     Ok(match inserted {
         Inserted::Done => None,
@@ -99,7 +100,7 @@ pub(super) fn enter(
     })
 }
 
-/// The new row has a duplicate in a unique index: an error, unless the constraint is deferrable.
+/// Handles a duplicate in a unique index. It is an error unless the constraint is deferrable.
 pub(super) fn met_duplicate(
     x: &mut Exec<'_>,
     node: &ModifyTable,
@@ -112,14 +113,14 @@ pub(super) fn met_duplicate(
     check_later(x, node, index, tid)
 }
 
-/// Lets the new row stay for now, though it may have a rival in a deferrable constraint's index.
+/// Queues a recheck for a new row that may violate a deferrable constraint.
 pub(super) fn check_later(
     x: &mut Exec<'_>,
     node: &ModifyTable,
     index: &IndexMaintenance,
     tid: Tid,
 ) -> PgResult<()> {
-    // Replicated changes come row by row, and the origin has checked their outcome. A constraint from an
+    // Replicated changes arrive row by row, and the publisher has checked their final result. A constraint from an
     // earlier release has no trigger.
     let (relations, mut triggers) = (&x.ctx.storage.relations, node.rules.relation.triggers.iter());
     let trigger = triggers.find(|trigger| trigger.rechecks_key() && trigger.tgconstrindid == index.index.oid);
@@ -132,8 +133,8 @@ pub(super) fn check_later(
     x.note_event(Event { rules: node.rules.clone(), source, user, places, old: None, new })
 }
 
-/// Makes the new row's key for an index; nothing if the index has no entry for the row: it is partial, or knows no
-/// NULLs. The answer is whether a key column is NULL.
+/// Builds the new row's key for an index, and returns whether any key column is NULL. Returns `None` if the index has
+/// no entry for the row, because it is partial or does not store NULLs.
 pub(super) fn make_key<'a>(
     x: &mut Exec<'a>,
     index: &'a IndexMaintenance,
@@ -149,7 +150,7 @@ pub(super) fn make_key<'a>(
     encode_key(&index.index, x.ctx.env, values, key)
 }
 
-/// Makes what is stored along with the new row's key, once [`make_key`] has computed the columns.
+/// Builds the new row's index payload. [`make_key`] must have computed the columns.
 pub(super) fn make_payload(
     x: &Exec<'_>,
     index: &IndexMaintenance,
@@ -160,7 +161,7 @@ pub(super) fn make_payload(
     encode_payload(&index.index, values, key, payload)
 }
 
-/// The new row's values in an index's columns, once [`make_key`] has computed them.
+/// Returns the new row's values for an index's columns. [`make_key`] must have computed them.
 pub(super) fn values(x: &Exec<'_>, index: &IndexMaintenance) -> Vec<Datum> {
     index.columns.iter().map(|slot| x.get(*slot).clone()).collect()
 }

@@ -11,7 +11,7 @@ use redoubt_error::PgResult;
 use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::ModifyTable;
 
-/// Inserts the new row; false if ON CONFLICT made nothing of it.
+/// Inserts the new row. Returns false if a trigger or ON CONFLICT skipped it.
 pub(super) fn insert<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target) -> PgResult<bool> {
     if !x.before_row(node, TriggerEvent::Insert, redoubt_access::Tid::INVALID)? {
         return Ok(false);
@@ -29,7 +29,7 @@ pub(super) fn insert<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut T
     Ok(true)
 }
 
-/// Puts the new row into the heap.
+/// Inserts the new row into the heap.
 pub(super) fn store(x: &mut Exec<'_>, node: &ModifyTable, target: &mut Target) -> PgResult<Tid> {
     let desc = &target.table.desc;
     form_tuple(desc, &x.whole_row(node, node.new_row)?, &mut target.tuple)?;
@@ -38,7 +38,7 @@ pub(super) fn store(x: &mut Exec<'_>, node: &ModifyTable, target: &mut Target) -
     target.table.table.heap.insert(x.ctx.storage.txn, &mut target.tuple, options)
 }
 
-/// What follows when a row is in with all its index entries.
+/// Does the work that follows once a row and all its index entries have been inserted.
 pub(super) fn inserted<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,

@@ -1,5 +1,5 @@
-//! The index leaves that rows will need whose turn has not come. Triggers and generated columns are left out: a wrong
-//! guess costs only a page.
+//! Predicts the index leaves that upcoming rows will need. Triggers and generated columns are ignored, since a wrong
+//! guess costs only one page read.
 
 use super::feed::slots_of;
 use super::index_entries::make_key;
@@ -16,7 +16,7 @@ use redoubt_plan::facts::IndexForm;
 use redoubt_plan::modify::ModifyTable;
 use std::sync::Arc;
 
-/// For the child's current row.
+/// Adds the index lookups for the child's current row.
 pub(super) fn add_for_row(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookups) -> PgResult<()> {
     let root = modify_table(x, id);
     let node = match (root.operation, &root.tree, &root.routing) {
@@ -47,7 +47,7 @@ pub(super) fn add_for_row(x: &mut Exec<'_>, id: NodeId, lookups: &mut Lookups) -
     Ok(())
 }
 
-/// For one row's key in one index. `rivals` is the table, if the rows that have the key already will be read.
+/// Adds the lookup for one key in one index. `conflict_heap` is the table, if existing rows with that key will be read.
 pub(super) fn add_for_key(index: &OpenIndex, key: &[u8], rivals: Option<&Arc<Heap>>, lookups: &mut Lookups) {
     match index {
         OpenIndex::BTree(tree) => lookups.add_key(tree, key, rivals),

@@ -1,4 +1,4 @@
-//! MERGE: for each row of the join of source and target, the first clause that applies.
+//! MERGE: for each row of the join of source and target, executes the first WHEN clause that applies.
 
 use super::{ModifyTableState, Target, finish_action, modify_table};
 use crate::exec::Exec;
@@ -11,17 +11,17 @@ use redoubt_functions::Datum;
 use redoubt_plan::explain::{NodeDetail, NodeStats};
 use redoubt_plan::modify::{MergeWhen, ModifyTable};
 
-/// Why a row could not be changed.
+/// The reason why MERGE could not change a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missed {
-    /// Its newest version is in the slots now.
+    /// The row was updated concurrently, and its newest version is now in the slots.
     Changed,
-    /// There is no row any more that matches.
+    /// The row was deleted or no longer matches.
     Gone,
 }
 
 impl ModifyTableState {
-    /// Handles the child's rows up to the next one that RETURNING delivers; false at the end.
+    /// Processes the child's rows up to the next one that RETURNING outputs. Returns false at the end.
     pub(super) fn next_merged<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         loop {
             self.match_kind = if std::mem::take(&mut self.has_lone_source) {
@@ -41,8 +41,8 @@ impl ModifyTableState {
         }
     }
 
-    /// Takes the newest version of a row of `table`, and says whether some clause may be about it. If it has ceased to
-    /// match, it and the source's row are each handled alone. A row that had no match does not get one.
+    /// Loads the newest version of a row of `table`, and returns whether some clause may still apply to it. If it no
+    /// longer matches, it and the source row are each processed as unmatched. A row that had no match never gains one.
     pub(super) fn match_again<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -67,7 +67,7 @@ impl ModifyTableState {
         x.replace_version(node.child, &node.recheck, table.range, (tid, newest)).map(|()| true)
     }
 
-    /// Carries out a clause's action in the table that the row is in or belongs to.
+    /// Performs a clause's action on the table that the row is in, or is routed to.
     fn act<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandType) -> PgResult<bool> {
         match (&node.routing, &node.tree) {
             _ if node.rules.relation.kind == 'v' => super::view::instead_of_row(x, node, action),
@@ -83,7 +83,7 @@ impl ModifyTableState {
         }
     }
 
-    /// Does what the statement says about the child's current row; says what, if a row was changed.
+    /// Executes the applicable WHEN clause for the child's current row. Returns the action if a row was changed.
     fn merge<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<Option<CommandType>> {
         loop {
             let Some(when) = clause_for(x, node, self.match_kind)? else { return Ok(None) };
@@ -130,13 +130,13 @@ fn count_action(stats: &mut NodeStats, action: Option<CommandType>) {
     }
 }
 
-/// `21000`.
+/// Returns the `21000` error for affecting a row twice.
 pub(super) fn twice() -> PgError {
     PgError::new(code::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
         .hint("Ensure that not more than one source row matches any one target row.")
 }
 
-/// Which sides of the join the child's row has.
+/// Returns which sides of the join the child's row has.
 fn match_kind<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<MatchKind> {
     let slot = node.ctid.ok_or_else(|| PgError::internal("MERGE knows its rows by ctid"))?;
     Ok(match &node.has_source {
@@ -146,7 +146,7 @@ fn match_kind<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<MatchKind
     })
 }
 
-/// The first clause for such rows whose condition holds.
+/// Returns the first WHEN clause of this kind whose condition is true.
 fn clause_for<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -164,7 +164,7 @@ fn clause_for<'a>(
     Ok(None)
 }
 
-/// Makes the row that a clause inserts.
+/// Builds the row that an INSERT clause inserts.
 fn new_row<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, when: &'a MergeWhen) -> PgResult<()> {
     x.run(&when.set)?;
     for at in 0..node.rules.desc.len() {

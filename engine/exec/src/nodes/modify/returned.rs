@@ -1,4 +1,4 @@
-//! RETURNING's OLD, NEW and `merge_action()`.
+//! Sets the values of OLD, NEW and `merge_action()` for RETURNING.
 
 use crate::exec::Exec;
 use crate::table::system_column;
@@ -7,14 +7,14 @@ use redoubt_analyze::query::CommandType;
 use redoubt_functions::Datum;
 use redoubt_plan::modify::ModifyTable;
 
-/// A row is about to be inserted. One that comes from another partition has its old values there.
+/// Sets the OLD columns to NULL before an insert. A row moved from another partition keeps its old values.
 pub(super) fn clear_old(x: &mut Exec<'_>, node: &ModifyTable) {
     if !x.is_moving {
         node.returned.old.iter().for_each(|(_, slot)| x.set(*slot, Datum::Null));
     }
 }
 
-/// The existing row is in the node's slots. Those of views and foreign tables have no `version`.
+/// Sets the OLD columns from the existing row in the node's slots. `version` is `None` for views and foreign tables.
 pub(super) fn deliver_old(x: &mut Exec<'_>, node: &ModifyTable, version: Option<(Tid, PartialTuple<'_>)>) {
     let Some(first) = node.old_row else { return };
     for &(attno, slot) in &node.returned.old {
@@ -42,7 +42,7 @@ pub(super) fn deliver_new(x: &mut Exec<'_>, node: &ModifyTable, action: CommandT
     }
 }
 
-/// The system columns of a changed row of a view or a foreign table.
+/// Sets the system columns for a changed row of a view or foreign table.
 pub(super) fn deliver_unstored(x: &mut Exec<'_>, node: &ModifyTable) {
     for &(attno, slot) in &node.returning_system {
         x.set(slot, unstored_system_column(node, attno));

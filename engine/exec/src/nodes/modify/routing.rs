@@ -1,4 +1,4 @@
-//! Rows of a partitioned table find their partitions.
+//! Routes the rows of a partitioned table to their partitions.
 
 use super::tree::copy;
 use super::{ModifyTableState, Target, finish_row, insert};
@@ -12,7 +12,7 @@ use redoubt_plan::partition::{HASH_SEED, combine_hashes};
 use redoubt_version::Leniency;
 
 impl ModifyTableState {
-    /// Inserts the child's rows up to the next one that RETURNING delivers; false at the end.
+    /// Inserts the child's rows up to the next one that RETURNING outputs. Returns false at the end.
     pub(super) fn next_routed<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -38,7 +38,7 @@ impl ModifyTableState {
         }
     }
 
-    /// Inserts the new row into its partition; false if ON CONFLICT made nothing of it.
+    /// Inserts the new row into its partition. Returns false if a trigger or ON CONFLICT skipped it.
     pub(super) fn place_row<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -49,14 +49,14 @@ impl ModifyTableState {
     }
 }
 
-/// As [`ModifyTableState::place_row`], with the partitions that are open.
+/// Like [`ModifyTableState::route_and_insert`], with the open partitions passed in `leaves`.
 pub(super) fn place_row<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     routing: &'a Routing,
     leaves: &mut Vec<Option<Box<Target>>>,
 ) -> PgResult<bool> {
-    // The table may be a partition in its turn.
+    // The table may itself be a partition.
     x.check_partition(node, &routing.router.name)?;
     leaves.resize_with(routing.leaves.len(), || None);
     let at = find_leaf(x, &routing.router)?;
@@ -80,15 +80,16 @@ pub(super) fn place_row<'a>(
     Ok(inserted)
 }
 
-/// PostgreSQL has the header of a routed row only if it was last formed for a partition: that is the one it goes to if
-/// that orders its columns otherwise than the table, or the one it moves `from` if that orders them alike.
+/// Rejects header system columns in RETURNING where PostgreSQL does. It has the header of a routed row only if the row
+/// was last formed for a partition: for the destination if its column order differs from the table's, or for the source
+/// `from` if its order is the same.
 pub(super) fn check_system_columns<'a>(
     x: &mut Exec<'a>,
     node: &ModifyTable,
     routing: &'a Routing,
     from: Option<&ModifyTable>,
 ) -> PgResult<()> {
-    /// From `cmax` to `xmin`.
+    /// The attribute numbers of the system columns in the tuple header, `cmax` to `xmin`.
     const IN_HEADER: std::ops::RangeInclusive<i16> = -5..=-2;
     if !node.returning_system.iter().any(|(attno, _)| IN_HEADER.contains(attno))
         || !x.ctx.env.refuses(Leniency::RoutedSystemColumns)
@@ -106,7 +107,7 @@ pub(super) fn check_system_columns<'a>(
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot retrieve a system column in this context"))
 }
 
-/// The partition of the new row, through all levels.
+/// Finds the leaf partition for the new row, descending through all levels.
 pub(super) fn find_leaf<'a>(x: &mut Exec<'a>, mut router: &'a Router) -> PgResult<usize> {
     loop {
         x.run(&router.program)?;
@@ -121,7 +122,7 @@ pub(super) fn find_leaf<'a>(x: &mut Exec<'a>, mut router: &'a Router) -> PgResul
     }
 }
 
-/// The hash code of a key, NULLs left out (`compute_partition_hash_value`).
+/// Computes the partition hash of a key, ignoring NULLs (`compute_partition_hash_value`).
 fn hash_of(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgResult<u64> {
     let mut all = 0;
     for (column, value) in router.keys.iter().zip(key).filter(|(_, value)| !value.is_null()) {
@@ -132,7 +133,7 @@ fn hash_of(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgResult<u64> {
     Ok(all)
 }
 
-/// `23514`.
+/// Returns the `23514` error for a row that fits no partition.
 fn no_partition(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgError {
     let names: Vec<&str> = router.keys.iter().map(|key| &*key.text).collect();
     let text = |(column, value): (&redoubt_plan::modify::RouterKey, &Datum)| match value {

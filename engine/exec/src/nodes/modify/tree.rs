@@ -1,4 +1,4 @@
-//! UPDATE, DELETE and MERGE of an inheritance tree: each row is changed in the table that it is in.
+//! UPDATE, DELETE and MERGE on an inheritance tree. Each row is changed in the table that contains it.
 
 use super::{ModifyTableState, Target, finish_row};
 use crate::exec::Exec;
@@ -9,7 +9,7 @@ use redoubt_plan::Slot;
 use redoubt_plan::modify::{ModifyTable, TargetTree};
 
 impl ModifyTableState {
-    /// Handles the child's rows up to the next one that RETURNING delivers; false at the end.
+    /// Processes the child's rows up to the next one that RETURNING outputs. Returns false at the end.
     pub(super) fn next_in_tree<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -24,7 +24,7 @@ impl ModifyTableState {
         Ok(false)
     }
 
-    /// Updates or deletes the child's current row; says whether it was changed.
+    /// Updates or deletes the child's current row. Returns whether it was changed.
     pub(super) fn change_in_tree<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -78,7 +78,7 @@ pub(super) fn table_of_row(x: &Exec<'_>, tree: &TargetTree) -> PgResult<usize> {
     found.ok_or_else(|| PgError::internal(format!("a row of table {relid}, which is not being changed")))
 }
 
-/// Copies values from slot to slot.
+/// Copies values between pairs of slots.
 pub(super) fn copy(x: &mut Exec<'_>, pairs: &[(Slot, Slot)]) {
     for (from, to) in pairs {
         let value = x.get(*from).clone();

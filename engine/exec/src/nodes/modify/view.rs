@@ -1,4 +1,4 @@
-//! Changing a view by its INSTEAD OF triggers.
+//! Modifies a view through its INSTEAD OF triggers.
 
 use super::{ModifyTableState, finish_row, returned};
 use crate::exec::Exec;
@@ -21,7 +21,8 @@ impl ModifyTableState {
     }
 }
 
-/// Hands the row at hand from one trigger to the next, and says whether it counts: none has returned NULL.
+/// Passes the current row through the INSTEAD OF triggers in turn. Returns whether it counts as changed, which it does
+/// unless a trigger returned NULL.
 pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable, action: CommandType) -> PgResult<bool> {
     let event = match action {
         CommandType::Insert => TriggerEvent::Insert,

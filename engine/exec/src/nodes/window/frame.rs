@@ -1,4 +1,4 @@
-//! Frames: which rows of the partition a row's functions look at.
+//! Window frames: the rows of the partition that a row's functions operate on.
 
 use super::Partition;
 use super::functions::Window;
@@ -11,7 +11,7 @@ use redoubt_plan::program::SiteId;
 use redoubt_plan::window::Bound;
 
 impl<'a> Window<'a, '_> {
-    /// The frame of a row before exclusion: from and to before.
+    /// Returns the start and exclusive end of a row's frame, before EXCLUDE is applied.
     pub(super) fn frame(
         &self,
         x: &mut Exec<'a>,
@@ -58,7 +58,7 @@ impl<'a> Window<'a, '_> {
         })
     }
 
-    /// RANGE with an offset: moves on from where the frame of the row before was.
+    /// Finds a RANGE bound with an offset, by advancing from the previous row's frame.
     fn range_bound(
         &self,
         x: &mut Exec<'a>,
@@ -114,7 +114,7 @@ impl<'a> Window<'a, '_> {
         Ok(is_true(&function(&x.call_context(site), &args)?))
     }
 
-    /// Whether EXCLUDE leaves a row out of the current row's frame.
+    /// Whether EXCLUDE removes a row from the current row's frame.
     pub(super) fn is_excluded(&self, partition: &Partition, current: usize, row: usize) -> bool {
         match self.node.frame.exclude {
             FrameExclude::NoOthers => false,
@@ -125,10 +125,10 @@ impl<'a> Window<'a, '_> {
     }
 }
 
-/// A position an offset away; beyond the ends of `i64` it is at them.
+/// Returns the position at `offset` from `from`, saturating at the limits of `i64`.
 fn shifted(from: usize, offset: &Datum, preceding: bool) -> i64 {
     let Datum::Int8(offset) = offset else { return from as i64 };
-    // One less than the greatest, so that the end of a frame can be one past it.
+    // One less than the maximum, so that the end of a frame can be one past it.
     let limit = i64::MAX - 1;
     if preceding {
         (from as i64).saturating_sub(*offset)

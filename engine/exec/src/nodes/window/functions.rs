@@ -1,4 +1,4 @@
-//! Window functions' results for one row.
+//! Computes the results of window functions for one row.
 
 use super::{Partition, Running};
 use crate::aggregates::CallState;
@@ -11,7 +11,7 @@ use redoubt_plan::aggregate::AggCall;
 use redoubt_plan::program::{Program, Step};
 use redoubt_plan::window::{BuiltinWindow, WindowFunction, Windowing};
 
-/// What computing a row's results works with.
+/// The context for computing a row's window functions.
 pub(super) struct Window<'a, 's> {
     pub node: &'a Windowing,
     pub slots: &'s [Slot],
@@ -30,7 +30,7 @@ pub(super) fn looks_at_frame(function: &WindowFunction) -> bool {
 }
 
 impl<'a> Window<'a, '_> {
-    /// Before which row the functions of this one stop looking, its frame aside.
+    /// Returns the exclusive end of the rows that this row's functions read, apart from its frame.
     pub(super) fn reach(&self, x: &mut Exec<'a>, partition: &mut Partition, row: usize) -> PgResult<usize> {
         use BuiltinWindow::{CumeDist, Lag, Lead, Ntile, PercentRank};
         let mut ahead = 0;
@@ -41,7 +41,7 @@ impl<'a> Window<'a, '_> {
             let WindowFunction::Builtin { kind, each, args, .. } = &call.function else { continue };
             match (kind, each.get(1)) {
                 (Lead, None) => ahead = ahead.max(1),
-                // An offset that is computed might be another the next time.
+                // A computed offset might have a different value when it is evaluated again.
                 (Lag | Lead, Some(offset))
                     if offset.steps.iter().all(|step| matches!(step, Step::Copy { .. })) =>
                 {
@@ -58,8 +58,8 @@ impl<'a> Window<'a, '_> {
         Ok(row + 1 + ahead)
     }
 
-    /// An aggregate over the frame. Rows that enter it are added; those that leave it are taken out, if the
-    /// aggregate has an inverse.
+    /// Computes an aggregate over the frame. Rows that enter the frame are added, and rows that leave it are removed if
+    /// the aggregate has an inverse function.
     pub(super) fn aggregate(
         &self,
         x: &mut Exec<'a>,
@@ -106,7 +106,7 @@ impl<'a> Window<'a, '_> {
         Ok(value)
     }
 
-    /// A call's arguments in each row of the partition.
+    /// Returns a call's arguments for every row of the partition.
     pub(super) fn all_arguments(
         &self,
         x: &mut Exec<'a>,
@@ -126,7 +126,7 @@ impl<'a> Window<'a, '_> {
         Ok(rows)
     }
 
-    /// A window function proper.
+    /// Computes a built-in window function that is not an aggregate.
     pub(super) fn builtin(
         &self,
         x: &mut Exec<'a>,
@@ -182,7 +182,7 @@ impl<'a> Window<'a, '_> {
         })
     }
 
-    /// An argument's value at a row; NULL if there is no such row.
+    /// Returns an argument's value at a row, or NULL if there is no such row.
     fn value_at(
         &self,
         x: &mut Exec<'a>,
@@ -197,7 +197,7 @@ impl<'a> Window<'a, '_> {
         Ok(x.get(args).clone())
     }
 
-    /// LAG and LEAD.
+    /// Computes LAG or LEAD.
     fn offset_row(
         &self,
         x: &mut Exec<'a>,
@@ -221,7 +221,7 @@ impl<'a> Window<'a, '_> {
         }
     }
 
-    /// NTILE: the bucket count is the first argument that is not NULL, and counting begins in its row.
+    /// Computes NTILE. The bucket count is the first non-NULL argument, and counting starts at that row.
     fn ntile(
         &self,
         x: &mut Exec<'a>,
@@ -247,7 +247,7 @@ impl<'a> Window<'a, '_> {
             ));
         }
         let (rows, row) = (partition.len() as i64, (row - first) as i64);
-        // The first buckets get one row more until the remainder is used up.
+        // The first buckets get one extra row each, until the remainder is used up.
         let (size, larger) = (rows / buckets, rows % buckets);
         let in_larger = larger * (size + 1);
         let bucket =
